@@ -64,7 +64,7 @@ breaches_apply() {
 # or repeat them. The code for a real Engine is not simulated.
 simulated_sources() {
     local found
-    found=$(find worker/{src,engine/src} coordinator/core/src coordinator/src/{driver,logs,sandboxes,e2b,coordinator.rs,shared_dir.rs} \
+    found=$(find worker/{src,engine/src} coordinator/{,core/,driver/,service/,ci/,sandboxes/,e2b/}src coordinator/storage/src/logs \
         -name '*.rs' ! -name '*tests.rs' -exec awk '
             FNR == 1 { live = 1 }
             /#\[cfg\(test\)\]/ { live = 0 }
@@ -82,7 +82,7 @@ cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
 # The one crate that is another without the simulator's feature.
 cargo clippy --package longshore-protocol --all-targets --locked -- -D warnings
-shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh tests/web/*/record.sh coordinator/src/sandboxes/scripts/*.sh
+shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh tests/web/*/record.sh coordinator/sandboxes/src/scripts/*.sh
 biome ci --error-on-warnings
 ruff check --quiet
 ruff format --check --quiet

@@ -5,24 +5,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_ci::upstream::Upstream;
 use longshore_core::CoreConfig;
+use longshore_documents::accounts::{TenantLimits, Tokens};
+use longshore_documents::repositories::RepositoryConfig;
+use longshore_documents::secrets::SecretSource;
+use longshore_driver::retention::{Retention, SharedCleanup};
+use longshore_http::tls::Certificate;
+use longshore_sandboxes::SandboxConfig;
+use longshore_storage::blobs::Bucket;
+use longshore_storage::history::History;
+use longshore_storage::reserve::Reserve;
+use longshore_storage::store::Store;
+use longshore_storage::store::postgres::PostgresAddress;
+use longshore_storage::store::postgres::PostgresStore;
+use longshore_storage::store::sqlite::SqliteStore;
 use metrics_exporter_prometheus::PrometheusHandle;
 
-use crate::accounts::{TenantLimits, Tokens};
-use crate::blobs::Bucket;
 use crate::error::CoordinatorError;
-use crate::history::History;
-use crate::repositories::RepositoryConfig;
-use crate::reserve::Reserve;
-use crate::retention::{Retention, SharedCleanup};
-use crate::sandboxes::SandboxConfig;
-use crate::secrets::SecretSource;
 use crate::shared_dir;
-use crate::store::Store;
-use crate::store::postgres::{PostgresAddress, PostgresStore};
-use crate::store::sqlite::SqliteStore;
-use crate::tls::Certificate;
-use crate::upstream::Upstream;
 
 /// The largest packed source directory or layer. Larger ones belong into a registry.
 pub const BLOB_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;

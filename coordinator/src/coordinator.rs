@@ -1,42 +1,43 @@
 //! The process: the API and the driver, started and stopped in one place.
 //!
 //! A coordinator is the leader or a standby. Both serve the API. The one that holds the epoch (P21) also runs the
-//! [driver](crate::driver) for one term, until it loses the epoch or the process ends.
+//! [driver](longshore_driver) for one term, until it loses the epoch or the process ends.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use axum::middleware::{from_fn, from_fn_with_state};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use longshore_ci::upstream::Upstream;
+use longshore_driver::feed::Feed;
+use longshore_driver::full_disk::FullDisk;
+use longshore_driver::request::{REQUESTS_MAX, Request};
+use longshore_driver::retention::{Collector, OwnRuns};
+use longshore_driver::{Shared, TermError};
+use longshore_http::Router;
+use longshore_http::forwarder::Forwarder;
+use longshore_http::full_disk::guard_full_disk;
+use longshore_http::server::{serve, stop_server};
+use longshore_http::tls::Certificate;
 use longshore_protocol::Epoch;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::process::{self, watch};
 use longshore_protocol::topology::Topology;
+use longshore_repositories::Repositories;
+use longshore_sandboxes::Sandboxes;
+use longshore_service::Service;
+use longshore_service::service::Live;
+use longshore_storage::blobs::Blobs;
+use longshore_storage::logs::chunks::ChunkFiles;
+use longshore_storage::store::epoch::RENEW;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::port::{Peer, Port, require_tls};
-use crate::api::{self, ApiState, Forwarder, Live};
-use crate::blobs::Blobs;
 use crate::config::Config;
-use crate::driver::feed::Feed;
-use crate::driver::request::{REQUESTS_MAX, Request};
-use crate::driver::{self, Shared, TermError};
 use crate::error::CoordinatorError;
-use crate::full_disk::{FullDisk, refuse_while_paused};
-use crate::logs::chunks::ChunkFiles;
-use crate::retention::{Collector, OwnRuns};
-use crate::sandboxes::Sandboxes;
-use crate::store::epoch::RENEW;
-use crate::tls::Certificate;
-use crate::upstream::Upstream;
-use crate::{e2b, page, triggers};
 
 /// How often a standby tries to take the epoch: six times while it lapses.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
@@ -44,13 +45,13 @@ const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the recorder's histograms are drained: without a scrape they keep every sample.
 const METRICS_UPKEEP: Duration = Duration::from_secs(5);
 
-/// How long requests may take to finish when the process ends. A stalled upload would hold it for ever.
-const SERVER_GRACE: Duration = Duration::from_secs(5);
-
 /// A coordinator whose store is open. Its API answers; once it [runs](Self::run), it is the leader or a standby.
 pub struct Coordinator {
     driver: Shared,
-    api: ApiState,
+    service: Arc<Service>,
+    repositories: Arc<Repositories>,
+    forwarder: Option<Forwarder>,
+    metrics: Option<PrometheusHandle>,
     collector: Option<Arc<Collector>>,
     disk: Arc<FullDisk>,
     sandboxes: Option<Arc<Sandboxes>>,
@@ -124,25 +125,29 @@ impl Coordinator {
             workers: workers_seen,
             leading: leading_seen,
             broker_connected: Arc::new(move || connection.connected()),
-            forwarder: config.advertise.clone().map(|own| Forwarder::new(own, tls.clone())),
+            advertised_url: config.advertise.clone(),
             collector: collector.clone(),
             closing: closing.clone(),
         };
-        let api = ApiState::new(driver.store.clone(), blobs, driver.chunks.clone())
+        let public_url = config.repositories.as_ref().and_then(|settings| settings.public_url.clone());
+        let url = public_url.unwrap_or_else(|| own_url(listener.as_ref(), config.advertise.as_deref(), tls.is_some()));
+        let service = Service::new(driver.store.clone(), blobs, driver.chunks.clone())
             .with_live(live)
             .with_history(driver.history.clone())
             .with_accounts(config.tokens, config.limits, strict_workers)
             .with_secrets(Arc::clone(&driver.secrets))
-            .with_repositories(
-                config.repositories,
-                own_url(listener.as_ref(), config.advertise.as_deref(), tls.is_some()),
-            )
-            .with_metrics(config.metrics);
+            .with_url(url);
+        let service = Arc::new(service);
+        let repositories = Arc::new(Repositories::new(Arc::clone(&service), config.repositories));
+        let forwarder = config.advertise.is_some().then(|| Forwarder::new(Arc::clone(&service), tls.clone()));
         let holder = config.advertise.unwrap_or_else(|| format!("process {}", std::process::id()));
-        let sandboxes = config.sandboxes.map(|settings| Arc::new(Sandboxes::new(settings, api.clone())));
+        let sandboxes = config.sandboxes.map(|settings| Arc::new(Sandboxes::new(settings, Arc::clone(&service))));
         Ok(Self {
             driver,
-            api,
+            service,
+            repositories,
+            forwarder,
+            metrics: config.metrics,
             collector,
             disk,
             sandboxes,
@@ -159,11 +164,21 @@ impl Coordinator {
     /// The HTTP API and the page, which can also be called in process. Requests that change something wait until this
     /// coordinator [runs](Self::run) and leads.
     pub fn router(&self) -> Router {
-        let state = Arc::new(self.api.clone());
-        let own = api::router(Arc::clone(&state)).merge(page::router(state));
-        let own = own.layer(from_fn_with_state(Arc::clone(&self.disk), refuse_while_paused));
+        let api = longshore_api::router(
+            Arc::clone(&self.service),
+            Arc::clone(&self.repositories),
+            self.forwarder.clone(),
+            self.metrics.clone(),
+        );
+        let web = longshore_web::router(
+            Arc::clone(&self.service),
+            Arc::clone(&self.repositories),
+            self.forwarder.clone(),
+            &longshore_api::openapi::DOCUMENT,
+        );
+        let own = guard_full_disk(api.merge(web), Arc::clone(&self.disk));
         match &self.sandboxes {
-            Some(sandboxes) => e2b::before(own, Arc::clone(sandboxes)),
+            Some(sandboxes) => longshore_e2b::before(own, Arc::clone(sandboxes), self.forwarder.clone()),
             None => own,
         }
     }
@@ -191,7 +206,7 @@ impl Coordinator {
             .listener
             .take()
             .map(|listener| process::spawn(serve(listener, self.tls.take(), router, self.closing.clone())));
-        let upkeep = process::spawn(drain_metrics(self.api.metrics(), self.closing.clone()));
+        let upkeep = process::spawn(drain_metrics(self.metrics.clone(), self.closing.clone()));
         let cleanup = self.collector.take().map(|collector| {
             let watching = Arc::clone(&self.disk).watch(Arc::clone(&collector), self.leading()).boxed();
             let both = async move {
@@ -201,7 +216,7 @@ impl Coordinator {
         });
         let sandboxes =
             self.sandboxes.take().map(|it| process::spawn(self.closing.clone().run_until_cancelled_owned(it.run())));
-        let triggers = triggers::run(self.api.clone(), self.upstream.take());
+        let triggers = longshore_ci::run(Arc::clone(&self.repositories), self.upstream.take());
         let triggers = process::spawn(self.closing.clone().run_until_cancelled_owned(triggers));
         let ended = self.lead_or_stand_by(&shutdown).await;
         self.closing.cancel();
@@ -241,7 +256,7 @@ impl Coordinator {
         tracing::info!(%epoch, "leading");
         self.leading.send_replace(true);
         self.disk.set_leader_gauge(true);
-        let led = driver::lead(self.driver.clone(), epoch, &mut self.commands, shutdown).await;
+        let led = longshore_driver::lead(self.driver.clone(), epoch, &mut self.commands, shutdown).await;
         self.leading.send_replace(false);
         self.driver.feed.hide_all();
         // Their senders got an error when `leading` became false, so a later term must not execute them.
@@ -283,32 +298,6 @@ fn own_url(listener: Option<&TcpListener>, advertised: Option<&str>, has_tls: bo
         (Some(address), _) if !address.ip().is_unspecified() => format!("{scheme}://{address}"),
         (_, Some(url)) => url.trim_end_matches('/').to_owned(),
         (address, None) => format!("{scheme}://localhost:{}", address.map_or(0, |address| address.port())),
-    }
-}
-
-async fn serve(
-    listener: TcpListener,
-    tls: Option<Arc<Certificate>>,
-    mut router: Router,
-    closing: CancellationToken,
-) -> std::io::Result<()> {
-    if tls.is_some() {
-        router = router.layer(from_fn(require_tls));
-    }
-    let (port, service) =
-        (Port::new(listener, tls.map(Certificate::acceptor)), router.into_make_service_with_connect_info::<Peer>());
-    axum::serve(port, service).with_graceful_shutdown(closing.cancelled_owned()).await
-}
-
-/// Lets requests finish, but not for ever.
-async fn stop_server(mut server: JoinHandle<std::io::Result<()>>) {
-    match tokio::time::timeout(SERVER_GRACE, &mut server).await {
-        Ok(Ok(Err(error))) => tracing::warn!(%error, "the HTTP server failed"),
-        Ok(_) => {}
-        Err(_) => {
-            tracing::warn!("aborting requests that did not finish in time");
-            server.abort();
-        }
     }
 }
 

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::blobs::BlobError;
-use crate::store::StoreError;
+use longshore_storage::blobs::BlobError;
+use longshore_storage::store::StoreError;
 
 /// Why a coordinator cannot start or continue.
 #[derive(Debug, thiserror::Error)]

@@ -22,49 +22,13 @@
 
 #![allow(rustdoc::private_intra_doc_links, reason = "this page is the map for readers of the source")]
 
-pub mod accounts;
-pub mod api;
-pub mod backup;
-pub mod blobs;
-mod clock_jumps;
 mod config;
 mod coordinator;
-mod driver;
-mod e2b;
 mod error;
-mod forges;
-pub mod format;
-mod full_disk;
-mod git;
-pub mod history;
-pub mod logs;
-pub mod metrics;
-mod output_files;
-mod page;
 mod past;
-pub mod random;
-pub mod replay;
-pub mod reports;
-pub mod repositories;
-mod reserve;
-pub mod results;
-pub mod retention;
-pub mod rows;
-pub mod sandboxes;
-mod secrets;
 mod shared_dir;
-pub mod sources;
-pub mod store;
-mod tls;
-mod triggers;
-pub mod upstream;
-pub mod webhooks;
 
-pub use accounts::Tokens;
-pub use config::{BLOB_BYTES_MAX, Config, StateLocation};
-pub use coordinator::Coordinator;
-pub use error::CoordinatorError;
-pub use past::{PastRun, past, past_lineage, reader};
-pub use reserve::Reserve;
-pub use secrets::{SecretSource, SecretsKey};
-pub use tls::Certificate;
+pub use self::config::{BLOB_BYTES_MAX, Config, StateLocation};
+pub use self::coordinator::Coordinator;
+pub use self::error::CoordinatorError;
+pub use self::past::{PastRun, past, past_lineage, reader};

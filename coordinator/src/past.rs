@@ -10,13 +10,13 @@ use longshore_core::view::StepView;
 use longshore_pipeline::{Pipeline, SnapshotRule};
 use longshore_protocol::debug::Lineage;
 use longshore_protocol::{ExecutionId, RunId, WorkerId};
-
-use crate::api::{self, ApiState};
-use crate::blobs::Blobs;
-use crate::history::History;
-use crate::logs::chunks::ChunkFiles;
-use crate::store::sqlite::SqliteStore;
-use crate::store::{Store, StoreError};
+use longshore_repositories::Repositories;
+use longshore_service::Service;
+use longshore_storage::blobs::Blobs;
+use longshore_storage::history::History;
+use longshore_storage::logs::chunks::ChunkFiles;
+use longshore_storage::store::sqlite::SqliteStore;
+use longshore_storage::store::{Store, StoreError};
 
 /// What a new process needs to continue a past run.
 #[derive(Debug)]
@@ -109,9 +109,11 @@ fn lasting_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
 }
 
 /// The read-only API over the store that has a run: `show` and `logs` without a driver.
-pub fn reader(history: &History, run: RunId) -> Result<axum::Router, StoreError> {
+pub fn reader(history: &History, run: RunId) -> Result<longshore_http::Router, StoreError> {
     let (file, blobs) = (history.store_file(run), history.blobs_of(run));
     let store = Arc::new(SqliteStore::open_to_read(&file)?);
-    let state = ApiState::new(store, Blobs::without_uploads(&blobs), ChunkFiles::in_blobs(&blobs));
-    Ok(api::router(Arc::new(state.with_history(Some(history.clone().beside(&file))))))
+    let service = Service::new(store, Blobs::without_uploads(&blobs), ChunkFiles::in_blobs(&blobs));
+    let service = Arc::new(service.with_history(Some(history.clone().beside(&file))));
+    let repositories = Arc::new(Repositories::new(Arc::clone(&service), None));
+    Ok(longshore_api::router(service, repositories, None, None))
 }

@@ -5,13 +5,13 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use longshore_protocol::process::random;
+use longshore_storage::blobs::{Bucket, SHARED_BY};
+use longshore_storage::store::postgres::PostgresStore;
 use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt;
 use uuid::Uuid;
 
-use crate::blobs::{Bucket, SHARED_BY};
 use crate::error::CoordinatorError;
-use crate::store::postgres::PostgresStore;
 
 /// Rejects a directory or bucket other than the one that the database's first coordinator used.
 pub(crate) async fn check(store: &PostgresStore, dir: &Path, bucket: Option<&Bucket>) -> Result<(), CoordinatorError> {

@@ -9,7 +9,7 @@ mod support;
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
-use longshore_coordinator::metrics::METRICS;
+use longshore_driver::metrics::METRICS;
 use longshore_protocol::metric::{MetricKind, describe_and_touch};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use support::{CHAIN, Fleet, ScriptedWorker};

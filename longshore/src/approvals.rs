@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use longshore_coordinator::api::types::RunEvent;
 use longshore_pipeline::select_names;
 use longshore_protocol::{RunId, StepName};
+use longshore_wire::runs::RunEvent;
 use reqwest::StatusCode;
 
 use crate::client::ClientError;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use longshore_coordinator::repositories::PIPELINES_DIR;
-use longshore_coordinator::sources::{Directory, hash_files};
+use longshore_inputs::sources::{Directory, hash_files};
 use longshore_pipeline::{Checkout, Git, has_triggers};
 use longshore_protocol::BlobHash;
+use longshore_wire::repositories::PIPELINES_DIR;
 
 /// A directory of this machine.
 #[derive(Debug)]

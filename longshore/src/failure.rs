@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use longshore_coordinator::sources::SourceError;
+use longshore_inputs::sources::SourceError;
 use longshore_pipeline::PipelineErrors;
 use serde_json::json;
 

@@ -39,7 +39,7 @@ use crate::cli::{Cli, Output};
 use crate::failure::Failure;
 
 fn main() -> ExitCode {
-    if let Some(exit_code) = longshore_coordinator::rows::decode_parquet_if_asked() {
+    if let Some(exit_code) = longshore_inputs::rows::decode_parquet_if_asked() {
         return exit_code;
     }
     if let Some(commit) = option_env!("BUILT_FROM_COMMIT") {

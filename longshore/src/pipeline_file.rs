@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use longshore_coordinator::sources::{Directory, Indexes, Packed, SourceError, Sources};
+use longshore_inputs::sources::{Directory, Indexes, Packed, SourceError, Sources};
 use longshore_pipeline::{self as pipeline, FILE_BYTES_MAX, Pipeline, Planned, Submission};
 use longshore_protocol::RunId;
 use longshore_protocol::capabilities::Capability;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use longshore_coordinator::history::{History, Listing, Owner};
-use longshore_coordinator::store::StoreError;
-use longshore_coordinator::store::runs::RunFilter;
 use longshore_core::view::RunSummary;
 use longshore_protocol::RunId;
+use longshore_storage::history::{History, Listing, Owner};
+use longshore_storage::store::StoreError;
+use longshore_storage::store::runs::RunFilter;
 
 use crate::cli::Remote;
 use crate::client::{Client, Transport};

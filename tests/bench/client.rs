@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use longshore_coordinator::api::types::{RunEvent, SubmitRequest};
 use longshore_core::view::{AttemptView, RunOutcome, RunView, StepView};
 use longshore_protocol::{Outcome, RunId};
 use longshore_tests::Fleet;
+use longshore_wire::runs::{RunEvent, SubmitRequest};
 use reqwest::Client;
 
 use crate::failure::{Failure, Result};

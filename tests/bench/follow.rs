@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use longshore_coordinator::api::types::RunEvent;
 use longshore_core::view::StepView;
 use longshore_protocol::RunId;
 use longshore_tests::Fleet;
+use longshore_wire::runs::RunEvent;
 
 use crate::client::{Events, http, now_ms};
 use crate::failure::{Failure, Result};

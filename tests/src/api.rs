@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use longshore_coordinator::api::types::SubmitRequest;
 use longshore_core::view::WorkerView;
 use longshore_protocol::RunId;
+use longshore_wire::runs::SubmitRequest;
 use reqwest::{RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Logs as the coordinator's API serves them.
 
-use longshore_coordinator::api::types::{LogEvent, LogLine};
 use longshore_protocol::{Attempt, RunId};
+use longshore_wire::logs::event::{LogEvent, LogLine};
 
 use crate::fleet::Fleet;
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use longshore_coordinator::api::types::LogLine;
 use longshore_core::view::{AttemptView, RunOutcome, RunView, StepPhase, StepView};
 use longshore_core::why::Why;
 use longshore_protocol::{Attempt, Outcome, RunId};
+use longshore_wire::logs::event::LogLine;
 use serde_json::{Value, json};
 
 use crate::engine::try_docker;

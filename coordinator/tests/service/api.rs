@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use longshore_coordinator::history::History;
-use longshore_coordinator::{Coordinator, CoordinatorError, Tokens, reader};
+use longshore_coordinator::{Coordinator, CoordinatorError, reader};
 use longshore_core::view::RunOutcome;
+use longshore_documents::accounts::Tokens;
 use longshore_pipeline::RowData;
 use longshore_protocol::control::Control;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{BlobHash, Outcome, RunId};
+use longshore_storage::history::History;
 use serde_json::json;
 use tower::ServiceExt;
 

@@ -6,8 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use longshore_coordinator::Coordinator;
-use longshore_coordinator::store::Store as _;
-use longshore_coordinator::store::sqlite::SqliteStore;
 use longshore_core::journal::Entry;
 use longshore_core::view::{RunOutcome, StepPhase};
 use longshore_protocol::broker::memory::MemoryBroker;
@@ -17,6 +15,8 @@ use longshore_protocol::event::{AttemptRecord, Event, Phase};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::topology::Queue;
 use longshore_protocol::{Attempt, Outcome, PoolName};
+use longshore_storage::store::Store as _;
+
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

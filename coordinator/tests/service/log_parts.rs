@@ -2,14 +2,13 @@
 
 use std::path::PathBuf;
 
-use longshore_coordinator::api::parts::LogPart;
-use longshore_coordinator::api::types::Missing;
-use longshore_coordinator::store::Store as _;
-use longshore_coordinator::store::sqlite::SqliteStore;
+use longshore_core::view::Missing;
 use longshore_protocol::control::Control;
 use longshore_protocol::job::Job;
 use longshore_protocol::output::{Line, Offsets, Segment};
 use longshore_protocol::{Outcome, RunId};
+use longshore_storage::store::Store as _;
+use longshore_wire::logs::parts::LogPart;
 
 use crate::support::{Fleet, ONE_STEP, ScriptedWorker, claim, line};
 

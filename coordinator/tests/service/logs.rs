@@ -2,11 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use longshore_coordinator::store::Store as _;
-use longshore_coordinator::store::sqlite::SqliteStore;
 use longshore_protocol::control::Control;
 use longshore_protocol::output::{Ending, Line, Offsets, Stream};
 use longshore_protocol::{Outcome, RunId};
+use longshore_storage::store::Store as _;
 
 use crate::support::{Fleet, ONE_STEP, ScriptedWorker, bytes, claim, line};
 

@@ -2,10 +2,11 @@
 
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode};
-use longshore_coordinator::Tokens;
-use longshore_coordinator::accounts::{DEFAULT_TENANT, Grant, Scope};
+use longshore_documents::accounts::Tokens;
+use longshore_protocol::DEFAULT_TENANT;
 use longshore_protocol::pass::{PASS_HEADER, PassAnswer};
 use longshore_protocol::{BlobHash, RunId};
+use longshore_wire::tokens::{Grant, Scope};
 use serde_json::json;
 use tower::ServiceExt as _;
 

@@ -1,8 +1,8 @@
 //! Replaying the journal gives what people see. If it does not, the report names the difference.
 
-use longshore_coordinator::replay::{Replay, Replayed, Verdict};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Outcome, RunId};
+use longshore_storage::replay::{Replay, Replayed, Verdict};
 use serde_json::json;
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions, Executor};

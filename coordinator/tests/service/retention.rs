@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::StreamExt as _;
-use longshore_coordinator::blobs::{BlobError, BlobKind, Blobs, StoredBlob};
-use longshore_coordinator::retention::{Garbage, KeptRun, Named, References, Retention};
+use longshore_driver::retention::{KeptRun, Named, References, Retention};
 use longshore_protocol::{BlobHash, RunId, SnapshotId};
+use longshore_storage::blobs::{BlobError, BlobKind, Blobs, StoredBlob};
+use longshore_wire::retention::Garbage;
 use serde_json::json;
 
 fn hash(text: &str) -> BlobHash {

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode};
-use longshore_coordinator::accounts::{Grant, Scope};
-use longshore_coordinator::{Config, SecretSource, SecretsKey, Tokens};
+use longshore_coordinator::Config;
+use longshore_documents::accounts::Tokens;
+use longshore_documents::secrets::{SecretSource, SecretsKey};
 use longshore_protocol::control::Control;
 use longshore_protocol::secret::{SECRET_BYTES_MAX, SecretsAnswer};
+use longshore_wire::tokens::{Grant, Scope};
 use serde_json::Value;
 
 use crate::support::{Fleet, ScriptedWorker, json_answer, worker_key};

@@ -13,9 +13,6 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use futures_util::StreamExt;
 use http_body_util::BodyExt;
-use longshore_coordinator::api::parts::{Decoder, LogPart, MEDIA_TYPE};
-use longshore_coordinator::store::Store as _;
-use longshore_coordinator::store::sqlite::SqliteStore;
 use longshore_coordinator::{Config, Coordinator, StateLocation};
 use longshore_core::view::RunView;
 use longshore_pipeline::{Pipeline, parse};
@@ -32,7 +29,10 @@ use longshore_protocol::topology::{Queue, Topology};
 use longshore_protocol::{
     EngineId, Epoch, Fence, Incarnation, Outcome, PoolName, RunId, Shard, SnapshotId, WorkerId, wire,
 };
+use longshore_storage::store::Store as _;
+use longshore_wire::logs::parts::{Decoder, LogPart, MEDIA_TYPE};
 use serde_json::{Value, json};
+
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

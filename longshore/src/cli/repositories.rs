@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use longshore_coordinator::repositories::{ForgeKind, RepositoryConfig};
+use longshore_documents::repositories::RepositoryConfig;
 use longshore_pipeline::{duration_ms, size_bytes};
+use longshore_wire::repositories::ForgeKind;
 use reqwest::Url;
 
 use super::Remote;

@@ -1,9 +1,9 @@
 //! The arguments of `longshore sandbox`, and what `coordinator` and `up` take for sandboxes.
 
 use clap::{Args, Subcommand};
-use longshore_coordinator::sandboxes::SandboxConfig;
 use longshore_pipeline::{duration_ms, size_bytes};
 use longshore_protocol::PoolName;
+use longshore_sandboxes::SandboxConfig;
 
 use super::Remote;
 

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use longshore_coordinator::accounts::Scope;
 use longshore_pipeline::duration_ms;
 use longshore_protocol::WorkerId;
+use longshore_wire::tokens::Scope;
 use longshore_worker::config::FAILED_FOR;
 
 use super::capacity::{CapacityArgs, plain_gpus};

@@ -5,13 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
-use longshore_coordinator::accounts::TokenInfo;
-use longshore_coordinator::api::types::{
-    AuditList, FleetCapabilities, ListedSnapshot, LogExcerpt, NewToken, RepeatRequest, RetryRequest, RunList,
-    SecretInfo, SecretList, SnapshotList, StepList, SubmitRequest, TokenList, TokenRequest, WorkerList,
-};
-use longshore_coordinator::reports::RunTests;
-use longshore_coordinator::retention::Garbage;
 use longshore_core::journal::NotPassed;
 use longshore_core::view::{RunSummary, RunView, StepView, WorkerView};
 use longshore_core::why::Why;
@@ -21,6 +14,16 @@ use longshore_protocol::http::percent_encoded;
 use longshore_protocol::policy::Policy;
 use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{Attempt, BlobHash, RunId, StepName, WorkerId};
+use longshore_wire::audit::AuditList;
+use longshore_wire::logs::LogExcerpt;
+use longshore_wire::reports::RunTests;
+use longshore_wire::retention::Garbage;
+use longshore_wire::retention::{ListedSnapshot, SnapshotList};
+use longshore_wire::runs::{RepeatRequest, RetryRequest, RunList, StepList, SubmitRequest};
+use longshore_wire::secrets::{SecretInfo, SecretList};
+use longshore_wire::tokens::TokenInfo;
+use longshore_wire::tokens::{NewToken, TokenList, TokenRequest};
+use longshore_wire::workers::{FleetCapabilities, WorkerList};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use tokio::fs::File;

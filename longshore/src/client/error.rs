@@ -1,6 +1,6 @@
 //! Why a request failed, and what to do about it.
 
-use longshore_coordinator::api::types::ErrorBody;
+use longshore_wire::problem::ErrorBody;
 use reqwest::StatusCode;
 
 use super::transport::{Response, TransportError};

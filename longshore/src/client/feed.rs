@@ -1,8 +1,8 @@
 //! Follows a run: merges its events and its output into one bounded channel.
 
-use longshore_coordinator::api::types::RunEvent;
 use longshore_core::view::RunView;
 use longshore_protocol::RunId;
+use longshore_wire::runs::RunEvent;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

@@ -1,9 +1,10 @@
 //! The output of a run's steps: many lines at a time, or line by line from an older coordinator.
 
-use longshore_coordinator::api::parts::{self, Decoder, LogPart};
-use longshore_coordinator::api::types::{LogEvent, LogLine, Missing, PartialLine};
+use longshore_core::view::Missing;
 use longshore_protocol::output::{Line, Segment};
 use longshore_protocol::{Attempt, StepName};
+use longshore_wire::logs::event::{LogEvent, LogLine, PartialLine};
+use longshore_wire::logs::parts::{self, Decoder, LogPart};
 use serde::Serialize;
 
 use super::error::ClientError;
@@ -161,10 +162,10 @@ mod tests {
     use axum::Router;
     use axum::http::HeaderMap;
     use axum::routing::get;
-    use longshore_coordinator::api::parts::PackedLines;
-    use longshore_coordinator::store::packed::pack;
     use longshore_protocol::RunId;
     use longshore_protocol::output::{Ending, Stream};
+    use longshore_wire::logs::packed::pack;
+    use longshore_wire::logs::parts::PackedLines;
 
     use super::*;
     use crate::client::{Client, LogQuery, Transport};

@@ -1,10 +1,10 @@
 //! The requests for repositories.
 
-use longshore_coordinator::api::types::{
+use longshore_wire::repositories::requests::{
     Approval, RemovedRepository, RepositoryList, RepositoryRequest, RepositoryView, SignInRequest, SignInSet,
     StartRequest, TriggerList,
 };
-use longshore_coordinator::repositories::Trigger;
+use longshore_wire::repositories::trigger::Trigger;
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
-use longshore_coordinator::results::{ChangeList, Record, RowList, Summaries, Summary};
 use longshore_core::view::Verdict;
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::{RunId, StepName};
+use longshore_wire::results::record::Record;
+use longshore_wire::results::summary::{Summaries, Summary};
+use longshore_wire::results::{ChangeList, RowList};
 
 use super::api::{Client, path_segment};
 use super::error::ClientError;

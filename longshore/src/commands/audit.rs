@@ -1,6 +1,6 @@
 //! `longshore audit`: who did what on a fleet.
 
-use longshore_coordinator::accounts::AuditEntry;
+use longshore_wire::audit::AuditEntry;
 
 use crate::cli::{AuditArgs, Output};
 use crate::failure::Failure;

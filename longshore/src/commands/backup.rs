@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::backup::{self, BackupError, Credential, RestoreOptions, Restored};
+use longshore_storage::backup::{self, BackupError, Credential, RestoreOptions, Restored};
 
 use super::coordinator::place;
 use crate::cli::{BackupArgs, Output, RestoreArgs};

@@ -1,7 +1,7 @@
 //! `longshore gc`: deletes old runs, and what nothing refers to any more.
 
-use longshore_coordinator::Reserve;
-use longshore_coordinator::retention::Inventory;
+use longshore_driver::retention::Inventory;
+use longshore_storage::reserve::Reserve;
 
 use crate::cli::{GcArgs, Output};
 use crate::embedded::cleanup;

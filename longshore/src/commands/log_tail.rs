@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use longshore_coordinator::api::types::LogExcerpt;
-use longshore_coordinator::format::count;
 use longshore_core::view::RunView;
 use longshore_protocol::{RunId, StepName};
+use longshore_wire::format::count;
+use longshore_wire::logs::LogExcerpt;
 
 use crate::client::logs::LogItem;
 use crate::client::stream::Next;
@@ -81,8 +81,9 @@ mod tests {
     use axum::body::{Body, Bytes};
     use axum::routing::get;
     use futures_util::{StreamExt as _, stream};
-    use longshore_coordinator::api::types::{LogEvent, Missing};
+    use longshore_core::view::Missing;
     use longshore_protocol::Attempt;
+    use longshore_wire::logs::event::LogEvent;
 
     use super::*;
     use crate::client::Transport;

@@ -1,6 +1,6 @@
 //! `longshore pin RUN`, `longshore unpin RUN`: keeps a run from being deleted, or no longer.
 
-use longshore_coordinator::history::Owner;
+use longshore_storage::history::Owner;
 use serde_json::json;
 
 use crate::cli::{Output, PinArgs};

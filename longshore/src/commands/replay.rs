@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::backup::SQLITE_FILE;
-use longshore_coordinator::history::History;
-use longshore_coordinator::replay::{Replay, Replayed, Verdict};
-use longshore_coordinator::store::StoreError;
 use longshore_protocol::RunId;
+use longshore_storage::backup::SQLITE_FILE;
+use longshore_storage::history::History;
+use longshore_storage::replay::{Replay, Replayed, Verdict};
+use longshore_storage::store::StoreError;
 
 use crate::cli::{Output, ReplayArgs};
 use crate::failure::Failure;

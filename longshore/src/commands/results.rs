@@ -3,10 +3,10 @@
 use std::pin::pin;
 
 use futures_util::TryStreamExt as _;
-use longshore_coordinator::results::Summary;
 use longshore_core::view::{RunView, Verdict};
 use longshore_pipeline::select_names;
 use longshore_protocol::{RunId, StepName};
+use longshore_wire::results::summary::Summary;
 
 use super::step_name::{listed, no_such_step};
 use crate::cli::{Output, RecordFormat, ResultsArgs};

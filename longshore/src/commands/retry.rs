@@ -1,10 +1,10 @@
 //! `longshore retry RUN`: retries the steps and rows of a run that did not pass, or resumes an interrupted run.
 
-use longshore_coordinator::api::types::RunEvent;
-use longshore_coordinator::history::Owner;
 use longshore_core::journal::NotPassed;
 use longshore_core::view::{RunOutcome, RunSummary, Verdict};
 use longshore_protocol::RunId;
+use longshore_storage::history::Owner;
+use longshore_wire::runs::RunEvent;
 
 use super::step_name::or_no_such_step;
 use crate::approvals::Asking;

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use futures_util::TryStreamExt as _;
-use longshore_coordinator::api::types::{E2B_API_PATH, E2B_SANDBOX_PATH};
 use longshore_protocol::debug::BATCH_MAX;
+use longshore_wire::transport::{E2B_API_PATH, E2B_SANDBOX_PATH};
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;

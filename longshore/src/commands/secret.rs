@@ -1,7 +1,7 @@
 //! `longshore secret set NAME`, `list`, `remove NAME`: the secrets of a fleet's tenant.
 
-use longshore_coordinator::api::types::SecretInfo;
 use longshore_protocol::secret::check_secret_name;
+use longshore_wire::secrets::SecretInfo;
 use serde_json::json;
 
 use crate::cli::{Output, SecretArgs, SecretCommand};

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::repositories::labels::REPOSITORY;
 use longshore_core::view::{AttemptView, RunView, StepView};
+use longshore_wire::repositories::labels::REPOSITORY;
 
 use super::log_tail::{NOT_READABLE, cause_lines, log_tail, tests_text};
 use crate::cli::{Output, ShowArgs};

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use longshore_coordinator::api::types::ListedSnapshot;
+use longshore_wire::retention::ListedSnapshot;
 
 use crate::cli::{Output, SnapshotsArgs};
 use crate::embedded::retention;

@@ -1,7 +1,7 @@
 //! `longshore token add NAME`, `list`, `revoke ID`: the tokens of a fleet.
 
-use longshore_coordinator::accounts::TokenInfo;
-use longshore_coordinator::api::types::TokenRequest;
+use longshore_wire::tokens::TokenInfo;
+use longshore_wire::tokens::TokenRequest;
 use serde_json::json;
 
 use crate::cli::{Output, TokenArgs, TokenCommand};

@@ -3,10 +3,10 @@
 
 use std::collections::HashSet;
 
-use longshore_coordinator::store::StoreError;
 use longshore_engine::EngineError;
 use longshore_engine::prelude::*;
 use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
+use longshore_storage::store::StoreError;
 use longshore_worker_docker::DockerEngine;
 
 use super::engine::{FoundEngine, find_engine};

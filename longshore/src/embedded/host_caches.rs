@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use longshore_coordinator::retention::KeptRun;
+use longshore_driver::retention::KeptRun;
 use longshore_engine::HostCache;
 use longshore_engine::prelude::*;
 use longshore_protocol::RunId;

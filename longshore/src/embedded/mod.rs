@@ -13,7 +13,8 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, SecretSource};
+use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError};
+use longshore_documents::secrets::SecretSource;
 use longshore_pipeline::{Pipeline, select_names};
 use longshore_protocol::RunId;
 use longshore_protocol::broker::Broker;

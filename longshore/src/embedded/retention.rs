@@ -3,16 +3,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use longshore_coordinator::api::types::ListedSnapshot;
-use longshore_coordinator::blobs::Blobs;
-use longshore_coordinator::history::{Owner, UpWriter};
-use longshore_coordinator::logs::chunks::ChunkFiles;
-use longshore_coordinator::retention::{Garbage, Inventory, KeptRun, OwnRuns, References, Retention};
 use longshore_core::view::{RunSummary, SnapshotView};
+use longshore_driver::retention::{
+    Inventory, KeptRun, OwnRuns, References, Retention, add_blobs, add_recent_blobs, garbage_of,
+};
 use longshore_engine::HostCache;
 use longshore_engine::prelude::*;
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
+use longshore_storage::blobs::Blobs;
+use longshore_storage::history::{Owner, UpWriter};
+use longshore_storage::logs::chunks::ChunkFiles;
+use longshore_wire::retention::Garbage;
+use longshore_wire::retention::ListedSnapshot;
 use serde::Serialize;
 
 use super::engine::{engine_failure, find_engine};
@@ -114,13 +117,14 @@ impl Cleanup<'_> {
             writer.close().await;
         }
         let references = &mut inventory.references;
-        let mut garbage = Garbage::of(&runs, &expired, references).await.map_err(|error| self.failed(&error))?;
+        let mut garbage = garbage_of(&runs, &expired, references).await.map_err(|error| self.failed(&error))?;
         if all_read {
-            let added = garbage.add_blobs(references, before, &BTreeSet::new(), (!dry_run).then_some(&blobs)).await;
+            let added =
+                add_blobs(&mut garbage, references, before, &BTreeSet::new(), (!dry_run).then_some(&blobs)).await;
             added.map_err(|error| self.failed(&error))?;
             if blobs.is_disk_low().await {
                 let from = (!dry_run).then_some(&blobs);
-                let added = garbage.add_recent_blobs(references, before, &runs, &BTreeSet::new(), from).await;
+                let added = add_recent_blobs(&mut garbage, references, before, &runs, &BTreeSet::new(), from).await;
                 added.map_err(|error| self.failed(&error))?;
             }
         }

@@ -7,13 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use longshore_coordinator::retention::{CleanupError, SharedCleanup};
-use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, Reserve, Tokens};
+use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError};
+use longshore_documents::accounts::Tokens;
+use longshore_driver::retention::{CleanupError, SharedCleanup};
 use longshore_protocol::PoolName;
 use longshore_protocol::broker::Broker as _;
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::process::watch;
 use longshore_protocol::secret::SecretValue;
+use longshore_storage::reserve::Reserve;
 use longshore_worker::{BlobSource, Config as WorkerConfig, Relay, Worker, WorkerError};
 use longshore_worker_docker::DockerEngine;
 use tokio_util::sync::CancellationToken;
@@ -102,7 +104,7 @@ impl Service {
 }
 
 fn coordinator_config(state: &StateDir, lock: &UpLock, args: &UpArgs) -> Result<CoordinatorConfig, Failure> {
-    let described = [longshore_coordinator::metrics::METRICS, longshore_worker::METRICS].concat();
+    let described = [longshore_driver::metrics::METRICS, longshore_worker::METRICS].concat();
     Ok(CoordinatorConfig {
         listen: Some(args.listen),
         tokens: Tokens::default().with_admin(args.token.as_deref().unwrap_or_default()),

@@ -1,8 +1,8 @@
 //! What has changed in a step's rows since another run.
 
-use longshore_coordinator::results::{Change, ChangeList, ChangedRow};
 use longshore_core::view::Verdict;
 use longshore_protocol::{RunId, StepName};
+use longshore_wire::results::{Change, ChangeList, ChangedRow};
 use serde::Serialize;
 
 use super::format::number;

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-pub(crate) use longshore_coordinator::format::{bytes, count as number, duration, percent, shell_quoted};
+pub(crate) use longshore_wire::format::{bytes, count as number, duration, percent, shell_quoted};
 
 /// `1 step`, `3 steps`.
 pub(crate) fn counted(count: u64, noun: &str) -> String {

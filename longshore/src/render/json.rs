@@ -2,8 +2,9 @@
 
 use std::io;
 
-use longshore_coordinator::api::types::{LogLine, RunEvent};
 use longshore_core::view::{RunOutcome, RunSummary, RunView};
+use longshore_wire::logs::event::LogLine;
+use longshore_wire::runs::RunEvent;
 use serde::Serialize;
 use serde_json::Value;
 

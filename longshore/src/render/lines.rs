@@ -2,9 +2,9 @@
 
 use std::io;
 
-use longshore_coordinator::api::types::PartialLine;
-use longshore_coordinator::logs::text::Text;
 use longshore_protocol::output::Segment;
+use longshore_wire::logs::event::PartialLine;
+use longshore_wire::logs::text::Text;
 
 use super::partials::Partials;
 use super::sanitize::sanitize;

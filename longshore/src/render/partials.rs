@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use longshore_coordinator::api::types::PartialLine;
 use longshore_protocol::output::Stream;
 use longshore_protocol::{Attempt, StepName};
+use longshore_wire::logs::event::PartialLine;
 
 use super::sanitize::sanitize;
 use super::screen;

@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
-use longshore_coordinator::api::types::{PartialLine, RunEvent};
 use longshore_core::view::{AttemptView, RunView, StepView};
 use longshore_protocol::{Attempt, StepName};
+use longshore_wire::logs::event::PartialLine;
+use longshore_wire::runs::RunEvent;
 
 use super::format::{counted, duration, shell_quoted};
 use super::live::{Live, now_ms};

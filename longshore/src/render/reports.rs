@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::reports::{NamedCase, RunTests};
 use longshore_protocol::features::TestState;
+use longshore_wire::reports::{NamedCase, RunTests};
 
 use super::format::number;
 use super::sanitize::sanitize;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use longshore_coordinator::api::types::PartialLine;
 use longshore_protocol::{Attempt, StepName};
+use longshore_wire::logs::event::PartialLine;
 
 use super::lines::LinePrinter;
 use super::sanitize::sanitize;

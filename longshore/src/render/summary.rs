@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use longshore_coordinator::results::{Counts, Record, Scores, Summary};
 use longshore_core::view::Verdict;
+use longshore_wire::results::record::Record;
+use longshore_wire::results::summary::{Counts, Scores, Summary};
 
 use super::format::{counted_rows, number, percent};
 use super::rows::{VERDICTS, cell, paint};

@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use longshore_coordinator::{SecretSource, SecretsKey};
+use longshore_documents::secrets::{SecretSource, SecretsKey};
 use longshore_pipeline::Pipeline;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 use longshore_protocol::secret::SecretValue;

@@ -25,8 +25,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::history::History;
 use longshore_protocol::{EngineId, RunId, WorkerId};
+use longshore_storage::history::History;
 
 pub(crate) use self::lock::{LockNote, RunLock};
 pub(crate) use self::up::{UpDir, UpLock};

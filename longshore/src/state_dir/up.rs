@@ -11,9 +11,9 @@ use std::fs::{File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::history::{History, Owner, StoppedUp};
-use longshore_coordinator::random;
+use longshore_documents::random;
 use longshore_protocol::RunId;
+use longshore_storage::history::{History, Owner, StoppedUp};
 use tempfile::NamedTempFile;
 
 use super::{create_private_dir, unusable};

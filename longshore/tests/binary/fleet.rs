@@ -108,7 +108,7 @@ fn every_metric_exists_from_the_first_scrape() {
     };
     let workers = fleet.worker.said.lines().find_map(|line| line.split_once("metrics on ")).unwrap().1;
     let pages = [
-        (page(&format!("{}/metrics", fleet.address)), longshore_coordinator::metrics::METRICS),
+        (page(&format!("{}/metrics", fleet.address)), longshore_driver::metrics::METRICS),
         (page(workers), longshore_worker::METRICS),
     ];
     for (page, table) in pages {

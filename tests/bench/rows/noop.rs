@@ -5,11 +5,11 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::api::types::RunList;
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::broker::Broker as _;
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_tests::Fleet;
+use longshore_wire::runs::RunList;
 use longshore_worker::{BlobSource, Config, Worker};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use longshore_coordinator::reports::RunTests;
 use longshore_protocol::RunId;
 use longshore_tests::Fleet;
+use longshore_wire::reports::RunTests;
 use serde_json::json;
 
 use super::page::browse;

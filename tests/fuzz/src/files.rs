@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Component;
 use std::sync::LazyLock;
 
-use longshore_coordinator::sources::{Archive, Directory, Sources};
+use longshore_inputs::sources::{Archive, Directory, Sources};
 use longshore_pipeline::{Pipeline, RowLine, parse};
 use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::features::TestCase;

@@ -1,12 +1,12 @@
 //! The results of rows, and the entries that leave the journal with them (P32).
 
-use longshore_coordinator::store::batch::{Batch, ResultRow};
-use longshore_coordinator::store::recover::JournalRow;
-use longshore_coordinator::store::row_journal::RowJournal;
 use longshore_core::journal::Verdict;
 use longshore_core::view::{RowView, StepPhase};
 use longshore_pipeline::RowId;
 use longshore_protocol::{RunId, StepName};
+use longshore_storage::store::batch::{Batch, ResultRow};
+use longshore_storage::store::recover::JournalRow;
+use longshore_storage::store::row_journal::RowJournal;
 
 use super::TestDatabase;
 use super::rows::{entries, run_row, settled, step_row};

@@ -1,7 +1,5 @@
 //! Cache records (P25), secrets (P29), documents, pins, and the deletion of runs (P27).
 
-use longshore_coordinator::store::batch::{Batch, ChunkRow, SecretRow};
-use longshore_coordinator::store::documents::{Document, DocumentRange, Kind};
 use longshore_core::journal::{CacheKey, CacheRecord, Origin, SharedResult};
 use longshore_core::view::StepPhase;
 use longshore_protocol::event::{AttemptId, AttemptResult};
@@ -9,6 +7,8 @@ use longshore_protocol::output::Offsets;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::transfer::Location;
 use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId};
+use longshore_storage::store::batch::{Batch, ChunkRow, SecretRow};
+use longshore_storage::store::documents::{Document, DocumentRange, Kind};
 
 use super::TestDatabase;
 use super::rows::{log_end, log_row, new_log, run_row, settled, step_row};

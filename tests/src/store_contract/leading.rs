@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use longshore_coordinator::store::StoreError;
-use longshore_coordinator::store::batch::Batch;
-use longshore_coordinator::store::epoch::LAPSE_MS;
-use longshore_coordinator::store::recover::Counters;
 use longshore_protocol::Epoch;
+use longshore_storage::store::StoreError;
+use longshore_storage::store::batch::Batch;
+use longshore_storage::store::epoch::LAPSE_MS;
+use longshore_storage::store::recover::Counters;
 use tokio::time::Instant;
 
 use super::rows::{entries, heard, message};

@@ -1,11 +1,11 @@
 //! What the API reads about logs (P14).
 
-use longshore_coordinator::store::batch::{Batch, ChunkRow, LogRow, RowContent};
-use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredContent};
-use longshore_coordinator::store::packed::unpack;
 use longshore_core::journal::LogGap;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, RunId};
+use longshore_storage::store::batch::{Batch, ChunkRow, LogRow, RowContent};
+use longshore_storage::store::log_rows::{RowPlace, Selection, StoredContent};
+use longshore_wire::logs::packed::unpack;
 
 use super::TestDatabase;
 use super::rows::{claim, lines, log_end, log_row, new_log, run_row};

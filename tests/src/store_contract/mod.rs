@@ -23,8 +23,8 @@ pub mod writing;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::store::Store;
 use longshore_protocol::Epoch;
+use longshore_storage::store::Store;
 
 /// The database of a store under test. Several processes may have it open at once.
 pub trait TestDatabase {

@@ -1,9 +1,9 @@
 //! What the API reads about runs.
 
-use longshore_coordinator::store::batch::{Batch, RunRow};
-use longshore_coordinator::store::runs::{Changed, Cursor, RunFilter, RunPhase, Submitted};
 use longshore_core::view::{RunOutcome, StepPhase};
 use longshore_protocol::RunId;
+use longshore_storage::store::batch::{Batch, RunRow};
+use longshore_storage::store::runs::{Changed, Cursor, RunFilter, RunPhase, Submitted};
 
 use super::TestDatabase;
 use super::rows::{run_row, step_row, summary};

@@ -1,11 +1,11 @@
 //! What a new leader reads.
 
-use longshore_coordinator::store::Store;
-use longshore_coordinator::store::batch::{Batch, ChunkRow, OutboxRow};
-use longshore_coordinator::store::recover::Counters;
 use longshore_core::journal::Entry;
 use longshore_protocol::RunId;
 use longshore_protocol::output::Offsets;
+use longshore_storage::store::Store;
+use longshore_storage::store::batch::{Batch, ChunkRow, OutboxRow};
+use longshore_storage::store::recover::Counters;
 
 use super::TestDatabase;
 use super::rows::{

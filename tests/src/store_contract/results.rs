@@ -1,10 +1,10 @@
 //! What the API reads about rows.
 
-use longshore_coordinator::store::batch::{Batch, NewLog, ResultRow};
-use longshore_coordinator::store::log_rows::{Selection, StoredContent};
-use longshore_coordinator::store::results::{ResultQuery, RowCursor, RowState, Rows};
 use longshore_core::view::{RowView, StepPhase};
 use longshore_protocol::RunId;
+use longshore_storage::store::batch::{Batch, NewLog, ResultRow};
+use longshore_storage::store::log_rows::{Selection, StoredContent};
+use longshore_storage::store::results::{ResultQuery, RowCursor, RowState, Rows};
 use serde_json::json;
 
 use super::TestDatabase;

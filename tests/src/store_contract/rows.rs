@@ -1,15 +1,15 @@
 //! Minimal rows for these tests.
 
-use longshore_coordinator::store::batch::{
-    Batch, EntryRow, LogEnd, LogRow, NewLog, OutboxAbout, OutboxRow, RowContent, RunRow, StepRow,
-};
-use longshore_coordinator::store::packed::pack;
 use longshore_core::journal::{Entry, JobQueue};
 use longshore_core::view::{RunOutcome, RunSummary, StepPhase, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{Ending, Offsets, Segment, Stream};
 use longshore_protocol::topology::Address;
 use longshore_protocol::{Attempt, ExecutionId, Incarnation, PoolName, RunId, WorkerId};
+use longshore_storage::store::batch::{
+    Batch, EntryRow, LogEnd, LogRow, NewLog, OutboxAbout, OutboxRow, RowContent, RunRow, StepRow,
+};
+use longshore_wire::logs::packed::pack;
 
 fn worker() -> WorkerId {
     "w1".parse().expect("a worker's name")

@@ -1,11 +1,11 @@
 //! A batch is one transaction, and a saved one stays (P3).
 
 use futures_util::{FutureExt, pin_mut};
-use longshore_coordinator::store::StoreError;
-use longshore_coordinator::store::batch::Batch;
-use longshore_coordinator::store::recover::Counters;
 use longshore_core::view::StepPhase;
 use longshore_protocol::RunId;
+use longshore_storage::store::StoreError;
+use longshore_storage::store::batch::Batch;
+use longshore_storage::store::recover::Counters;
 
 use super::rows::{claim, entries, heard, message, new_log, outbox, run_row, settled, step_row};
 use super::{TestDatabase, open_warm};

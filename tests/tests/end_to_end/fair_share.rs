@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use longshore_coordinator::api::types::RunEvent;
-use longshore_coordinator::{Coordinator, StateLocation, Tokens};
+use longshore_coordinator::{Coordinator, StateLocation};
 use longshore_core::view::{RunOutcome, RunView, StepPhase, StepView};
+use longshore_documents::accounts::Tokens;
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::RunId;
 use longshore_protocol::broker::memory::MemoryBroker;
+use longshore_wire::runs::RunEvent;
 use longshore_worker::{BlobSource, Worker};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;

@@ -35,7 +35,7 @@ async fn a_fleet_exports_exactly_the_documented_metrics() {
 
     let coordinator = scrape(&fleet.url("/metrics")).await;
     let worker = scrape(&format!("http://{}/metrics", fleet.worker_metrics("one"))).await;
-    assert_eq!(coordinator, names(longshore_coordinator::metrics::METRICS), "the coordinator's metrics");
+    assert_eq!(coordinator, names(longshore_driver::metrics::METRICS), "the coordinator's metrics");
     assert_eq!(worker, names(longshore_worker::metrics::METRICS), "the worker's metrics");
     fleet.check_and_stop().await;
 }
@@ -67,7 +67,7 @@ fn docs_metrics_md_lists_the_metrics_in_the_code() {
     let text = std::fs::read_to_string(&file).expect("docs/reference/metrics.md");
     for (title, table) in [
         ("Every process", &[BUILD_INFO][..]),
-        ("Coordinator", longshore_coordinator::metrics::METRICS),
+        ("Coordinator", longshore_driver::metrics::METRICS),
         ("Worker", longshore_worker::metrics::METRICS),
     ] {
         let rows: Vec<String> = table.iter().map(row).collect();

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use longshore_coordinator::store::postgres::{PostgresAddress, PostgresStore};
-use longshore_coordinator::store::sqlite::SqliteStore;
-use longshore_coordinator::store::{Store, StoreError};
+use longshore_storage::store::postgres::PostgresAddress;
+use longshore_storage::store::{Store, StoreError};
 use longshore_tests::pgbouncer::PgBouncer;
 use longshore_tests::postgres::Database;
 use longshore_tests::store_contract::TestDatabase;
+
 use tempfile::TempDir;
 
 /// The clocks of these stores are real: waiting advances them.

@@ -7,18 +7,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::accounts::TenantLimits;
-use longshore_coordinator::backup::{BLOB_DIR, Place, SQLITE_FILE};
-use longshore_coordinator::blobs::Bucket;
-use longshore_coordinator::retention::Retention;
-use longshore_coordinator::store::postgres::PostgresAddress;
-use longshore_coordinator::{Certificate, Config, Coordinator, Reserve, StateLocation};
+use longshore_coordinator::{Config, Coordinator, StateLocation};
 use longshore_core::CoreConfig;
+use longshore_documents::accounts::TenantLimits;
+use longshore_driver::retention::Retention;
+use longshore_http::tls::Certificate;
 use longshore_protocol::Shard;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::process::watch;
 use longshore_protocol::topology::Topology;
+use longshore_storage::backup::{BLOB_DIR, Place, SQLITE_FILE};
+use longshore_storage::blobs::Bucket;
+use longshore_storage::reserve::Reserve;
+use longshore_storage::store::postgres::PostgresAddress;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::timeout;
 
@@ -39,7 +41,7 @@ const LEAD_SOON: Duration = Duration::from_secs(1);
 const DECLARE_BACKOFF: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(args: CoordinatorArgs) -> Result<u8, Failure> {
-    let metrics = metrics::install(longshore_coordinator::metrics::METRICS, &[])?;
+    let metrics = metrics::install(longshore_driver::metrics::METRICS, &[])?;
     daemon::allow_more_open_files();
     let shutdown = daemon::shutdown_on_signals(None)?;
     let config = config(&args, metrics)?;

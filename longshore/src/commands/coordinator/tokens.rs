@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use longshore_coordinator::Tokens;
 use longshore_core::WEIGHT_MAX;
+use longshore_documents::accounts::Tokens;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 
 use crate::failure::Failure;

@@ -1,10 +1,10 @@
 //! RabbitMQ, Postgres and the coordinator. Checked only if an address is given.
 
-use longshore_coordinator::store::StoreError;
-use longshore_coordinator::store::postgres::{PostgresAddress, probe};
 use longshore_core::view::WorkerView;
 use longshore_protocol::broker::amqp::{AmqpBroker, shown_address};
 use longshore_protocol::capabilities::Capability;
+use longshore_storage::store::StoreError;
+use longshore_storage::store::postgres::{PostgresAddress, probe};
 
 use super::check::{Check, State};
 use crate::cli::Remote;

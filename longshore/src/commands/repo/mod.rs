@@ -5,10 +5,11 @@ mod text;
 use std::path::Path;
 use std::time::Duration;
 
-use longshore_coordinator::api::types::{RepositoryRequest, RepositoryView, SignInRequest, StartRequest};
-use longshore_coordinator::repositories::{Access, ForgeKind, Repository, Started, Trigger, TriggerState};
 use longshore_protocol::RunId;
 use longshore_protocol::secret::SecretValue;
+use longshore_wire::repositories::requests::{RepositoryRequest, RepositoryView, SignInRequest, StartRequest};
+use longshore_wire::repositories::trigger::{Started, Trigger, TriggerState};
+use longshore_wire::repositories::{Access, ForgeKind, Repository};
 use serde_json::json;
 
 use crate::cli::{AddArgs, Output, RepoArgs, RepoCommand};

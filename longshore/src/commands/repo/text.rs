@@ -2,9 +2,10 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::api::types::RepositoryView;
-use longshore_coordinator::repositories::{ForgeKind, PIPELINES_DIR, Repository, Started, Trigger, TriggerState};
 use longshore_pipeline::duration_text;
+use longshore_wire::repositories::requests::RepositoryView;
+use longshore_wire::repositories::trigger::{Started, Trigger, TriggerState};
+use longshore_wire::repositories::{ForgeKind, PIPELINES_DIR, Repository};
 
 use crate::render::format::{counted, local_time};
 use crate::render::sanitize::printable;

@@ -1,12 +1,12 @@
 //! Checks the stored logs: every line once and in order, or a gap of the stated size (promise 3).
 
-use longshore_coordinator::store::StoreError;
-use longshore_coordinator::store::log_rows::{Selection, StoredContent};
-use longshore_coordinator::store::packed::unpack;
 use longshore_core::journal::LogGap;
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::output::{Offsets, Segment, Stream};
 use longshore_protocol::{Outcome, RunId};
+use longshore_storage::store::StoreError;
+use longshore_storage::store::log_rows::{Selection, StoredContent};
+use longshore_wire::logs::packed::unpack;
 
 use super::{AttemptFacts, Checker, Key};
 use crate::plan::{ExpectedOutput, Files, Image};

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::repositories::RepositoryConfig;
-use longshore_coordinator::sandboxes::SandboxConfig;
-use longshore_coordinator::{StateLocation, Tokens};
+use longshore_coordinator::StateLocation;
 use longshore_core::CoreConfig;
+use longshore_documents::accounts::Tokens;
+use longshore_documents::repositories::RepositoryConfig;
 use longshore_protocol::PoolName;
 use longshore_protocol::process::simulated::Process;
+use longshore_sandboxes::SandboxConfig;
 use longshore_worker::BlobSource;
 
 use super::Fleet;

@@ -1,9 +1,9 @@
 //! What must hold at the end of a history. [`GitHost::receive`] checks each status when it arrives.
 
-use longshore_coordinator::repositories::{Trigger, TriggerState};
-use longshore_coordinator::store::documents::Kind;
-use longshore_coordinator::upstream::State;
+use longshore_documents::repositories::State;
 use longshore_protocol::Outcome;
+use longshore_storage::store::documents::Kind;
+use longshore_wire::repositories::trigger::{Trigger, TriggerState};
 
 use super::host::{GitHost, commit_id};
 use super::project::WRONG_SOURCES;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use longshore_coordinator::upstream::{State, Status};
+use longshore_documents::repositories::{State, Status};
 
 use super::project::Project;
 use crate::rng::Rng;

@@ -11,8 +11,8 @@ mod upstream;
 
 use std::time::Duration;
 
-use longshore_coordinator::repositories::id_of;
-use longshore_coordinator::store::documents::{Document, Kind};
+use longshore_storage::store::documents::{Document, Kind};
+use longshore_wire::repositories::id_of;
 use serde_json::json;
 use tokio::time::sleep;
 

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
-use longshore_coordinator::repositories::Trigger;
-use longshore_coordinator::upstream::{
-    Answer, CheckedOut, Commit, Description, ForgeError, PullRequest, Refs, Size, Status, Upstream,
-};
+use longshore_ci::upstream::{Answer, Description, Upstream};
+use longshore_documents::repositories::Status;
 use longshore_pipeline::Triggers;
+use longshore_repositories::forges::{ForgeError, PullRequest};
+use longshore_repositories::git::{CheckedOut, Commit, Refs, Size};
+use longshore_wire::repositories::trigger::Trigger;
 use parking_lot::Mutex;
 use serde_json::json;
 

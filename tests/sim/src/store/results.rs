@@ -1,9 +1,9 @@
 //! The queries of rows' results.
 
-use longshore_coordinator::store::results::{ResultQuery, RowCursor, RowState, Rows};
 use longshore_core::view::RowView;
 use longshore_pipeline::RowId;
 use longshore_protocol::RunId;
+use longshore_storage::store::results::{ResultQuery, RowCursor, RowState, Rows};
 
 use super::Tables;
 

@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 
-use longshore_coordinator::store::StoreError;
-use longshore_coordinator::store::batch::{Batch, OutboxRow, RowContent, SecretRow};
-use longshore_coordinator::store::documents::{Document, Kind};
-use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredContent, StoredRow};
-use longshore_coordinator::store::packed::unpack;
-use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
-use longshore_coordinator::store::row_journal::StoredResult;
-use longshore_coordinator::store::runs::{Changed, Cursor, RunFilter, RunPhase, RunState};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, LogGap, Millis};
 use longshore_core::view::{RunSummary, RunView, StepView};
 use longshore_pipeline::RowId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName, WorkerId};
+use longshore_storage::store::StoreError;
+use longshore_storage::store::batch::{Batch, OutboxRow, RowContent, SecretRow};
+use longshore_storage::store::documents::{Document, Kind};
+use longshore_storage::store::log_rows::{RowPlace, Selection, StoredContent, StoredRow};
+use longshore_storage::store::recover::{Counters, JournalRow, OpenLog};
+use longshore_storage::store::row_journal::StoredResult;
+use longshore_storage::store::runs::{Changed, Cursor, RunFilter, RunPhase, RunState};
+use longshore_wire::logs::packed::unpack;
 use tokio::time::Instant;
 
 /// A journal entry.

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::store::Store;
 use longshore_sim::broker::{SimBroker, SimClient};
 use longshore_sim::plan::Noise;
 use longshore_sim::rng::Rng;
 use longshore_sim::store::SimDatabase;
 use longshore_sim::world::World;
+use longshore_storage::store::Store;
 use longshore_tests::store_contract::TestDatabase;
 
 use crate::contract::{self, TestBroker};

@@ -1,0 +1,144 @@
+//! Blobs: check, download, upload. A tenant has those whose content it has shown, or that its steps have made.
+
+use std::sync::Arc;
+
+use axum::body::{Body, HttpBody as _};
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use longshore_http::auth::worker_pass;
+use longshore_http::{ApiError, body_limit};
+use longshore_protocol::BlobHash;
+use longshore_service::caller::Caller;
+use longshore_service::{Service, ServiceError};
+use longshore_storage::blobs::BlobKind;
+use longshore_wire::runs::NewArchive;
+use longshore_wire::tokens::Scope;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::debug::relay::Sessions;
+
+const ANY_BYTES: &str = "application/octet-stream";
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(crate) struct Options {
+    /// The client got other bytes than the name says. If the stored ones are damaged, they are removed first.
+    #[serde(default)]
+    verify: bool,
+    /// For a worker: it is part of a snapshot, which the fleet can do without, and which no tenant has.
+    #[serde(default)]
+    layer: bool,
+    /// For a worker: the tenant whose step has made it.
+    made_by: Option<String>,
+}
+
+type Named = Result<Path<BlobHash>, PathRejection>;
+
+pub(crate) async fn get(
+    State(service): State<Arc<Service>>,
+    State(sessions): State<Sessions>,
+    headers: HeaderMap,
+    hash: Named,
+    options: Result<Query<Options>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    // Before the name: workers ask for one that is none, to learn whether they are refused.
+    let (pass, Path(hash)) = (service.require_pass(worker_pass(&headers)).await?, hash?);
+    if let Some(pass) = pass {
+        service.check_need(&pass, &hash, || sessions.need(&pass.worker, &hash)).await?;
+    }
+    if options?.verify {
+        service.blobs.verify(&hash).await?;
+    }
+    download(&service, &hash, ANY_BYTES).await
+}
+
+/// The caller has checked who may have it.
+pub(crate) async fn download(service: &Service, blob: &BlobHash, media_type: &str) -> Result<Response, ApiError> {
+    let (pieces, bytes) = service.blobs.read(blob).await?.ok_or(ServiceError::NotFound("blob"))?;
+    Ok(answer(media_type, bytes, Body::from_stream(pieces)))
+}
+
+/// Whoever asks this skips an upload, so the blob is renewed (P27).
+pub(crate) async fn head(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    hash: Named,
+    options: Result<Query<Options>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let Path(hash) = hash?;
+    let bytes = if options?.layer && is_worker(&service, &caller, &headers).await? {
+        service.blobs.renew(&hash).await?
+    } else {
+        service.renew_blob(&caller.grant.tenant, &hash).await?
+    };
+    Ok(answer(ANY_BYTES, bytes.ok_or(ServiceError::NotFound("blob"))?, Body::empty()))
+}
+
+fn answer(media_type: &str, bytes: u64, body: Body) -> Response {
+    ([(CONTENT_TYPE, media_type.to_owned()), (CONTENT_LENGTH, bytes.to_string())], body).into_response()
+}
+
+/// 201 once the blob is stored, 200 if the tenant had it before, 422 if its content has another hash.
+pub(crate) async fn put(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    hash: Named,
+    options: Result<Query<Options>, QueryRejection>,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let (Path(hash), Query(Options { layer, made_by, .. })) = (hash?, options?);
+    service.live.as_ref().ok_or(ServiceError::ReadOnly)?;
+    let is_of_worker = (layer || made_by.is_some()) && is_worker(&service, &caller, &headers).await?;
+    if layer && is_of_worker {
+        service.blobs.check_room_for_layer(body.size_hint().lower()).await?;
+        let is_new = service.blobs.put(&hash, BlobKind::Layer, body.into_data_stream()).await?;
+        return Ok(if is_new { StatusCode::CREATED } else { StatusCode::OK });
+    }
+    let tenant = made_by.as_ref().filter(|_| is_of_worker).unwrap_or(&caller.grant.tenant);
+    if service.renew_blob(tenant, &hash).await?.is_some() {
+        return Ok(StatusCode::OK);
+    }
+    let limit = if is_of_worker { None } else { service.limit_of(&caller).await };
+    service.receive(limit, Some(&hash), BlobKind::Source, body_limit::incoming(body)).await?;
+    Ok(service.give_blob(tenant, &hash).await.map(|()| StatusCode::CREATED)?)
+}
+
+/// 201 once the layer is stored, under the hash of what arrived. `Location` has that name.
+pub(crate) async fn post_layer(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    service.live.as_ref().ok_or(ServiceError::ReadOnly)?;
+    let pass = service.require_pass(worker_pass(&headers)).await?;
+    let hash = service.receive(None, None, BlobKind::Layer, body_limit::incoming(body)).await?;
+    if pass.is_none() {
+        // A released worker checks its upload with a plain HEAD.
+        service.give_blob(&caller.grant.tenant, &hash).await?;
+    }
+    Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/blobs/{hash}"))]).into_response())
+}
+
+/// 201 once it is stored. What is in it shows when a pipeline file names it.
+pub(crate) async fn post_archive(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> Result<(StatusCode, Json<NewArchive>), ApiError> {
+    service.live.as_ref().ok_or(ServiceError::ReadOnly)?;
+    let archive =
+        service.receive(service.limit_of(&caller).await, None, BlobKind::Source, body_limit::incoming(body)).await?;
+    service.give_blob(&caller.grant.tenant, &archive).await?;
+    Ok((StatusCode::CREATED, Json(NewArchive { archive })))
+}
+
+async fn is_worker(service: &Service, caller: &Caller, headers: &HeaderMap) -> Result<bool, ApiError> {
+    Ok(caller.grant.allows(Scope::Worker) && service.require_pass(worker_pass(headers)).await.map(|_| true)?)
+}

@@ -1,0 +1,44 @@
+//! Health and metrics.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use longshore_http::ApiError;
+use longshore_service::{Service, ServiceError};
+use metrics_exporter_prometheus::PrometheusHandle;
+use serde_json::json;
+
+/// The process is up.
+pub(crate) async fn healthz() -> &'static str {
+    "ok\n"
+}
+
+/// 200 if runs can be submitted and executed: the broker and the store answer, and this coordinator leads or knows the
+/// leader. 503 says what is missing.
+pub(crate) async fn readyz(State(service): State<Arc<Service>>) -> Response {
+    let store = service.store.leader().await.is_ok();
+    let (leading, broker) =
+        service.live.as_ref().map_or((false, false), |live| (*live.leading.borrow(), (live.broker_connected)()));
+    let leader = leading || service.other_leader().await.is_some();
+    let ready = leader && broker && store;
+    let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let what = json!({ "ready": ready, "leading": leading, "leader": leader, "broker": broker, "store": store });
+    (status, Json(what)).into_response()
+}
+
+/// For Prometheus.
+pub(crate) async fn metrics(
+    State(service): State<Arc<Service>>,
+    State(metrics): State<Option<PrometheusHandle>>,
+) -> Result<Response, ApiError> {
+    let metrics = metrics.ok_or(ServiceError::NotFound("page: this process records no metrics"))?;
+    // Not by the writer: a standby has none.
+    let connected = service.live.as_ref().is_some_and(|live| (live.broker_connected)());
+    metrics::gauge!("longshore_broker_connected").set(u8::from(connected));
+    // Prometheus reads the format's version from the content type.
+    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4")], metrics.render()).into_response())
+}

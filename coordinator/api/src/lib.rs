@@ -1,0 +1,94 @@
+//! The HTTP API: JSON, errors as [`types::Problem`], streams as server-sent events, logs also as they are stored.
+//!
+//! [`routes`] is the list of all routes, each with its scope and its handler. The router and the [`openapi`] document
+//! are both made from it. A request passes [`auth`] (who is it?), [`forward`] (is it for the leader?), the check of its
+//! scope, [`warnings`], and then its handler.
+//!
+//! A token sees the runs and blobs of its tenant; those of others are `not_found`. Workers and metrics are the whole
+//! fleet's. [`visitors`] have no token, and see only repositories.
+//!
+//! Leader and standbys answer reads from the store. Writes need the leader's driver.
+
+mod audit;
+mod blobs;
+mod cleanup;
+mod debug;
+mod events;
+mod excerpts;
+mod health;
+mod logs;
+pub mod openapi;
+mod outputs;
+mod page_query;
+mod passes;
+mod pipelines;
+mod policy;
+mod repeat;
+mod reports;
+mod repositories;
+mod results;
+mod retry;
+mod route;
+mod routes;
+mod runs;
+mod schemas;
+mod secrets;
+mod state;
+mod steps;
+mod submit;
+mod tokens;
+mod warnings;
+mod webhooks;
+mod workers;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::middleware::{from_fn_with_state, map_response};
+use longshore_http::auth::{authenticate, check_scopes};
+use longshore_http::forwarder::Forwarder;
+use longshore_http::{ApiError, body_limit, forward, origin};
+use longshore_repositories::Repositories;
+use longshore_service::Service;
+use metrics_exporter_prometheus::PrometheusHandle;
+
+use self::debug::relay::Sessions;
+use self::state::ApiState;
+
+/// Every route. The state is shared, because each request clones it once for each layer and handler.
+pub fn router(
+    service: Arc<Service>,
+    repositories: Arc<Repositories>,
+    forwarder: Option<Forwarder>,
+    metrics: Option<PrometheusHandle>,
+) -> Router {
+    let (mut open, mut guarded) = (Router::new(), Router::new());
+    for route in routes::all() {
+        if route.scopes.is_empty() {
+            open = open.route(route.path, route.handler);
+        } else {
+            let check = from_fn_with_state(route.scopes, check_scopes);
+            let warn = from_fn_with_state(warnings::KnownParameters::of(route.queries), warnings::collect);
+            let handler = match route.body_bytes_max {
+                Some(bytes_max) => route.handler.route_layer(from_fn_with_state(bytes_max, body_limit::read)),
+                None => route.handler,
+            };
+            guarded = guarded.route(route.path, handler.route_layer((check, warn)));
+        }
+    }
+    let open = open.route_layer(from_fn_with_state(forwarder.clone(), forward::forward));
+    let guarded = guarded
+        .method_not_allowed_fallback(async || ApiError::MethodNotAllowed)
+        .layer(from_fn_with_state(forwarder, forward::forward))
+        .layer(from_fn_with_state(Arc::clone(&service), authenticate))
+        // Each route has its own.
+        .layer(DefaultBodyLimit::disable());
+    guarded.merge(open).route_layer(map_response(origin::protect)).with_state(ApiState {
+        service,
+        repositories,
+        metrics,
+        sessions: Sessions::default(),
+        followers: Arc::default(),
+    })
+}

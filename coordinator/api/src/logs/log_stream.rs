@@ -1,0 +1,244 @@
+//! Follows logs until nothing more can come: line by line, or in parts.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_core::view::{AttemptView, RebuildView, StepPhase, StepView};
+use longshore_driver::feed::{Feed, Partial};
+use longshore_pipeline::RowId;
+use longshore_protocol::output::Stream;
+use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
+use longshore_service::runs::wake::Wake;
+use longshore_storage::logs::chunks::ChunkError;
+use longshore_storage::logs::reader::{LogReader, Position};
+use longshore_storage::store::log_rows::Selection;
+use longshore_storage::store::{Store, StoreError};
+use longshore_wire::logs::event::PartialLine;
+use longshore_wire::logs::parts::LogPart;
+use tokio::time::Instant;
+
+use super::audience::{Audience, Audiences, Page};
+
+/// Silence after which a client gets a sign that the connection is alive.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+/// What a stream consists of: events or parts.
+pub(super) trait Item: Clone + Send + Sync {
+    /// The last item.
+    fn end() -> Self;
+
+    /// Keeps the connection alive.
+    fn keep_alive() -> Self;
+
+    /// The beginning of a line that has not ended.
+    fn partial(line: PartialLine) -> Self;
+
+    /// The next items, each with the position after it.
+    fn next_page(reader: &mut LogReader) -> impl Future<Output = Result<Vec<(Position, Self)>, ChunkError>> + Send;
+}
+
+impl Item for LogPart {
+    fn end() -> Self {
+        Self::End
+    }
+
+    fn keep_alive() -> Self {
+        Self::Idle
+    }
+
+    fn partial(line: PartialLine) -> Self {
+        Self::Partial(line)
+    }
+
+    async fn next_page(reader: &mut LogReader) -> Result<Vec<(Position, Self)>, ChunkError> {
+        reader.next_parts().await
+    }
+}
+
+/// The logs of a stream, and whether they can still grow.
+pub(super) struct Followed {
+    pub(super) store: Arc<dyn Store>,
+    pub(super) selection: Selection,
+    /// The name of the only step or rebuild, if one was asked for.
+    pub(super) step: Option<StepName>,
+}
+
+impl Followed {
+    async fn is_complete(&self) -> Result<bool, ChunkError> {
+        let run = self.selection.run;
+        if self.store.summary(run).await?.is_none_or(|(summary, done)| done || summary.detached) {
+            return Ok(true);
+        }
+        let Some(step) = &self.step else { return Ok(false) };
+        let Some(log) = find_log(&*self.store, run, step).await? else { return Ok(true) };
+        let closed = match self.selection.attempt {
+            Some(wanted) => log.attempts.iter().any(|attempt| attempt.attempt == wanted && attempt.log_closed),
+            None => log.phase == StepPhase::Settled && log.attempts.iter().all(|attempt| attempt.log_closed),
+        };
+        Ok(closed)
+    }
+}
+
+/// The log of a step or rebuild.
+pub(super) struct NamedLog {
+    pub(super) execution: ExecutionId,
+    pub(super) phase: StepPhase,
+    pub(super) attempts: Vec<AttemptView>,
+    /// It stands for rows, which have the logs.
+    pub(super) has_rows: bool,
+}
+
+/// Finds a log by the name of its step, or of its rebuild, such as `build~1` (P20).
+pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> Result<Option<NamedLog>, StoreError> {
+    if let Some(view) = store.step(run, name).await? {
+        let StepView { execution, phase, attempts, rows, .. } = view;
+        return Ok(Some(NamedLog { execution, phase, attempts, has_rows: rows.is_some() }));
+    }
+    let Some((of, _)) = name.as_str().rsplit_once('~') else { return Ok(None) };
+    let Some(view) = store.step(run, &of.into()).await? else { return Ok(None) };
+    let rebuild = view.rebuilds.into_iter().find(|rebuild| rebuild.name == *name);
+    Ok(rebuild.map(|RebuildView { execution, phase, attempts, .. }| NamedLog {
+        execution,
+        phase,
+        attempts,
+        has_rows: false,
+    }))
+}
+
+/// Unfinished lines, and how much of each the client has.
+pub(super) struct Partials {
+    feed: Arc<Feed>,
+    /// The selected logs whose names look like those of rows. All others with such a name are left out.
+    like_rows: BTreeSet<StepName>,
+    /// Offset and length of the last partial line of each stream.
+    sent: BTreeMap<(ExecutionId, Attempt, Stream), (u64, usize)>,
+}
+
+impl Partials {
+    /// Those of these steps, and of whatever else is not a row.
+    pub(super) fn of(feed: Arc<Feed>, steps: impl Iterator<Item = StepName>) -> Self {
+        let like_rows = steps.filter(|step| RowId::of_name(step.as_str()).is_some()).collect();
+        Self { feed, like_rows, sent: BTreeMap::new() }
+    }
+
+    /// Those lines that are longer than what the client has.
+    fn new_ones(&mut self, partials: Vec<Partial>) -> impl Iterator<Item = PartialLine> {
+        partials.into_iter().filter_map(|Partial { execution, offset, line }| {
+            if RowId::of_name(line.step.as_str()).is_some() && !self.like_rows.contains(&line.step) {
+                return None;
+            }
+            let sent = self.sent.entry((execution, line.attempt, line.stream)).or_default();
+            let now = (offset, line.data.0.len());
+            let is_new = now.0 != sent.0 || now.1 > sent.1;
+            if is_new {
+                *sent = now;
+            }
+            is_new.then_some(line)
+        })
+    }
+}
+
+/// Logs as they are, and as they grow.
+pub(super) struct LogStream<T> {
+    reader: LogReader,
+    wake: Option<Wake>,
+    partials: Option<Partials>,
+    followed: Followed,
+    audience: Arc<Audience<T>>,
+    /// Every change before this time is one that `wake` has reported.
+    woken: Instant,
+    last: Position,
+    last_sent: Instant,
+    next: VecDeque<(Position, T)>,
+    over: bool,
+}
+
+impl<T: Item> LogStream<T> {
+    /// Without `wake`, it ends with what exists now. Without `partials`, it has only lines that have ended.
+    pub(super) fn new(
+        reader: LogReader,
+        wake: Option<Wake>,
+        partials: Option<Partials>,
+        followed: Followed,
+        audiences: &Audiences<T>,
+    ) -> Self {
+        let (last, now) = (reader.position(), Instant::now());
+        let audience =
+            if wake.is_some() { audiences.join(&followed.selection, partials.is_some()) } else { Audience::new() };
+        Self {
+            reader,
+            wake,
+            partials,
+            followed,
+            audience,
+            woken: now,
+            last,
+            last_sent: now,
+            next: VecDeque::new(),
+            over: false,
+        }
+    }
+
+    /// Waits for the next item. `None` at the end.
+    pub(super) async fn next(&mut self) -> Option<(Position, T)> {
+        loop {
+            if let Some(next) = self.ready() {
+                return Some(next);
+            }
+            if self.over {
+                return None;
+            }
+            if let Err(error) = self.read().await {
+                // The status is sent already. So the stream ends, and the client connects again.
+                tracing::warn!(%error, run = %self.followed.selection.run, "a stream of logs ended early");
+                return None;
+            }
+        }
+    }
+
+    /// The next item, if it was read already.
+    pub(super) fn ready(&mut self) -> Option<(Position, T)> {
+        let (position, item) = self.next.pop_front()?;
+        (self.last, self.last_sent) = (position, Instant::now());
+        Some((position, item))
+    }
+
+    /// Reads the next page, or waits for a change.
+    async fn read(&mut self) -> Result<(), ChunkError> {
+        let after = self.reader.position();
+        let read = async {
+            // Checked before the lines are read: a log that is complete now can have no line that this page misses.
+            let is_complete = self.wake.is_none() || self.followed.is_complete().await?;
+            // Likewise: if the page is empty, everything before the unfinished lines was sent, and nothing of them.
+            let partials = self.partials.as_ref().map(|partials| partials.feed.partials(&self.followed.selection));
+            let items = T::next_page(&mut self.reader).await?;
+            Ok::<_, ChunkError>(Page { items, is_complete, partials: partials.unwrap_or_default() })
+        };
+        let Page { items, is_complete, partials } =
+            Arc::unwrap_or_clone(self.audience.page(after, self.woken, read).await?);
+        if let Some((position, _)) = items.last() {
+            self.reader.seek(*position);
+            self.next = items.into();
+            return Ok(());
+        }
+        if is_complete {
+            self.next.push_back((self.last, T::end()));
+            self.over = true;
+            return Ok(());
+        }
+        if let Some(sent) = &mut self.partials {
+            self.next.extend(sent.new_ones(partials).map(|line| (self.last, T::partial(line))));
+        }
+        if self.next.is_empty()
+            && let Some(wake) = &mut self.wake
+        {
+            if let Ok(running) = tokio::time::timeout_at(self.last_sent + KEEP_ALIVE, wake.wait()).await {
+                (self.over, self.woken) = (!running, self.audience.turn().await);
+            } else {
+                self.next.push_back((self.last, T::keep_alive()));
+            }
+        }
+        Ok(())
+    }
+}

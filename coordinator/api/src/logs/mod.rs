@@ -1,0 +1,206 @@
+//! Logs: raw bytes, lines as server-sent events, or [`parts`] as they are stored. A client can resume the last two
+//! exactly.
+
+pub(crate) mod audience;
+pub(crate) mod log_events;
+pub(crate) mod log_lines;
+mod log_stream;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::HeaderMap;
+use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::stream;
+use longshore_http::ApiError;
+use longshore_protocol::{Attempt, RunId, StepName};
+use longshore_service::caller::Caller;
+use longshore_service::runs::find::FoundRun;
+use longshore_service::runs::steps::known_name;
+use longshore_service::{Service, ServiceError};
+use longshore_storage::logs::reader::{LogReader, Position};
+use longshore_storage::store::StoreError;
+use longshore_storage::store::log_rows::Selection;
+use longshore_wire::logs::parts::{self, LogPart};
+use longshore_wire::logs::text::Text;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use self::log_events::Events;
+use self::log_stream::{Followed, LogStream, Partials, find_log};
+use crate::events::last_event_id;
+use crate::state::LogFollowers;
+
+/// About how many raw bytes are sent at once.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// Which lines the client wants.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+pub(crate) struct Wanted {
+    /// Lines of this step, rebuild or row (`solve#17`). Without it, of all steps, and of no row.
+    step: Option<StepName>,
+    /// Lines of this attempt of the step. Without it, of all attempts.
+    attempt: Option<Attempt>,
+    /// From this line on, counted from 1. Needs `step`; without `attempt`, it means the newest one.
+    from: Option<u64>,
+    /// Only the last lines that exist now.
+    tail: Option<u64>,
+    /// Also lines that come later.
+    #[serde(default)]
+    follow: bool,
+    /// Also the beginning of lines that have not ended. Needs `follow`.
+    #[serde(default)]
+    partial: bool,
+}
+
+/// Answers with [`parts`] or SSE if the client accepts one of them, else with `text/plain`.
+pub(crate) async fn logs(
+    State(service): State<Arc<Service>>,
+    State(followers): State<Arc<LogFollowers>>,
+    Extension(caller): Extension<Caller>,
+    run: Result<Path<RunId>, PathRejection>,
+    wanted: Result<Query<Wanted>, QueryRejection>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let (Path(run), Query(mut wanted)) = (run?, wanted?);
+    let found = service.run_of(&caller, run).await?;
+    if let Some(step) = wanted.step.take() {
+        wanted.step = Some(known_name(&*found.store, run, step).await?);
+    }
+    // Created before the first look at the store, so that no change in between is missed.
+    let wake = if wanted.follow { service.wake(&found) } else { None };
+    let live = service.live.as_ref().filter(|_| wanted.follow && wanted.partial);
+    let steps = match &wanted.step {
+        None if live.is_some() => found.view().await?.steps.into_iter().map(|step| step.step).collect(),
+        step => Vec::from_iter(step.clone()),
+    };
+    let partials = live.map(|live| Partials::of(Arc::clone(&live.feed), steps.into_iter()));
+    let (reader, selection) = reader(&service, &found, &wanted, last_event_id(&headers)?).await?;
+    let one_step = wanted.step.is_some();
+    let followed = Followed { store: found.store.clone(), selection, step: wanted.step };
+    let accepted = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    Ok(if accepted.contains(parts::MEDIA_TYPE) {
+        as_parts(LogStream::new(reader, wake, partials, followed, &followers.parts))
+    } else if accepted.contains("text/event-stream") {
+        as_events(LogStream::new(reader, wake, partials, followed, &followers.events))
+    } else {
+        as_text(LogStream::new(reader, wake, partials, followed, &followers.parts), run, one_step)
+    })
+}
+
+/// A reader at the wanted position, and the logs that it reads.
+async fn reader(
+    service: &Service,
+    found: &FoundRun,
+    wanted: &Wanted,
+    seen: Option<Position>,
+) -> Result<(LogReader, Selection), ApiError> {
+    let run = found.summary.run;
+    let mut selection = Selection { run, execution: None, attempt: wanted.attempt };
+    let mut newest = Attempt::FIRST;
+    match &wanted.step {
+        Some(step) => {
+            let log = find_log(&*found.store, run, step).await?.ok_or(ServiceError::NotFound("step"))?;
+            if log.has_rows {
+                let why = format!("`{step}` has a log for each of its rows: name one, such as `{step}#1`");
+                return Err(ServiceError::BadRequest(why).into());
+            }
+            selection.execution = Some(log.execution);
+            newest = log.attempts.last().map_or(newest, |attempt| attempt.attempt);
+        }
+        None if wanted.attempt.is_some() || wanted.from.is_some() => {
+            return Err(ServiceError::BadRequest("`attempt` and `from` need a `step`".to_owned()).into());
+        }
+        None => {}
+    }
+    if let (Some(_), None) = (wanted.from, wanted.attempt) {
+        selection.attempt = Some(newest);
+    }
+    let reader = LogReader::new(found.store.clone(), service.chunks.clone(), selection.clone());
+    let reader = match (seen, wanted.from, wanted.tail, selection.execution, selection.attempt) {
+        // A client that was cut off repeats its query. So its last position comes before `from` and `tail`.
+        (Some(seen), ..) => reader.after(seen),
+        (None, Some(_), Some(_), ..) => {
+            return Err(ServiceError::BadRequest("use either `from` or `tail`, not both".to_owned()).into());
+        }
+        (None, Some(n), None, Some(execution), Some(attempt)) => reader.from_line(execution, attempt, n.max(1)).await?,
+        (None, None, Some(tail), ..) => reader.tail(tail).await?,
+        _ => reader,
+    };
+    Ok((reader, selection))
+}
+
+fn as_parts(log: LogStream<LogPart>) -> Response {
+    let parts = stream::unfold(log, async |mut log| {
+        let (position, part) = log.next().await?;
+        Some((Ok::<_, Infallible>(parts::encode(&position.to_string(), &part)), log))
+    });
+    ([(CONTENT_TYPE, parts::MEDIA_TYPE)], Body::from_stream(parts)).into_response()
+}
+
+fn as_events(log: LogStream<Events>) -> Response {
+    let events = stream::unfold(log, async |mut log| {
+        let (position, events) = log.next().await?;
+        Some((Ok::<_, Infallible>(events.into_bytes(position)), log))
+    });
+    ([(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-cache")], Body::from_stream(events)).into_response()
+}
+
+fn as_text(log: LogStream<LogPart>, run: RunId, one_step: bool) -> Response {
+    let pieces = stream::unfold((log, Text::default()), move |(mut log, mut text)| async move {
+        match next_piece(&mut log, &mut text, one_step).await? {
+            Ok(piece) => Some((Ok::<_, Infallible>(Bytes::from(piece)), (log, text))),
+            Err(error) => {
+                // The status is sent already, so the stream can only end.
+                tracing::warn!(%error, %run, "a stream of logs ended early");
+                None
+            }
+        }
+    });
+    ([(CONTENT_TYPE, "text/plain; charset=utf-8")], Body::from_stream(pieces)).into_response()
+}
+
+/// Waits for text, and adds what is ready: a frame for each line would take most of the time.
+async fn next_piece(
+    log: &mut LogStream<LogPart>,
+    text: &mut Text,
+    one_step: bool,
+) -> Option<Result<Vec<u8>, StoreError>> {
+    let mut piece = Vec::new();
+    while piece.is_empty() {
+        let mut next = Some(log.next().await?);
+        while let Some((_, part)) = next {
+            if let Err(error) = write_part(&part, one_step, text, &mut piece) {
+                return Some(Err(error));
+            }
+            next = if piece.len() < PIECE_BYTES { log.ready() } else { None };
+        }
+    }
+    text.cut(&mut piece);
+    Some(Ok(piece))
+}
+
+/// Writes a part as plain text: with the step's name before each line, unless there is only one step.
+fn write_part(part: &LogPart, one_step: bool, text: &mut Text, out: &mut Vec<u8>) -> Result<(), StoreError> {
+    let prefix = |step: &StepName| if one_step { None } else { Some(format!("{step} | ")) };
+    match part {
+        LogPart::Lines(lines) => {
+            text.lines((&lines.step, lines.attempt), &lines.runs()?, prefix(&lines.step).as_deref(), out);
+        }
+        LogPart::Partial(line) => text.partial(line, prefix(&line.step).as_deref(), out),
+        LogPart::Gap { step, text: words, .. } => {
+            text.own_line(out);
+            out.extend_from_slice(prefix(step).unwrap_or_default().as_bytes());
+            out.extend_from_slice(words.as_bytes());
+            out.push(b'\n');
+        }
+        LogPart::End | LogPart::Idle => {}
+    }
+    Ok(())
+}

@@ -1,0 +1,44 @@
+//! Takes a pipeline file as its author wrote it, and plans it here. The planner sees only the archive that came with it.
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::rejection::{BytesRejection, QueryRejection};
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
+use longshore_http::ApiError;
+use longshore_pipeline::FILE_BYTES_MAX;
+use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
+use longshore_service::caller::Caller;
+use longshore_service::submit::Ticket;
+use longshore_service::submit::file::{Lists, Options, PipelineFile};
+use longshore_service::warnings::Warnings;
+use longshore_service::{Service, ServiceError};
+use longshore_wire::runs::SubmittedRun;
+
+use crate::submit::{answer, idempotency_key};
+
+/// UTF-16 takes twice the bytes, and has a mark.
+pub(crate) const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
+
+/// As [`submit`](crate::submit::submit).
+pub(crate) async fn submit(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    Extension(warnings): Extension<Warnings>,
+    options: Result<Query<Options>, QueryRejection>,
+    pairs: Result<Query<Vec<(String, String)>>, QueryRejection>,
+    headers: HeaderMap,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<(StatusCode, Json<SubmittedRun>), ApiError> {
+    let (Query(mut options), Query(pairs)) = (options?, pairs?);
+    let all = |wanted: &str| pairs.iter().filter(|(name, _)| name == wanted).map(|(_, value)| value.clone()).collect();
+    let lists = Lists { parameter: all("parameter"), label: all("label") };
+    let unreadable = |error| ServiceError::BadRequest(format!("the file cannot be read: {error}; {SAVE_AS_UTF8}"));
+    let text = decode(body?.into()).map_err(unreadable)?;
+    // With an `Idempotency-Key`, a repeat may have another id.
+    let ticket = Ticket::of(caller, options.run.take(), idempotency_key(&headers))?;
+    let taken = service.submit_file(ticket, PipelineFile { text, options, lists }, &warnings).await?;
+    Ok(answer(taken, &warnings))
+}

@@ -1,0 +1,38 @@
+//! Reopens a settled run.
+
+use std::sync::Arc;
+
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use longshore_core::view::RunSummary;
+use longshore_http::ApiError;
+use longshore_protocol::RunId;
+use longshore_service::Service;
+use longshore_service::caller::Caller;
+use longshore_wire::runs::RetryRequest;
+
+use crate::warnings::Lenient;
+
+/// 202: the steps that did not pass run again. 409: `run_open` or `nothing_to_retry`.
+pub(crate) async fn retry(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    run: Result<Path<RunId>, PathRejection>,
+    request: Result<Lenient<RetryRequest>, ApiError>,
+) -> Result<(StatusCode, Json<RunSummary>), ApiError> {
+    let (Path(run), Lenient(RetryRequest { only })) = (run?, request?);
+    Ok((StatusCode::ACCEPTED, Json(service.retry(&caller, run, only, None).await?)))
+}
+
+/// The same for some steps, and those that wait for them.
+pub(crate) async fn retry_steps(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, String)>, PathRejection>,
+    request: Result<Lenient<RetryRequest>, ApiError>,
+) -> Result<(StatusCode, Json<RunSummary>), ApiError> {
+    let (Path((run, typed)), Lenient(RetryRequest { only })) = (path?, request?);
+    Ok((StatusCode::ACCEPTED, Json(service.retry(&caller, run, only, Some(&typed)).await?)))
+}

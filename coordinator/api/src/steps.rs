@@ -1,0 +1,78 @@
+//! Single steps of a run: get, cancel and approve them, explain why one is in its state, download its summary.
+
+use std::sync::Arc;
+
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use longshore_core::view::StepView;
+use longshore_core::why::Why;
+use longshore_http::ApiError;
+use longshore_protocol::{RunId, StepName};
+use longshore_service::caller::Caller;
+use longshore_service::runs::steps::{step_definition, step_of};
+use longshore_service::{Service, ServiceError};
+use longshore_wire::runs::{StepDefinition, StepList};
+
+/// 202: cancelling. A claimed attempt ends when its worker reports it (P11). A settled step stays as it is.
+pub(crate) async fn cancel(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, String)>, PathRejection>,
+) -> Result<(StatusCode, Json<StepList>), ApiError> {
+    let Path((run, typed)) = path?;
+    Ok((StatusCode::ACCEPTED, Json(StepList { steps: service.cancel_steps(&caller, run, &typed).await? })))
+}
+
+/// 202: they may run. 409 if none of them waits for that, or if a newer commit has had the approval.
+pub(crate) async fn approve(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, String)>, PathRejection>,
+) -> Result<(StatusCode, Json<StepList>), ApiError> {
+    let Path((run, typed)) = path?;
+    Ok((StatusCode::ACCEPTED, Json(StepList { steps: service.approve_steps(&caller, run, &typed).await? })))
+}
+
+pub(crate) async fn definition(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, StepName)>, PathRejection>,
+) -> Result<Json<StepDefinition>, ApiError> {
+    let Path((run, step)) = path?;
+    let found = service.run_of(&caller, run).await?;
+    let definition = step_definition(&found, &caller, &step_of(&found, step).await?.0).await?;
+    definition.map(Json).ok_or(ServiceError::NotFound("step").into())
+}
+
+pub(crate) async fn show(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, StepName)>, PathRejection>,
+) -> Result<Json<StepView>, ApiError> {
+    let Path((run, step)) = path?;
+    Ok(Json(step_of(&service.run_of(&caller, run).await?, step).await?.1))
+}
+
+pub(crate) async fn why(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, StepName)>, PathRejection>,
+) -> Result<Json<Why>, ApiError> {
+    let Path((run, step)) = path?;
+    Ok(Json(service.explain(&service.run_of(&caller, run).await?, step).await?.1))
+}
+
+pub(crate) async fn summary(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, StepName)>, PathRejection>,
+) -> Result<Response, ApiError> {
+    let Path((run, step)) = path?;
+    let (_, view) = step_of(&service.run_of(&caller, run).await?, step).await?;
+    let markdown = service.summary_of(&view).await?.ok_or(ServiceError::NotFound("summary"))?;
+    Ok(([(CONTENT_TYPE, "text/markdown; charset=utf-8")], markdown).into_response())
+}

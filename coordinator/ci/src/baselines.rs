@@ -1,0 +1,96 @@
+//! Finds the earlier runs with which `paths` compares a commit.
+
+use std::cmp::Reverse;
+
+use longshore_core::journal::Entry;
+use longshore_core::view::{RunOutcome, RunSummary};
+use longshore_pipeline::{Baseline, EventName, Patterns};
+use longshore_storage::store::runs::RunFilter;
+use longshore_wire::repositories::labels::{self, BRANCH, COMMIT, EVENT, FILE, PULL_REQUEST, REPOSITORY};
+use longshore_wire::repositories::trigger::Trigger;
+
+use crate::problem::Problem;
+use crate::rules::evidence::passed_steps;
+use crate::watcher::Watcher;
+
+/// Runs that one search reads. Repeats of older commits may stand before the newest event's run.
+const LISTED: u32 = 10;
+
+/// Runs that one search keeps. Each costs a diff, and one too few only makes a step run that could have been skipped.
+const KEPT: usize = 2;
+
+impl Watcher<'_> {
+    /// The last runs of the trigger's own ref; then those of the commit at which it left its base, those of the base, and
+    /// for a file that runs on no branch those of other pull requests. A stranger's run proves nothing to others.
+    pub(crate) async fn baselines(&self, trigger: &Trigger, file: &str) -> Result<Vec<Baseline>, Problem> {
+        let mut runs = self.runs_of_ref(trigger, file).await?;
+        let base = trigger.pull.as_ref().map_or(&self.overview.default_branch, |pull| &pull.base);
+        if trigger.branch() != Some(base) {
+            let tenant = Some(self.repository.tenant.clone());
+            let fork_point = self.upstream.merge_base(&format!("refs/heads/{base}"), &trigger.commit).await?;
+            let pushed = [(EVENT, EventName::Push.word()), (BRANCH, base)];
+            if let Some(commit) = &fork_point {
+                runs.extend(self.last_runs(file, tenant.clone(), &[(COMMIT, commit), pushed[0], pushed[1]]).await?);
+            }
+            runs.extend(self.last_runs(file, tenant.clone(), &pushed).await?);
+            if trigger.pull.is_some() {
+                runs.extend(self.last_runs(file, tenant, &[(EVENT, EventName::PullRequest.word())]).await?);
+            }
+        }
+        let mut baselines = Vec::new();
+        for (_, run) in runs.iter().enumerate().filter(|(index, run)| !runs[..*index].contains(run)) {
+            baselines.extend(self.baseline(run, &trigger.commit).await?);
+        }
+        Ok(baselines)
+    }
+
+    /// Whether the file's last run on the trigger's branch, or else on the default branch, leaves the files under
+    /// `paths` in doubt: it has not passed, or they have changed since. A file that has never run raises no doubt.
+    pub(crate) async fn is_in_doubt(&self, trigger: &Trigger, file: &str, paths: &Patterns) -> Result<bool, Problem> {
+        let mut runs = self.runs_of_ref(trigger, file).await?;
+        if runs.is_empty() {
+            let pushed = [(EVENT, EventName::Push.word()), (BRANCH, &self.overview.default_branch)];
+            runs = self.last_runs(file, None, &pushed).await?;
+        }
+        let Some(last) = runs.first() else { return Ok(false) };
+        let Some(commit) = last.labels.get(COMMIT).filter(|_| last.outcome == Some(RunOutcome::Passed)) else {
+            return Ok(true);
+        };
+        let changed = self.upstream.changed(&format!("{commit}..{}", trigger.commit)).await?;
+        Ok(changed.is_none_or(|changed| changed.iter().any(|path| paths.matches(path))))
+    }
+
+    async fn runs_of_ref(&self, trigger: &Trigger, file: &str) -> Result<Vec<RunSummary>, Problem> {
+        let number = trigger.pull.as_ref().map(|pull| pull.number.to_string());
+        let mut labels = vec![(BRANCH, trigger.branch().unwrap_or_default()), (EVENT, trigger.event.word())];
+        labels.extend(number.as_deref().map(|number| (PULL_REQUEST, number)));
+        self.last_runs(file, None, &labels).await
+    }
+
+    /// The newest event's run comes first.
+    async fn last_runs(
+        &self,
+        file: &str,
+        tenant: Option<String>,
+        labels: &[(&str, &str)],
+    ) -> Result<Vec<RunSummary>, Problem> {
+        let labels = labels.iter().copied().chain([(REPOSITORY, self.repository.label()), (FILE, file)]);
+        let filter = RunFilter { tenant, ..RunFilter::labelled(labels) };
+        let mut runs = self.service.store.list_runs(&filter, LISTED).await?;
+        runs.sort_by_key(|run| Reverse(labels::order_of(run)));
+        runs.truncate(KEPT);
+        Ok(runs)
+    }
+
+    /// `None` if the run or its commit is gone.
+    async fn baseline(&self, run: &RunSummary, new: &str) -> Result<Option<Baseline>, Problem> {
+        // Before format 12, a step could pass with the sources of another commit.
+        let Some(commit) = run.labels.get(COMMIT).filter(|_| labels::order_of(run) > 0) else { return Ok(None) };
+        let Some(changed) = self.upstream.changed(&format!("{commit}..{new}")).await? else { return Ok(None) };
+        let Some(Entry::Submitted { pipeline, .. }) = self.service.store.first_entry(run.run).await? else {
+            return Ok(None);
+        };
+        let Some(state) = self.service.store.run(run.run).await? else { return Ok(None) };
+        Ok(Some(Baseline { commit: commit.clone(), changed, passed: passed_steps(&pipeline, &state.view) }))
+    }
+}

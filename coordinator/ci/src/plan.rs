@@ -1,0 +1,185 @@
+//! Plans the files of a trigger in a checkout of its commit, and submits them. What a run may do follows from its trigger,
+//! never from its file.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use longshore_documents::repositories::scope::{check_unscoped, scope_caches, scoped};
+use longshore_inputs::sources::{Archive, Uploaded};
+use longshore_pipeline::{Event, Git, Pipeline, Submission, Triggers, parse_for};
+use longshore_protocol::BlobHash;
+use longshore_protocol::process::blocking;
+use longshore_repositories::git::{CheckedOut, GitError};
+use longshore_service::ServiceError;
+use longshore_service::caller::Caller;
+use longshore_service::submit::Ticket;
+use longshore_storage::store::documents::Kind;
+use longshore_wire::repositories::secret_rule::SecretRule;
+use longshore_wire::repositories::trigger::Trigger;
+
+use crate::files::File;
+use crate::problem::Problem;
+use crate::rules::event::FileResult;
+use crate::watcher::Watcher;
+
+/// Each is a request to the forge, twice.
+const STEP_STATUSES_MAX: usize = 100;
+
+/// The checkout that an event's last file has used. The next file uses it too if it wants the same.
+struct Checkout {
+    submodules: bool,
+    history: bool,
+    files: CheckedOut,
+}
+
+impl Watcher<'_> {
+    /// What has come of each file. After an error, a repeat submits only those that have no run yet.
+    pub(crate) async fn submit_all(
+        &self,
+        trigger: &Trigger,
+        event: &Event,
+        files: Vec<File>,
+    ) -> Result<Vec<(String, FileResult)>, Problem> {
+        let (mut all, mut checkout) = (Vec::new(), None);
+        let tenant = if trigger.is_fork() { self.repository.fork_tenant() } else { self.repository.tenant.clone() };
+        for file in files {
+            let run = trigger.run_of(&self.repository.id, &file.name);
+            let ticket = Ticket { by: Caller::acting_for(&tenant), tenant: tenant.clone(), run, key: None };
+            let result = match &file.triggers {
+                _ if self.service.store.submitted(run).await?.is_some() => {
+                    FileResult::Submitted { warnings: Vec::new() }
+                }
+                Ok(Some(on)) => {
+                    let submitted = self.submit(ticket, (trigger, event), (&file, on), &mut checkout).await;
+                    submitted.or_else(|problem| for_author(problem, &file))?
+                }
+                Ok(None) => continue,
+                Err(errors) => FileResult::Broken(errors.clone()),
+            };
+            all.push((file.name, result));
+        }
+        Ok(all)
+    }
+
+    async fn submit(
+        &self,
+        ticket: Ticket,
+        (trigger, event): (&Trigger, &Event),
+        (file, on): (&File, &Triggers),
+        checkout: &mut Option<Checkout>,
+    ) -> Result<FileResult, Problem> {
+        let archive = self.archive(trigger, on, checkout).await?;
+        let [branch, tag] = [trigger.branch(), trigger.tag()].map(|name| name.unwrap_or_default().to_owned());
+        let git = Some(Git { commit: trigger.commit.clone(), branch, tag });
+        let uploaded = Arc::new(Uploaded { archive: Some(archive), git });
+        let submission = Submission {
+            run: Some(ticket.run),
+            parameters: trigger.parameters.clone(),
+            event: event.clone(),
+            checkout: Some(Arc::<Uploaded>::clone(&uploaded)),
+            ..Submission::default()
+        };
+        let (path, text, step_statuses) = (file.path(), file.text.clone(), on.step_statuses);
+        let planned = self
+            .while_planning(move || -> Result<_, ServiceError> {
+                let planned = parse_for(&submission, &path, &text);
+                let planned = planned.map_err(|errors| ServiceError::InvalidFile(format!("{errors:#}")))?;
+                if step_statuses && planned.pipeline.steps.len() > STEP_STATUSES_MAX {
+                    let reason = format!("with `statuses: steps` it may have at most {STEP_STATUSES_MAX} steps");
+                    return Err(ServiceError::InvalidPipeline(reason));
+                }
+                Ok(planned)
+            })
+            .await?;
+        // A push that the file's `paths` exclude is here because its last run did not pass.
+        let excluded_by = on.untouched_paths(event).filter(|_| trigger.pull.is_some()).cloned();
+        let changed = event.changed.clone().filter(|_| excluded_by.is_some() || !planned.paths.is_empty());
+        let baselines = if changed.is_some() { self.baselines(trigger, &file.name).await? } else { Vec::new() };
+        let compare = move || {
+            let mut planned = planned;
+            let is_unchanged =
+                excluded_by.is_some_and(|paths| planned.paths.have_all_passed(&planned.pipeline, &paths, &baselines));
+            if let Some(changed) = changed {
+                planned.paths.skip_unchanged(&mut planned.pipeline, &changed, &baselines);
+            }
+            (planned, is_unchanged)
+        };
+        let (mut planned, is_unchanged) = self.while_planning(compare).await;
+        if is_unchanged {
+            let with_statuses = planned.pipeline.steps.into_iter().filter(|_| step_statuses);
+            return Ok(FileResult::Unchanged(with_statuses.map(|step| step.name).collect()));
+        }
+        let (pipeline, sources) = self.service.pack_checkout(&ticket.tenant, uploaded, planned.pipeline).await?;
+        planned.warnings.extend(pipeline.row_assumptions());
+        planned.pipeline = pipeline;
+        planned.pipeline.labels = trigger.labels(self.repository, &file.name, step_statuses);
+        self.keep_apart(&mut planned.pipeline, trigger).await?;
+        let hash = BlobHash::of(ticket.run.0.as_bytes()).to_string();
+        self.service.submit_planned(ticket, (planned.pipeline, sources), (&file.path(), &file.text), hash).await?;
+        Ok(FileResult::Submitted { warnings: planned.warnings })
+    }
+
+    /// Runs `work` on a blocking thread, within the coordinator's limit of concurrent plans.
+    async fn while_planning<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let permit = Arc::clone(&self.service.planning).acquire_owned().await;
+        blocking(move || {
+            let _permit = permit;
+            work()
+        })
+        .await
+    }
+
+    async fn archive(&self, trigger: &Trigger, on: &Triggers, last: &mut Option<Checkout>) -> Result<Archive, Problem> {
+        let files = match last.take().filter(|it| it.submodules == on.submodules && it.history == on.history) {
+            Some(same) => same.files,
+            None => self.upstream.check_out(trigger, on).await?,
+        };
+        let CheckedOut { root, size, unfetched } =
+            &last.insert(Checkout { submodules: on.submodules, history: on.history, files }).files;
+        let archive = Archive::of_checkout(root, &self.service.blobs.scratch(), (size.entries, size.bytes));
+        Ok(archive.map_err(GitError::from)?.refusing(unfetched.clone()))
+    }
+
+    /// Two repositories with the same file do not cancel each other's runs, and a fork holds up only itself.
+    async fn keep_apart(&self, pipeline: &mut Pipeline, trigger: &Trigger) -> Result<(), ServiceError> {
+        check_unscoped(pipeline).map_err(ServiceError::InvalidPipeline)?;
+        let (repository, own) = (&self.repository.id, format!("{}:{}", self.repository.id, trigger.reference));
+        if let Some(run) = &mut pipeline.concurrency {
+            run.group = scoped(&run.group, if trigger.is_fork() { &own } else { repository });
+            run.kind = Some(trigger.kind().to_owned());
+        }
+        for step in pipeline.steps.iter_mut().filter_map(|step| step.concurrency.as_mut()).filter(|_| trigger.is_fork())
+        {
+            step.group = scoped(&step.group, &own);
+        }
+        if trigger.is_fork() || trigger.is_dependabots() || self.gets_limited_secret(pipeline).await? {
+            scope_caches(pipeline, &own);
+        }
+        Ok(())
+    }
+
+    async fn gets_limited_secret(&self, pipeline: &Pipeline) -> Result<bool, ServiceError> {
+        let secrets = pipeline.steps.iter().flat_map(|step| &step.spec.features.secrets);
+        for name in secrets.map(|secret| &secret.name).collect::<BTreeSet<_>>() {
+            let id = SecretRule::id(&self.repository.tenant, name);
+            let rule: Option<SecretRule> = self.service.store.read(Kind::SecretRule, &id).await?;
+            if rule.is_some_and(|rule| rule.allows(&pipeline.labels)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// The result of a failure that the commit has caused. Any other is tried again.
+fn for_author(problem: Problem, file: &File) -> Result<FileResult, Problem> {
+    match problem {
+        Problem::Own(ServiceError::InvalidFile(lines)) => Ok(FileResult::Broken(lines)),
+        Problem::Own(ServiceError::Breaches(lines, _)) => Ok(FileResult::Refused(lines)),
+        Problem::Git(GitError::Failed(reason) | GitError::TooLarge(reason))
+        | Problem::Own(ServiceError::InvalidPipeline(reason) | ServiceError::TooLarge(reason)) => {
+            Ok(FileResult::Broken(format!("{}: {reason}", file.path())))
+        }
+        passing => Err(passing),
+    }
+}

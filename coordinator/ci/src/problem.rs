@@ -1,0 +1,89 @@
+//! What holds a repository up, and when it is tried again.
+
+use std::time::Duration;
+
+use longshore_documents::repositories::note_changes;
+use longshore_repositories::forges::ForgeError;
+use longshore_repositories::git::GitError;
+use longshore_service::{Service, ServiceError};
+use longshore_storage::store::StoreError;
+use longshore_wire::repositories::Repository;
+use longshore_wire::repositories::note::Topic;
+use tokio::time::Instant;
+
+use crate::upstream::UpstreamError;
+
+/// The first wait. It doubles each time, up to the second: a forge that is back has its statuses within that.
+const WAIT_FIRST: Duration = Duration::from_millis(500);
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Each try downloads as much as the limit allows.
+const WAIT_TOO_LARGE: Duration = Duration::from_hours(1);
+
+/// Something that may be over later.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Problem {
+    #[error(transparent)]
+    Git(#[from] GitError),
+    #[error(transparent)]
+    Forge(#[from] ForgeError),
+    #[error(transparent)]
+    Own(#[from] ServiceError),
+}
+
+impl From<UpstreamError> for Problem {
+    fn from(error: UpstreamError) -> Self {
+        match error {
+            UpstreamError::Git(error) => Self::Git(error),
+            UpstreamError::Forge(error) => Self::Forge(error),
+        }
+    }
+}
+
+impl From<StoreError> for Problem {
+    fn from(error: StoreError) -> Self {
+        Self::Own(error.into())
+    }
+}
+
+/// One kind of work: its note while it fails, and its next try.
+pub(crate) struct Retries {
+    topic: Topic,
+    /// What the store has; `None` until we know.
+    noted: Option<String>,
+    wait: Duration,
+    /// `None` unless it has failed.
+    pub(crate) next: Option<Instant>,
+}
+
+impl Retries {
+    pub(crate) fn new(topic: Topic) -> Self {
+        Self { topic, noted: None, wait: WAIT_FIRST, next: None }
+    }
+
+    /// Whether news are no reason to try earlier.
+    pub(crate) fn must_wait_long(&self) -> bool {
+        self.next.is_some_and(|next| Instant::now() + WAIT_MAX < next)
+    }
+
+    /// Takes the result of a try.
+    pub(crate) async fn after(&mut self, tried: Result<(), Problem>, service: &Service, repository: &Repository) {
+        let wait = match &tried {
+            Ok(()) => None,
+            Err(Problem::Forge(ForgeError::Limited(wait))) => Some(WAIT_MAX.min(*wait)),
+            Err(Problem::Git(GitError::TooLarge(_))) => Some(WAIT_TOO_LARGE),
+            Err(_) => Some(self.wait),
+        };
+        self.next = wait.map(|wait| Instant::now() + wait);
+        self.wait = wait.map_or(WAIT_FIRST, |_| (self.wait * 2).min(WAIT_MAX));
+        let message = tried.err().map(|problem| problem.to_string()).unwrap_or_default();
+        if self.noted.as_ref() == Some(&message) {
+            return;
+        }
+        if !message.is_empty() {
+            tracing::warn!(repository = repository.name, topic = ?self.topic, message, "a repository is held up");
+        }
+        let note = note_changes(self.topic, &repository.id, Some(&*message).filter(|message| !message.is_empty()));
+        self.noted = service.save(note).await.ok().map(|()| message);
+    }
+}

@@ -1,0 +1,106 @@
+//! A forge keeps one status for each commit and name, and the last one wins. But two branches or pull requests at one
+//! commit may run different steps. So the result of each is a *claim*, and the commit shows the worst of them.
+
+use std::cmp::Ordering;
+
+use longshore_documents::repositories::{State, Status};
+use serde::{Deserialize, Serialize};
+
+/// More refs at one commit are rare. The claims that count least are dropped.
+const CLAIMS_MAX: usize = 32;
+
+/// The claims to one status of one commit.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Claims {
+    /// The last status of each ref. INVARIANT: the last one is shown.
+    claims: Vec<Status>,
+    /// How often the commit has gone from showing one ref's claim to showing another's.
+    switches: u32,
+}
+
+impl Claims {
+    /// The name of the status.
+    pub(crate) fn context(&self) -> Option<&str> {
+        self.claims.last().map(|claim| claim.context.as_str())
+    }
+
+    pub(crate) fn references(&self) -> impl Iterator<Item = &str> {
+        self.claims.iter().map(|claim| claim.origin.reference.as_str())
+    }
+
+    /// A branch was deleted or a pull request closed, so nobody will finish its run. What the run has found stays true,
+    /// unless it was a stranger's: closing their pull request must free the commit.
+    pub(crate) fn abandon(&mut self, reference: &str) {
+        let has_verdict = |claim: &Status| {
+            matches!(claim.state, State::Passed | State::Failed) && claim.run.is_some() && !claim.origin.is_stranger
+        };
+        self.claims.retain(|claim| claim.origin.reference != reference || has_verdict(claim));
+    }
+
+    /// If these are the claims to a step of `file`, and the step's status is left from an earlier event of the same
+    /// ref, the status that replaces it. A forge cannot delete a status. So the step shows the state of its file until
+    /// the new run reports on the step, and for good if that run lacks it.
+    pub(crate) fn inherit(&self, file: &Status) -> Option<Status> {
+        let claim = self.claims.iter().find(|claim| claim.origin.reference == file.origin.reference)?;
+        let is_step_of_file = claim.context.strip_prefix(&file.context)?.starts_with(" / ");
+        let mut inherited = Status { context: claim.context.clone(), ..file.clone() };
+        if file.state == State::Passed {
+            inherited.state = State::Skipped;
+            "Not a step of the newest run, which has passed".clone_into(&mut inherited.description);
+        }
+        let is_outdated = match claim.origin.order.cmp(&file.origin.order) {
+            Ordering::Less => true,
+            // An inherited status names no step.
+            Ordering::Equal => claim.step.is_none() && (claim.state != inherited.state || claim.key != inherited.key),
+            Ordering::Greater => false,
+        };
+        (is_step_of_file && is_outdated).then_some(inherited)
+    }
+
+    /// Records a status, unless a later event of its ref has replaced its run. Returns what the commit is to show.
+    pub(crate) fn add(&mut self, status: Status) -> Status {
+        let shown_before = self.claims.last().map(|claim| claim.origin.reference.clone());
+        let is_same_ref = |claim: &Status| claim.origin.reference == status.origin.reference;
+        if !self.claims.iter().any(|claim| is_same_ref(claim) && claim.origin.order > status.origin.order) {
+            self.claims.retain(|claim| !is_same_ref(claim));
+            self.claims.push(status);
+        }
+        let all = self.claims.clone();
+        self.claims.sort_by_cached_key(|claim| (!all.iter().any(|other| yields(claim, other)), severity(claim.state)));
+        self.claims.drain(..self.claims.len().saturating_sub(CLAIMS_MAX));
+
+        let mut shown = self.claims.last().expect("the ref has a claim").clone();
+        self.switches += u32::from(shown_before.is_some_and(|before| before != shown.origin.reference));
+        if self.switches > 0 {
+            // GitHub shows the newest check of a name, so a change to an older one would stay hidden.
+            shown.key = format!("{}/{}", shown.key, self.switches);
+        }
+        if self.claims.iter().any(|claim| claim.state != shown.state) {
+            shown.description = format!("{} ({})", shown.description, shown.origin.name());
+        }
+        shown
+    }
+}
+
+/// Whether `other` makes a claim irrelevant. Anybody can open a pull request with any commit, and must not block others
+/// with that. But a run for another base may have executed other steps, and a skip has executed none.
+fn yields(claim: &Status, other: &Status) -> bool {
+    let answers_it = other.origin.base == claim.origin.base && other.state != State::Skipped;
+    match (claim.origin.is_stranger, other.origin.is_stranger) {
+        (false, _) => false,
+        (true, false) => claim.run.is_none() || answers_it,
+        (true, true) => claim.run.is_none() && other.run.is_some() && answers_it,
+    }
+}
+
+fn severity(state: State) -> u8 {
+    match state {
+        State::Skipped => 0,
+        State::Passed => 1,
+        State::Cancelled => 2,
+        State::Infra => 3,
+        State::Waiting => 4,
+        State::Running => 5,
+        State::Failed => 6,
+    }
+}

@@ -1,0 +1,199 @@
+//! Which files an event starts, and what its commit shows for those that get no run.
+
+use std::collections::BTreeSet;
+
+use longshore_documents::repositories::{State, Status, Tip};
+use longshore_pipeline::{Event, EventName, Patterns};
+use longshore_protocol::StepName;
+use longshore_wire::repositories::PIPELINES_DIR;
+use longshore_wire::repositories::trigger::{Started, Trigger, TriggerState};
+
+use super::pulls;
+use crate::files::File;
+
+/// A commit with one of these in its message starts nothing by itself, as on other systems.
+const SKIP_MARKS: [&str; 2] = ["[skip ci]", "[ci skip]"];
+
+const UNWANTED: &str = "the `on` of no file asks for it";
+const UNCHANGED: &str = "the files under `paths` are unchanged, and have passed before";
+const OUTDATED: &str = "before it was approved, its pull request was closed, or got a newer commit or another base";
+const WAITS: &str = "Waits for a maintainer's approval: it is this author's first pull request";
+
+/// What is known of an event's commit.
+pub(crate) struct Facts {
+    pub(crate) message: String,
+    pub(crate) files: Vec<File>,
+    /// The files with `paths` whose last run has not passed, or had other files there.
+    pub(crate) in_doubt: BTreeSet<String>,
+    /// Where the event's ref is now.
+    pub(crate) tip: Option<Tip>,
+}
+
+/// What is to be done about an event.
+pub(crate) enum Decision {
+    /// Plan these files, and submit their runs.
+    Plan(Vec<File>),
+    Conclude(Conclusion),
+}
+
+/// What has come of an event.
+pub(crate) enum Conclusion {
+    /// Nothing, for this reason.
+    Dismissed(String),
+    /// These files wait for an approval.
+    Waiting(Vec<String>),
+    /// Its pull request has moved on while it waited for one.
+    Withdrawn,
+    /// Each of these files was planned.
+    Planned(Vec<(String, FileResult)>),
+}
+
+/// What has come of planning one file.
+pub(crate) enum FileResult {
+    Submitted {
+        warnings: Vec<String>,
+    },
+    /// Its `paths` make a run unnecessary. These steps have statuses of their own.
+    Unchanged(Vec<StepName>),
+    /// The commit is at fault, with a line for each error.
+    Broken(String),
+    /// The operator's policy does not allow it, which may change.
+    Refused(String),
+}
+
+/// The range of commits whose changes are the event's own, as git names it. `None` if every file counts as changed.
+pub(crate) fn range(trigger: &Trigger, default_branch: &str) -> Option<String> {
+    let commit = &trigger.commit;
+    match (&trigger.pull, &trigger.before, trigger.branch()) {
+        // Nobody has looked at it yet, so it gets little of our time.
+        (Some(pull), ..) if pull.needs_approval => None,
+        (Some(pull), ..) => Some(format!("refs/heads/{}...{commit}", pull.base)),
+        _ if trigger.event != EventName::Push => None,
+        (None, Some(before), Some(_)) => Some(format!("{before}..{commit}")),
+        // A new branch has changed what it does not share with the default branch.
+        (None, None, Some(branch)) if branch != default_branch => {
+            Some(format!("refs/heads/{default_branch}...{commit}"))
+        }
+        (None, ..) => None,
+    }
+}
+
+/// The event as pipelines see it. `changed` are the paths of its [`range`].
+pub(crate) fn describe(repository: &str, trigger: &Trigger, changed: Option<Vec<String>>) -> Event {
+    Event {
+        name: trigger.event,
+        repository: repository.to_owned(),
+        reference: trigger.reference.clone(),
+        author: trigger.author.clone(),
+        title: trigger.title.clone(),
+        pull_request: trigger.pull.as_ref().map(|pull| pull.number),
+        base: trigger.pull.as_ref().map(|pull| pull.base.clone()).unwrap_or_default(),
+        fork: trigger.is_fork() || trigger.is_dependabots(),
+        // A new branch without a commit of its own, such as a release's, runs everything.
+        changed: changed.filter(|paths| !paths.is_empty() || trigger.before.is_some()),
+    }
+}
+
+/// The names and `paths` of the files that a push starts only if they are [in doubt](Facts::in_doubt).
+pub(crate) fn excluded_by_paths(files: &[File], event: &Event) -> Vec<(String, Patterns)> {
+    let files = files.iter().filter(|_| event.name == EventName::Push);
+    files.filter_map(|file| Some((file.name.clone(), file.untouched_paths(event)?.clone()))).collect()
+}
+
+pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut files, in_doubt, tip }: Facts) -> Decision {
+    let dismissed = |reason| Decision::Conclude(Conclusion::Dismissed(reason));
+    // A merge queue would wait in vain.
+    let may_skip =
+        trigger.file.is_none() && trigger.tag().is_none() && pulls::in_merge_queue(&trigger.reference).is_none();
+    if let Some(mark) = SKIP_MARKS.iter().find(|mark| may_skip && message.contains(**mark)) {
+        return dismissed(format!("its commit says {mark}"));
+    }
+    if files.is_empty() {
+        return dismissed(format!("its commit has no pipeline file in {PIPELINES_DIR}/"));
+    }
+    files.retain(|file| trigger.file.as_ref().is_none_or(|only| *only == file.name));
+    files.retain(|file| is_wanted(file, event, in_doubt.contains(&file.name)));
+    if files.is_empty() {
+        return dismissed(match &trigger.file {
+            Some(file) => format!("its commit has no {PIPELINES_DIR}/{file} with `{}` under `on`", event.name.word()),
+            None => UNWANTED.to_owned(),
+        });
+    }
+    match trigger.pull.as_ref().filter(|pull| pull.needs_approval) {
+        None => Decision::Plan(files),
+        Some(pull) if pulls::is_current(tip.as_ref(), &trigger.commit, &pull.base) => {
+            Decision::Conclude(Conclusion::Waiting(files.into_iter().map(|file| file.name).collect()))
+        }
+        Some(_) => Decision::Conclude(Conclusion::Withdrawn),
+    }
+}
+
+fn is_wanted(file: &File, event: &Event, is_in_doubt: bool) -> bool {
+    match &file.triggers {
+        // Nobody knows which events a broken file wants.
+        Err(_) => true,
+        Ok(None) => false,
+        // A protected branch waits for a pull request's status, whatever that changes. And a push must not look green
+        // because the one file that fails has stayed silent.
+        Ok(Some(on)) => {
+            on.wants(event)
+                && (event.name == EventName::PullRequest || is_in_doubt || on.untouched_paths(event).is_none())
+        }
+    }
+}
+
+/// Gives the trigger its next state. Returns the statuses of its files without a run: a run reports its own.
+pub(crate) fn conclude(repository: &str, trigger: &mut Trigger, conclusion: Conclusion) -> Vec<Status> {
+    let before = trigger.clone();
+    let status = |file: &str, state, text: &str| Status::of_file(repository, &before, file, state, text);
+    let not_run = |text: &str| {
+        let waited = before.started.iter().filter(|started| started.run.is_none());
+        waited.map(|started| status(&started.file, State::Cancelled, text)).collect()
+    };
+    trigger.state = TriggerState::Done;
+    trigger.refused = false;
+    trigger.started.clear();
+    match conclusion {
+        Conclusion::Dismissed(reason) => not_run(&format!("Not run: {}", trigger.reason.insert(reason))),
+        Conclusion::Withdrawn if before.refused => {
+            trigger.started.clone_from(&before.started);
+            Vec::new()
+        }
+        Conclusion::Withdrawn => {
+            trigger.reason = Some(OUTDATED.to_owned());
+            not_run("Not run: nobody has approved it")
+        }
+        Conclusion::Waiting(files) => {
+            trigger.state = TriggerState::Waiting;
+            trigger.started.extend(files.into_iter().map(|file| Started { file, run: None, messages: String::new() }));
+            trigger.started.iter().map(|started| status(&started.file, State::Waiting, WAITS)).collect()
+        }
+        Conclusion::Planned(results) => {
+            let statuses = results.into_iter().flat_map(|(file, result)| record(repository, trigger, file, result));
+            let statuses = statuses.collect();
+            trigger.reason = trigger.started.is_empty().then(|| UNCHANGED.to_owned());
+            statuses
+        }
+    }
+}
+
+/// Adds the result of one file to the trigger, and returns its statuses.
+fn record(repository: &str, trigger: &mut Trigger, file: String, result: FileResult) -> Vec<Status> {
+    trigger.refused |= trigger.is_fork() && matches!(result, FileResult::Refused(_));
+    match result {
+        FileResult::Submitted { warnings } => {
+            let run = Some(trigger.run_of(repository, &file));
+            trigger.started.push(Started { file, run, messages: warnings.join("\n") });
+            Vec::new()
+        }
+        FileResult::Unchanged(steps) => {
+            let of_file = Status::of_file(repository, trigger, &file, State::Skipped, &format!("Not run: {UNCHANGED}"));
+            steps.iter().map(|step| of_file.clone().for_step(step)).chain([of_file.clone()]).collect()
+        }
+        FileResult::Broken(messages) | FileResult::Refused(messages) => {
+            let status = Status::of_file(repository, trigger, &file, State::Failed, &messages);
+            trigger.started.push(Started { file, run: None, messages });
+            vec![status]
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! How far a pull request is trusted.
+
+use longshore_documents::repositories::Tip;
+use longshore_wire::repositories::trigger::{Pull, is_dependabots_branch};
+
+/// What git and the forge say about an open pull request.
+pub(crate) struct Facts<'a> {
+    pub(crate) number: u64,
+    pub(crate) author: &'a str,
+    pub(crate) branch: &'a str,
+    pub(crate) base: &'a str,
+    /// Whether its commit is on that branch of the repository itself, where only writers can put it.
+    pub(crate) is_on_own_branch: bool,
+    pub(crate) author_may_write: bool,
+    /// Whether the author works on the repository, or has had a change merged.
+    pub(crate) author_is_known: bool,
+}
+
+/// Trust needs both the commit and the author: whoever may read can open a pull request from `main`, and so choose when
+/// its steps run, with which base and which title.
+pub(crate) fn judge(facts: &Facts<'_>) -> Pull {
+    // Dependabot's runs use the repository's pools. The name of its branch keeps the secrets from them.
+    let is_dependabots = facts.author == "dependabot[bot]" && is_dependabots_branch(facts.branch);
+    let is_own = facts.is_on_own_branch && (facts.author_may_write || is_dependabots);
+    Pull {
+        number: facts.number,
+        branch: if is_own { facts.branch.to_owned() } else { format!("{}:{}", facts.author, facts.branch) },
+        base: facts.base.to_owned(),
+        fork: !is_own,
+        needs_approval: !is_own && !facts.author_is_known,
+        approved_by: None,
+    }
+}
+
+/// Whether a pull request has had its event for this commit and this base. A tip without a base fits any.
+pub(crate) fn is_current(tip: Option<&Tip>, commit: &str, base: &str) -> bool {
+    tip.is_some_and(|tip| tip.object == commit && tip.base.as_ref().is_none_or(|known| known == base))
+}
+
+/// The pull request that GitHub's merge queue tests on the branch `gh-readonly-queue/BASE/pr-NUMBER-COMMIT`. The queue
+/// waits for the statuses that the base requires, which are those of pull requests.
+pub(crate) fn in_merge_queue(reference: &str) -> Option<Pull> {
+    let branch = reference.strip_prefix("refs/heads/")?;
+    let (base, entry) = branch.strip_prefix("gh-readonly-queue/")?.rsplit_once('/')?;
+    let (number, _) = entry.strip_prefix("pr-")?.split_once('-')?;
+    Some(Pull {
+        number: number.parse().ok()?,
+        branch: branch.to_owned(),
+        base: base.to_owned(),
+        fork: false,
+        needs_approval: false,
+        approved_by: None,
+    })
+}

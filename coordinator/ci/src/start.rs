@@ -1,0 +1,130 @@
+//! Takes triggers from their queue, and starts a run for each file that wants one.
+
+use std::collections::BTreeSet;
+
+use longshore_documents::repositories::{note_changes, range, save_trigger};
+use longshore_pipeline::label_value;
+use longshore_protocol::process::{blocking, wall_ms};
+use longshore_repositories::git::{Commit, GitError};
+use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_wire::repositories::ForgeKind;
+use longshore_wire::repositories::note::Topic;
+use longshore_wire::repositories::trigger::Trigger;
+
+use crate::files::File;
+use crate::problem::Problem;
+use crate::refs::short;
+use crate::rules::event::{self, Conclusion, Decision, Facts};
+use crate::watcher::Watcher;
+
+impl Watcher<'_> {
+    /// Adds a new trigger to `changes`, behind all earlier ones.
+    pub(crate) fn enqueue(&mut self, trigger: Trigger, changes: &mut DocumentChanges) {
+        save_trigger(&Trigger { order: self.next_order(changes), ..trigger }, &self.repository.id, changes);
+    }
+
+    /// A trigger that cannot start yet holds up only those of its ref.
+    pub(crate) async fn start_queued(&mut self) -> Result<(), Problem> {
+        let prefix = self.repository.prefix();
+        let mut queued: Vec<Trigger> = self.service.store.read_all(range(Kind::DueTrigger, &prefix, u32::MAX)).await?;
+        // Their ids follow the clocks of the leaders. In that order an older commit's run could cancel a newer one's.
+        queued.sort_by_key(|trigger| trigger.order);
+        let mut held_up = BTreeSet::new();
+        let mut result = Ok(());
+        for trigger in queued {
+            let reference = trigger.reference.clone();
+            if !held_up.contains(&reference)
+                && let Err(problem) = self.start(trigger).await
+            {
+                held_up.insert(reference);
+                result = result.and(Err(problem));
+            }
+        }
+        result
+    }
+
+    async fn start(&mut self, mut trigger: Trigger) -> Result<(), Problem> {
+        let mut changes = DocumentChanges::new();
+        // A person or an earlier release has queued it.
+        if trigger.order == 0 {
+            trigger.order = self.next_order(&mut changes);
+        }
+        let conclusion = match self.work_on(&mut trigger, &mut changes).await {
+            Err(Problem::Git(GitError::Failed(reason) | GitError::TooLarge(reason))) => Conclusion::Dismissed(reason),
+            concluded => concluded?,
+        };
+        self.conclude(trigger, conclusion, &mut changes);
+        Ok(self.service.save(changes).await?)
+    }
+
+    /// Gathers the facts of an event, and does what the rules decide.
+    async fn work_on(&mut self, trigger: &mut Trigger, changes: &mut DocumentChanges) -> Result<Conclusion, Problem> {
+        if trigger.commit.is_empty() && !self.resolve(trigger).await? {
+            return Ok(Conclusion::Dismissed("there is no such branch or tag".to_owned()));
+        }
+        let Some(Commit { id, author, message }) = self.find_commit(&trigger.commit).await? else {
+            let reason = format!("commit {} of {} is gone, or is no commit", short(&trigger.commit), trigger.reference);
+            changes.extend(note_changes(Topic::Gone, &self.repository.id, Some(&reason)));
+            return Ok(Conclusion::Dismissed(reason));
+        };
+        trigger.commit = id;
+        for (own, of_commit) in [(&mut trigger.author, &*author), (&mut trigger.title, &*message)] {
+            if own.is_empty() {
+                *own = label_value(of_commit.lines().next().unwrap_or_default());
+            }
+        }
+        let files = File::all(self.upstream, &trigger.commit).await?;
+        let changed = match event::range(trigger, &self.overview.default_branch) {
+            Some(range) if !files.is_empty() => self.upstream.changed(&range).await?,
+            _ => None,
+        };
+        let event = event::describe(&self.repository.name, trigger, changed);
+        // Thousands of paths may meet thousands of patterns, here and in `decide`.
+        let (excluded, files, event) = blocking(move || (event::excluded_by_paths(&files, &event), files, event)).await;
+        let mut in_doubt = BTreeSet::new();
+        for (file, paths) in excluded {
+            if self.is_in_doubt(trigger, &file, &paths).await? {
+                in_doubt.insert(file);
+            }
+        }
+        let facts = Facts { message, files, in_doubt, tip: self.tips.get(&trigger.reference).cloned() };
+        let copy = trigger.clone();
+        let (decision, event) = blocking(move || (event::decide(&copy, &event, facts), event)).await;
+        Ok(match decision {
+            Decision::Plan(files) => Conclusion::Planned(self.submit_all(trigger, &event, files).await?),
+            Decision::Conclude(conclusion) => conclusion,
+        })
+    }
+
+    /// Finds the commit of what a person has typed, and saves it: a repeat must have the same.
+    async fn resolve(&self, trigger: &mut Trigger) -> Result<bool, Problem> {
+        let refs = self.fetch().await?;
+        let names = ["", "refs/heads/", "refs/tags/"].map(|prefix| format!("{prefix}{}", trigger.reference));
+        let Some((name, object)) = names.iter().find_map(|name| refs.get_key_value(name)) else { return Ok(false) };
+        let mut changes = DocumentChanges::new();
+        (trigger.reference, trigger.commit) = (name.clone(), object.clone());
+        save_trigger(&trigger, &self.repository.id, &mut changes);
+        Ok(self.service.save(changes).await.map(|()| true)?)
+    }
+
+    /// Adds the trigger in its next state to `changes`, with the statuses that follow.
+    pub(crate) fn conclude(&mut self, mut trigger: Trigger, conclusion: Conclusion, changes: &mut DocumentChanges) {
+        let id = &self.repository.id;
+        let statuses = event::conclude(id, &mut trigger, conclusion);
+        let order = self.next_order(changes);
+        for (n, status) in statuses.into_iter().enumerate().filter(|_| self.repository.forge != ForgeKind::Git) {
+            changes.extend(status.queue_for_event(id, order, n, wall_ms()));
+        }
+        // Nothing would take it off the list of approvals if its pull request has moved on already.
+        trigger.refused &= self.tips.get(&trigger.reference).is_some_and(|tip| tip.object == trigger.commit);
+        save_trigger(&trigger, id, changes);
+    }
+
+    /// A number above all earlier ones of this repository. The stored counter keeps that true when the clock is set
+    /// back, and the clock when the counter was lost with a removed repository or a restore.
+    fn next_order(&mut self, changes: &mut DocumentChanges) -> u64 {
+        self.last_order = wall_ms().max(self.last_order + 1);
+        changes.insert((Kind::EventOrder, self.repository.id.clone()), Some(Document::of(&self.last_order, None)));
+        self.last_order
+    }
+}

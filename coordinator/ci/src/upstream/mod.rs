@@ -1,0 +1,102 @@
+//! Everything that triggers ask of git and of a forge, as one trait. `connected` implements it with a mirror and the
+//! forge's API, and the simulator with a repository in memory.
+
+mod connected;
+mod submodule_access;
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use longshore_documents::repositories::Status;
+use longshore_pipeline::Triggers;
+use longshore_repositories::forges::{ForgeError, PullRequest};
+use longshore_repositories::git::{CheckedOut, Commit, GitError, Refs};
+use longshore_wire::repositories::trigger::Trigger;
+
+pub(crate) use self::connected::Connected;
+
+/// Why a question has no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum UpstreamError {
+    /// git has failed.
+    #[error(transparent)]
+    Git(#[from] GitError),
+    /// The forge's API has failed.
+    #[error(transparent)]
+    Forge(#[from] ForgeError),
+}
+
+/// The result of a question.
+pub type Answer<'a, T> = BoxFuture<'a, Result<T, UpstreamError>>;
+
+/// The settings of a repository that matter here.
+pub struct Description {
+    /// The branch that a clone checks out; empty if there is none.
+    pub default_branch: String,
+    /// Whether the forge hides the repository from strangers.
+    pub is_private: bool,
+}
+
+/// One repository. Only [`report`](Self::report) may run concurrently with another method. Any call may be dropped, or
+/// repeated after a failure. Questions about commits are answered from what has been fetched.
+pub trait Upstream: Send + Sync {
+    /// Returns the repository's settings, which may be some minutes old unless they must be `fresh`.
+    fn describe(&self, fresh: bool) -> Answer<'_, Description>;
+
+    /// Fetches all branches and tags, and returns them. Fails if another repository has taken this one's name.
+    fn fetch(&self) -> Answer<'_, Refs>;
+
+    /// Fetches a commit that is on no branch. It is no error if the remote lacks it.
+    fn fetch_commit<'a>(&'a self, id: &'a str) -> Answer<'a, ()>;
+
+    /// Frees the room of what is no longer needed.
+    fn collect_garbage(&self) -> BoxFuture<'_, ()>;
+
+    /// Returns the commit with this id, or the one that the tag with this id names.
+    fn commit<'a>(&'a self, id: &'a str) -> Answer<'a, Option<Commit>>;
+
+    /// Returns whether `new` is `old` or one of its descendants; `false` if either is missing.
+    fn leads_to<'a>(&'a self, old: &'a str, new: &'a str) -> Answer<'a, bool>;
+
+    /// Returns the newest common ancestor of two commits or refs.
+    fn merge_base<'a>(&'a self, one: &'a str, other: &'a str) -> Answer<'a, Option<String>>;
+
+    /// Returns the paths that differ in the range `A..B` or `A...B`; `None` if they are unknown or too many.
+    fn changed<'a>(&'a self, range: &'a str) -> Answer<'a, Option<Vec<String>>>;
+
+    /// Returns the names of the files directly in a directory of a commit, each with its id. A link has no id.
+    fn files_in<'a>(&'a self, commit: &'a str, dir: &'a str) -> Answer<'a, Vec<(String, Option<String>)>>;
+
+    /// Returns the text of the file with this id. The inner error is for the file's author.
+    fn text<'a>(&'a self, id: &'a str) -> Answer<'a, Result<String, String>>;
+
+    /// Checks out a trigger's commit as a file's `checkout` says, with no more rights than the trigger has.
+    fn check_out<'a>(&'a self, trigger: &'a Trigger, on: &'a Triggers) -> Answer<'a, CheckedOut>;
+
+    /// Lists the open pull requests. The list may miss one, so only [`pull`](Self::pull) shows that one is closed.
+    fn open_pulls(&self) -> Answer<'_, Vec<PullRequest>>;
+
+    /// Returns a pull request, unless it was deleted.
+    fn pull(&self, number: u64) -> Answer<'_, Option<PullRequest>>;
+
+    /// Returns whether the author of a pull request may push to the repository.
+    fn author_may_write<'a>(&'a self, pull: &'a PullRequest) -> Answer<'a, bool>;
+
+    /// Returns whether the author of a pull request works on the repository, or has had a change merged.
+    fn knows_author<'a>(&'a self, pull: &'a PullRequest) -> Answer<'a, bool>;
+
+    /// Returns whether [`report`](Self::report) has a use for summaries.
+    fn shows_summaries(&self) -> bool;
+
+    /// Shows a status on its commit, in place of the last one with its name. Returns whether the forge has the commit.
+    fn report<'a>(&'a self, status: &'a Status, link: &'a str, summaries: &'a str) -> Answer<'a, bool>;
+
+    /// Returns the time until the next poll, which is longer than `wanted` if a rate limit requires that.
+    fn poll_interval(&self, wanted: Duration, requests: u32) -> Duration;
+}
+
+impl std::fmt::Debug for dyn Upstream {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Upstream")
+    }
+}

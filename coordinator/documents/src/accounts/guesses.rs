@@ -1,0 +1,73 @@
+//! Limits how many wrong tokens an address can try.
+//!
+//! Only different ones count: a program that repeats a revoked token guesses nothing, and locks nobody out.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv6Addr};
+
+use longshore_core::journal::Millis;
+use parking_lot::Mutex;
+
+/// So many in this time: more than anybody mistypes.
+const GUESSES_MAX: usize = 20;
+pub const GUESSES_MS: Millis = 60_000;
+
+/// Further addresses count as one. About 3 MB.
+const ADDRESSES_MAX: usize = 10_000;
+
+/// The wrong tokens of each address since a moment, each by the start of its hash.
+#[derive(Default)]
+pub struct Guesses(Mutex<HashMap<Option<IpAddr>, Tried>>);
+
+type Tried = (Millis, Vec<u64>);
+
+impl Guesses {
+    /// Whether an address has tried too many.
+    pub fn are_used_up(&self, address: IpAddr, now: Millis) -> bool {
+        let all = self.0.lock();
+        let own = all.get(&Some(sender(address))).or_else(|| all.get(&None).filter(|_| all.len() >= ADDRESSES_MAX));
+        own.is_some_and(|(since, wrong)| now < since + GUESSES_MS && wrong.len() >= GUESSES_MAX)
+    }
+
+    pub fn count(&self, address: IpAddr, token: &blake3::Hash, now: Millis) {
+        let (mut all, address) = (self.0.lock(), Some(sender(address)));
+        if all.len() >= ADDRESSES_MAX {
+            all.retain(|_, (since, _)| now < *since + GUESSES_MS);
+        }
+        let address = address.filter(|_| all.len() < ADDRESSES_MAX || all.contains_key(&address));
+        let (since, wrong) = all.entry(address).or_insert((now, Vec::new()));
+        if now >= *since + GUESSES_MS {
+            (*since, *wrong) = (now, Vec::new());
+        }
+        let short = u64::from_le_bytes(*token.as_bytes().first_chunk().expect("a hash has 32 bytes"));
+        if wrong.len() < GUESSES_MAX && !wrong.contains(&short) {
+            wrong.push(short);
+        }
+    }
+}
+
+/// A host with IPv6 has a whole /64.
+fn sender(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn different_wrong_tokens_of_one_sender_count_for_a_minute() {
+        let (guesses, address) = (Guesses::default(), |text: &str| text.parse().unwrap());
+        for number in 0..GUESSES_MAX {
+            assert!(!guesses.are_used_up(address("2001:db8::1"), 0));
+            guesses.count(address(&format!("2001:db8::{number}")), &blake3::hash(&number.to_le_bytes()), 0);
+            guesses.count(address("192.0.2.1"), &blake3::hash(b"revoked"), 0);
+        }
+        let used_up = |text, now| guesses.are_used_up(address(text), now);
+        assert!(used_up("2001:db8::ffff", GUESSES_MS - 1) && !used_up("2001:db8::ffff", GUESSES_MS));
+        assert!(!used_up("192.0.2.1", 0) && !used_up("2001:db8:0:1::1", 0));
+    }
+}

@@ -1,0 +1,125 @@
+//! How much a tenant may have open at once.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use longshore_pipeline::{Pipeline, size_bytes};
+
+/// The most that a tenant's open runs may have together. `None`: no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Limits {
+    /// Their number.
+    pub runs: Option<u64>,
+    /// The steps that they were submitted with.
+    pub steps: Option<u64>,
+    /// The [size](Pipeline::bytes) of their pipelines and sources.
+    pub bytes: Option<u64>,
+}
+
+/// The limits of all tenants. By default there are none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TenantLimits {
+    each: Limits,
+    named: BTreeMap<String, Limits>,
+}
+
+impl TenantLimits {
+    /// Adds a rule such as `runs=100,steps=20000,bytes=10GiB`. With `tenant=NAME` it is for that tenant alone.
+    ///
+    /// # Errors
+    /// What is wrong with it, for people.
+    pub fn add(&mut self, rule: &str) -> Result<(), String> {
+        let (mut limits, mut tenant) = (Limits::default(), None);
+        for part in rule.split(',') {
+            let number = |text: &str| text.parse().map_err(|_| format!("`{text}` is not a whole number"));
+            match part.split_once('=').map(|(key, value)| (key.trim(), value.trim())) {
+                Some(("tenant", name)) => tenant = Some(name),
+                Some(("runs", runs)) => limits.runs = Some(number(runs)?),
+                Some(("steps", steps)) => limits.steps = Some(number(steps)?),
+                Some(("bytes", size)) => limits.bytes = Some(size_bytes(size)?),
+                _ => return Err(format!("`{part}` is none of tenant=NAME, runs=N, steps=N and bytes=SIZE")),
+            }
+        }
+        let known = tenant.map_or(&mut self.each, |tenant| self.named.entry(tenant.to_owned()).or_default());
+        *known = limits.or(*known);
+        Ok(())
+    }
+
+    /// The limits of one tenant: its own, and otherwise those of all.
+    pub fn of(&self, tenant: &str) -> Limits {
+        self.named.get(tenant).map_or(self.each, |own| own.or(self.each))
+    }
+}
+
+impl Limits {
+    fn or(self, other: Self) -> Self {
+        Self { runs: self.runs.or(other.runs), steps: self.steps.or(other.steps), bytes: self.bytes.or(other.bytes) }
+    }
+
+    /// The first limit that this would exceed.
+    pub fn check(&self, usage: Usage) -> Result<(), Exceeded> {
+        let all =
+            [("runs", self.runs, usage.runs), ("steps", self.steps, usage.steps), ("bytes", self.bytes, usage.bytes)];
+        all.into_iter().try_for_each(|(what, limit, wanted)| match limit {
+            Some(limit) if wanted > limit => Err(Exceeded { what, limit, wanted }),
+            _ => Ok(()),
+        })
+    }
+}
+
+/// What some runs have together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    runs: u64,
+    steps: u64,
+    bytes: u64,
+}
+
+impl Usage {
+    pub fn of(pipeline: &Pipeline) -> Self {
+        Self { runs: 1, steps: pipeline.steps.len() as u64, bytes: pipeline.bytes() }
+    }
+
+    pub fn plus(self, other: Self) -> Self {
+        self.combine(other, u64::saturating_add)
+    }
+
+    pub fn minus(self, other: Self) -> Self {
+        self.combine(other, u64::saturating_sub)
+    }
+
+    fn combine(self, other: Self, by: fn(u64, u64) -> u64) -> Self {
+        Self { runs: by(self.runs, other.runs), steps: by(self.steps, other.steps), bytes: by(self.bytes, other.bytes) }
+    }
+}
+
+/// A limit that a run would exceed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Exceeded {
+    what: &'static str,
+    limit: u64,
+    wanted: u64,
+}
+
+impl fmt::Display for Exceeded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} open {}, and its limit is {}", self.wanted, self.what, self.limit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenants_own_limits_come_before_those_of_all() {
+        let mut limits = TenantLimits::default();
+        limits.add("tenant=red, runs=5").unwrap();
+        limits.add("runs=100,bytes=1KiB").unwrap();
+        assert_eq!(limits.of("red"), Limits { runs: Some(5), steps: None, bytes: Some(1024) });
+        assert_eq!(limits.of("blue"), Limits { runs: Some(100), steps: None, bytes: Some(1024) });
+        for wrong in ["", "runs", "runs=-1", "run=1", "bytes=much"] {
+            assert!(limits.add(wrong).is_err(), "{wrong}");
+        }
+    }
+}

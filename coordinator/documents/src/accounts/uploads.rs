@@ -1,0 +1,111 @@
+//! What tenants have uploaded and no run names yet. It counts against their `bytes`, or uploads could fill the disk without
+//! any run. Each coordinator counts its own.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use longshore_core::journal::Millis;
+use longshore_protocol::BlobHash;
+use parking_lot::Mutex;
+
+/// A client submits right after its uploads. One that has not must not lock its tenant out for a day.
+const COUNTS_MS: Millis = 60 * 60 * 1000;
+
+/// A blob takes a block of the disk.
+const BLOB_BYTES_MIN: u64 = 4096;
+
+#[derive(Clone, Default)]
+pub struct Uploads(Arc<Mutex<HashMap<String, OfTenant>>>);
+
+#[derive(Default)]
+struct OfTenant {
+    /// With their sizes and times.
+    stored: HashMap<BlobHash, (u64, Millis)>,
+    arriving: u64,
+}
+
+/// One upload that is arriving. It stops counting when it is dropped, unless it is [kept](Self::keep).
+pub struct Upload {
+    uploads: Uploads,
+    tenant: String,
+    limit: u64,
+    bytes: u64,
+}
+
+impl Uploads {
+    pub fn begin(&self, tenant: &str, limit: u64, now: Millis) -> Upload {
+        self.0.lock().entry(tenant.to_owned()).or_default().stored.retain(|_, (_, at)| now < *at + COUNTS_MS);
+        Upload { uploads: self.clone(), tenant: tenant.to_owned(), limit, bytes: 0 }
+    }
+
+    /// For a standby, which does not read the runs that it forwards.
+    pub fn release_all(&self, tenant: &str) {
+        if let Some(own) = self.0.lock().get_mut(tenant) {
+            own.stored.clear();
+        }
+    }
+
+    /// A run names these, and counts itself.
+    pub fn release<'a>(&self, tenant: &str, blobs: impl IntoIterator<Item = &'a BlobHash>) {
+        if let Some(own) = self.0.lock().get_mut(tenant) {
+            for blob in blobs {
+                own.stored.remove(blob);
+            }
+        }
+    }
+}
+
+impl Upload {
+    /// It has at least so many bytes. The error is for people.
+    pub fn grow_to(&mut self, bytes: u64) -> Result<(), String> {
+        let (Self { tenant, limit, .. }, more) = (&*self, bytes.saturating_sub(self.bytes));
+        if bytes > *limit {
+            return Err(format!("this upload has {bytes} bytes or more, and the limit of tenant {tenant} is {limit}"));
+        }
+        let mut all = self.uploads.0.lock();
+        let own = all.entry(tenant.clone()).or_default();
+        let others = own.stored.values().map(|(bytes, _)| bytes).sum::<u64>() + own.arriving - self.bytes;
+        if more > 0 && others + bytes > *limit {
+            return Err(format!(
+                "this upload has {bytes} bytes or more, those of the last hour that no run uses have {others}, and the \
+                 limit of tenant {tenant} is {limit}"
+            ));
+        }
+        own.arriving += more;
+        self.bytes += more;
+        Ok(())
+    }
+
+    pub fn keep(self, hash: BlobHash, now: Millis) {
+        let counted = (self.bytes.max(BLOB_BYTES_MIN), now);
+        self.uploads.0.lock().entry(self.tenant.clone()).or_default().stored.insert(hash, counted);
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if let Some(own) = self.uploads.0.lock().get_mut(&self.tenant) {
+            own.arriving -= self.bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uploads_count_together_until_a_run_names_them_or_an_hour_has_passed() {
+        let (uploads, hash) = (Uploads::default(), BlobHash::of(b"a"));
+        let fits = |tenant, bytes, now| uploads.begin(tenant, 10_000, now).grow_to(bytes).is_ok();
+        for ends in [true, false] {
+            let mut first = uploads.begin("red", 10_000, 0);
+            first.grow_to(6_000).unwrap();
+            assert!(fits("red", 4_000, 0) && !fits("red", 4_001, 0) && fits("blue", 10_000, 0));
+            first.keep(hash.clone(), 0);
+            assert!(!fits("red", 4_001, COUNTS_MS - 1));
+            uploads.release("red", ends.then_some(&hash));
+            assert!(fits("red", 10_000, if ends { 0 } else { COUNTS_MS }) && !fits("red", 10_001, 0));
+        }
+    }
+}

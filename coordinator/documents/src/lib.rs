@@ -1,0 +1,9 @@
+//! The state that is not in the journal, because no scheduling decision depends on it: [`accounts`], [`repositories`],
+//! [`sandboxes`] and [`webhooks`]. [`secrets`] encrypts values before they are stored.
+
+pub mod accounts;
+pub mod random;
+pub mod repositories;
+pub mod sandboxes;
+pub mod secrets;
+pub mod webhooks;

@@ -1,0 +1,106 @@
+//! Where secrets come from, and how they are stored (P29).
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::secret::{PrivateKey, Sealed, SecretValue};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// As much as the key that follows from it.
+const KEY_BYTES_MIN: usize = 32;
+
+/// Where a coordinator has its secrets.
+#[derive(Clone, Debug, Default)]
+pub enum SecretSource {
+    /// Nowhere: a step that wants one fails.
+    #[default]
+    None,
+    /// In the store, encrypted under this key.
+    Stored(SecretsKey),
+    /// In memory, by name, for every tenant. For `longshore run`.
+    Given(BTreeMap<String, SecretValue>),
+}
+
+impl SecretSource {
+    pub fn key(&self) -> Option<&SecretsKey> {
+        if let Self::Stored(key) = self { Some(key) } else { None }
+    }
+}
+
+/// The key of the stored secrets. All coordinators of a fleet have the same.
+#[derive(Clone, Debug)]
+pub struct SecretsKey {
+    sealing: PrivateKey,
+    /// What the secrets of Apps' webhooks are derived from.
+    webhook_seed: SecretValue,
+}
+
+impl SecretsKey {
+    /// The key in a file's content. White space around it does not count, so an editor's line break changes nothing.
+    pub fn new(file: &[u8]) -> Result<Self, String> {
+        let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
+        // Random bytes may begin or end with what looks like white space.
+        let material = if file.is_ascii() { file.trim_ascii() } else { file };
+        match material.len() {
+            KEY_BYTES_MIN.. => Ok(Self {
+                sealing: PrivateKey::derive(material),
+                webhook_seed: derived("longshore seed of webhook secrets", material),
+            }),
+            bytes => Err(format!("the key has {bytes} bytes, but must have at least {KEY_BYTES_MIN}")),
+        }
+    }
+
+    /// Tenant and name are sealed with the value, so that a row that is copied to another name opens nothing.
+    pub fn seal(&self, tenant: &str, name: &str, value: &SecretValue) -> Sealed {
+        self.sealing.public().seal(&(tenant, name, value)).expect("our own key is a key")
+    }
+
+    /// `None` if it was sealed under another key, or for another secret.
+    pub fn open(&self, tenant: &str, name: &str, sealed: &Sealed) -> Option<SecretValue> {
+        let (of, called, value): (String, String, SecretValue) = self.sealing.open(sealed)?;
+        (of == tenant && called == name).then_some(value)
+    }
+
+    /// What the coordinator keeps for itself, under the id of its document. It has another form than a tenant's secret,
+    /// so no step can get it.
+    pub fn seal_own(&self, id: &str, value: &impl Serialize) -> Sealed {
+        self.sealing.public().seal(&(id, value)).expect("our own key is a key")
+    }
+
+    pub fn open_own<T: DeserializeOwned>(&self, id: &str, sealed: &Sealed) -> Option<T> {
+        self.sealing.open::<(String, T)>(sealed).filter(|(of, _)| of == id).map(|(_, value)| value)
+    }
+
+    /// The secret with which a forge signs what it delivers for an App. Many repositories share the App's one webhook,
+    /// so the secret is derived, and not stored with one of them.
+    pub fn app_webhook_secret(&self, forge: &str) -> SecretValue {
+        derived("longshore secret of an App's webhook", format!("{} {forge}", self.webhook_seed.0).as_bytes())
+    }
+}
+
+fn derived(purpose: &str, material: &[u8]) -> SecretValue {
+    SecretValue(blake3::Hash::from(blake3::derive_key(purpose, material)).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: &str = "0123456789abcdef0123456789abcdef";
+
+    #[test]
+    fn a_secret_opens_only_under_its_key_tenant_and_name() {
+        let (key, value) = (SecretsKey::new(KEY.as_bytes()).unwrap(), SecretValue("hunter2".to_owned()));
+        let sealed = key.seal("ci", "TOKEN", &value);
+        assert_eq!(key.open("other", "TOKEN", &sealed), None);
+        assert_eq!(key.open("ci", "OTHER", &sealed), None);
+        assert_eq!(SecretsKey::new(KEY.repeat(2).as_bytes()).unwrap().open("ci", "TOKEN", &sealed), None);
+        let saved_on_windows = SecretsKey::new(format!("\u{feff}{KEY}\r\n").as_bytes()).unwrap();
+        assert_eq!(saved_on_windows.open("ci", "TOKEN", &sealed), Some(value));
+    }
+
+    #[test]
+    fn a_short_key_is_refused() {
+        assert_eq!(SecretsKey::new(b"password\n").unwrap_err(), "the key has 8 bytes, but must have at least 32");
+    }
+}

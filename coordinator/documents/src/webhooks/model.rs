@@ -1,0 +1,140 @@
+//! Webhooks and their deliveries, as they are stored and shown.
+
+use std::fmt;
+
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunSummary, StepView};
+use longshore_storage::store::documents::{Document, DocumentChanges, DocumentRange, Kind};
+use longshore_wire::webhooks::{Delivery, DeliveryState, DeliveryTry, Webhook, WebhookEvent};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Each gets its own copy of an event, in the transaction that settles the step.
+pub const WEBHOOKS_MAX: u32 = 20;
+
+/// The wait after each failed try, in seconds. Together they outlast a receiver that is down for a night.
+const BACKOFF_SECS: [u64; 8] = [1, 10, 60, 300, 1_800, 7_200, 21_600, 43_200];
+
+/// The log of deliveries covers a week.
+const KEEP_MS: Millis = 7 * 24 * 60 * 60 * 1000;
+
+/// The document of a webhook.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct StoredWebhook {
+    pub webhook: Webhook,
+    /// The key of its signatures.
+    pub key: [u8; 32],
+}
+
+impl fmt::Debug for StoredWebhook {
+    /// Many URLs are secrets too.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.webhook.id)
+    }
+}
+
+/// The body of a webhook's request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Payload {
+    /// What happened.
+    #[serde(rename = "type")]
+    pub event: WebhookEvent,
+    /// When, in milliseconds since the Unix epoch.
+    pub at_ms: Millis,
+    /// The run at that time.
+    pub run: RunSummary,
+    /// For `step.settled`: the step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<StepView>,
+}
+
+/// The document of a delivery in a webhook's queue.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DueDelivery {
+    pub delivery: Delivery,
+    /// The [`Payload`], as it is signed and sent.
+    pub body: String,
+}
+
+impl DueDelivery {
+    /// The delivery for the journal entry `seq`.
+    pub fn new(payload: &Payload, seq: u64) -> Self {
+        let delivery = Delivery {
+            // Inverted, so that the log has the newest first.
+            id: format!("{:016x}{:016x}", !payload.at_ms, !seq),
+            event: payload.event,
+            at_ms: payload.at_ms,
+            run: payload.run.run,
+            step: payload.step.as_ref().map(|step| step.step.clone()),
+            state: DeliveryState::Pending,
+            due_at_ms: Some(payload.at_ms),
+            tries: Vec::new(),
+        };
+        Self { delivery, body: Document::of(payload, None).json }
+    }
+
+    /// The first deliveries of a queue, by the time at which they are due.
+    pub fn first(prefix: &str, limit: u32) -> DocumentRange<'_> {
+        DocumentRange { prefix, ..DocumentRange::first(Kind::DueDelivery, limit) }
+    }
+
+    /// Writes it to a webhook's log, and to its queue if it is pending.
+    pub fn save(&self, webhook: &Webhook, changes: &mut DocumentChanges) {
+        let expires = Some(self.delivery.at_ms + KEEP_MS);
+        let in_log = format!("{}{}", webhook.prefix(), self.delivery.id);
+        changes.insert((Kind::Delivery, in_log), Some(Document::of(&self.delivery, expires)));
+        if let Some(in_queue) = self.in_queue(webhook) {
+            changes.insert(in_queue, Some(Document::of(self, expires)));
+        }
+    }
+
+    /// Notes a try, and moves the delivery to its new place in the queue, or out of it.
+    pub fn tried(mut self, tried: DeliveryTry, webhook: &Webhook, changes: &mut DocumentChanges) {
+        changes.extend(self.in_queue(webhook).map(|id| (id, None)));
+        let delivery = &mut self.delivery;
+        let is_delivered = tried.status.is_some_and(|status| (200..300).contains(&status));
+        (delivery.state, delivery.due_at_ms) = match BACKOFF_SECS.get(delivery.tries.len()) {
+            _ if is_delivered => (DeliveryState::Delivered, None),
+            Some(secs) => (DeliveryState::Pending, Some(tried.at_ms + tried.took_ms + secs * 1000)),
+            None => (DeliveryState::Failed, None),
+        };
+        delivery.tries.push(tried);
+        self.save(webhook, changes);
+    }
+
+    fn in_queue(&self, webhook: &Webhook) -> Option<(Kind, String)> {
+        let due = self.delivery.due_at_ms?;
+        Some((Kind::DueDelivery, format!("{}{due:016x}{}", webhook.prefix(), self.delivery.id)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use longshore_protocol::RunId;
+
+    #[test]
+    fn a_delivery_that_always_fails_waits_longer_each_time_and_then_leaves_the_queue() {
+        let webhook = Webhook { id: "h".into(), url: String::new(), events: [].into(), tenant: None, created_at_ms: 0 };
+        let run = serde_json::from_value(serde_json::json!({
+            "run": RunId::new(), "name": "p", "tenant": "t", "submitted_at_ms": 0, "cancelling": false,
+            "steps_total": 1, "steps_settled": 1,
+        }));
+        let payload = Payload { event: WebhookEvent::RunSettled, at_ms: 0, run: run.unwrap(), step: None };
+        let (mut stored, mut due_at) = (DocumentChanges::new(), Vec::new());
+        DueDelivery::new(&payload, 1).save(&webhook, &mut stored);
+        let all = |stored: &DocumentChanges, wanted| -> Vec<String> {
+            let of_kind = stored.iter().filter(|((kind, _), _)| *kind == wanted);
+            of_kind.filter_map(|(_, document)| Some(document.as_ref()?.json.clone())).collect()
+        };
+        while let [json] = &all(&stored, Kind::DueDelivery)[..] {
+            let due: DueDelivery = serde_json::from_str(json).unwrap();
+            let at_ms = due.delivery.due_at_ms.unwrap();
+            due_at.push(at_ms / 1000);
+            due.tried(DeliveryTry { at_ms, took_ms: 0, status: Some(302), error: None }, &webhook, &mut stored);
+        }
+        assert_eq!(due_at, [0, 1, 11, 71, 371, 2_171, 9_371, 30_971, 74_171]);
+        let logged: Delivery = serde_json::from_str(&all(&stored, Kind::Delivery)[0]).unwrap();
+        assert_eq!((logged.state, logged.tries.len()), (DeliveryState::Failed, 9));
+    }
+}

@@ -1,0 +1,28 @@
+//! Notices when the host's wall clock is set, by comparing it with the monotonic clock.
+
+use longshore_core::journal::Millis;
+use longshore_protocol::process::wall_ms;
+use tokio::time::Instant;
+
+/// A smaller difference between the two clocks may be a thread that was preempted between reading them.
+pub(crate) const JUMP_MS_MIN: u64 = 1000;
+
+/// One moment on both clocks.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockReading {
+    wall_ms: Millis,
+    monotonic: Instant,
+}
+
+impl ClockReading {
+    pub fn now() -> Self {
+        Self { wall_ms: wall_ms(), monotonic: Instant::now() }
+    }
+
+    /// How far the wall clock has jumped since this reading, in milliseconds; negative if it was set back.
+    pub fn jump_ms(self) -> Option<i64> {
+        let passed = u64::try_from(self.monotonic.elapsed().as_millis()).ok()?;
+        let jump = wall_ms().cast_signed() - (self.wall_ms + passed).cast_signed();
+        (jump.unsigned_abs() >= JUMP_MS_MIN).then_some(jump)
+    }
+}

@@ -1,0 +1,52 @@
+//! Compares the sources of cached snapshots with those of waiting steps (P36). That reads blobs, so the writer leaves it to tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_core::journal::Comparison;
+use longshore_protocol::sources::Update;
+use longshore_protocol::{Blob, BlobHash};
+use longshore_storage::blobs::Blobs;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::inputs::TaskResult;
+use crate::tasks::TaskHandles;
+
+/// Each comparison has two manifests in memory.
+const AT_ONCE_MAX: usize = 2;
+
+/// If the blob store is slower than this, running the step is the better choice.
+const TIME_MAX: Duration = Duration::from_mins(1);
+
+pub(crate) struct Comparisons(Arc<Semaphore>);
+
+impl Comparisons {
+    pub(crate) fn new() -> Self {
+        Self(Arc::new(Semaphore::new(AT_ONCE_MAX)))
+    }
+
+    /// Starts a task that answers the writer. Any failure makes the cache record a miss.
+    pub(crate) fn start(&self, comparison: Comparison, blobs: Blobs, tasks: &TaskHandles) {
+        let turns = Arc::clone(&self.0);
+        let writer = tasks.reports.clone();
+        tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
+            let _turn = turns.acquire().await;
+            let update = Update::load(&comparison.survey, &comparison.sources, |blob| read(&blobs, blob));
+            let obstacle = match timeout(TIME_MAX, Box::pin(update)).await {
+                Ok(update) => update.err(),
+                Err(_) => Some("the manifests could not be read in time".to_owned()),
+            };
+            // This fails only when the term has ended.
+            let _ = writer.send(TaskResult::Compared { comparison: Box::new(comparison), obstacle }).await;
+        }));
+    }
+}
+
+async fn read(blobs: &Blobs, (hash, bytes): Blob) -> Result<Vec<u8>, String> {
+    let content = blobs.read_range(&hash, 0, usize::try_from(bytes).unwrap_or(0)).await;
+    let content = content.inspect_err(|error| tracing::warn!(%hash, %error, "cannot read a manifest")).ok().flatten();
+    content
+        .filter(|content| BlobHash::of(content) == hash)
+        .ok_or_else(|| format!("manifest {hash} is missing or damaged"))
+}

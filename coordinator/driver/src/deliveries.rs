@@ -1,0 +1,102 @@
+//! What workers send: the coordinator's three queues.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use longshore_protocol::broker::{Broker, BrokerError, Consumer, Delivery};
+use longshore_protocol::topology::Topology;
+use tokio::sync::mpsc;
+
+use crate::SHARD;
+
+/// Unacknowledged event messages. A worker has one in flight, with at most 32 events: 2,000 events take a transaction
+/// of about 300 ms, a tenth of the time in which an epoch lapses (P21).
+const PREFETCH_EVENTS: u16 = 64;
+
+/// Unacknowledged heartbeats: as many as a fleet of a thousand workers sends while an fsync takes 100 ms. They are
+/// small.
+const PREFETCH_HEARTBEATS: u16 = 256;
+
+/// Unacknowledged output messages of 256 KiB each: 3 MiB. A transaction of that size takes about 30 ms. Meanwhile the
+/// output is in memory as runs, as rows and inside the database, and as much again has arrived: with 8 MiB, a
+/// coordinator on a busy disk used 88 MiB.
+const PREFETCH_OUTPUT: u16 = 12;
+
+/// The queue that a message came from, which says what it should hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum InboundQueue {
+    Events,
+    Heartbeats,
+    Output,
+}
+
+/// Reads the three queues, once the broker is there.
+pub(crate) struct Deliveries {
+    connecting: mpsc::Receiver<[Consumer; 3]>,
+    consumers: Option<[Consumer; 3]>,
+}
+
+impl Deliveries {
+    /// The consumers come once the broker is there. Until then, runs can be submitted and shown.
+    pub(crate) fn new(connecting: mpsc::Receiver<[Consumer; 3]>) -> Self {
+        Self { connecting, consumers: None }
+    }
+
+    /// The next message: events before heartbeats before output. Cancel safe.
+    pub(crate) async fn next(&mut self) -> (InboundQueue, Delivery) {
+        if self.consumers.is_none() {
+            self.consumers = self.connecting.recv().await;
+        }
+        // Without consumers the term is ending, and its token stops this wait.
+        let Some([events, heartbeats, output]) = &mut self.consumers else { return std::future::pending().await };
+        tokio::select! {
+            biased;
+            Some(delivery) = events.next() => (InboundQueue::Events, delivery),
+            Some(delivery) = heartbeats.next() => (InboundQueue::Heartbeats, delivery),
+            Some(delivery) = output.next() => (InboundQueue::Output, delivery),
+            // All three ended: the broker was closed, and this process is about to end.
+            else => std::future::pending().await,
+        }
+    }
+
+    /// The messages that are there already. Takes at most a prefetch from each queue, so that none starves another.
+    pub(crate) fn ready(&mut self) -> Vec<(InboundQueue, Delivery)> {
+        let Some([events, heartbeats, output]) = &mut self.consumers else { return Vec::new() };
+        let mut ready = Vec::new();
+        for (source, consumer, limit) in [
+            (InboundQueue::Events, events, PREFETCH_EVENTS),
+            (InboundQueue::Heartbeats, heartbeats, PREFETCH_HEARTBEATS),
+            (InboundQueue::Output, output, PREFETCH_OUTPUT),
+        ] {
+            for _ in 0..limit {
+                let Some(Some(delivery)) = consumer.next().now_or_never() else { break };
+                ready.push((source, delivery));
+            }
+        }
+        ready
+    }
+}
+
+/// Declares the coordinator's queues and consumes them; retries until the broker allows it. A worker that publishes to
+/// them earlier loses its channel, because the exchange does not exist yet.
+pub(crate) async fn consume(
+    broker: &dyn Broker,
+    topology: &Topology,
+    backoff: Duration,
+    connected: &mpsc::Sender<[Consumer; 3]>,
+) {
+    loop {
+        let consuming = async {
+            broker.declare(&topology.of_coordinator(SHARD)).await?;
+            let events = broker.consume(&topology.events(SHARD), PREFETCH_EVENTS).await?;
+            let heartbeats = broker.consume(&topology.heartbeats(SHARD), PREFETCH_HEARTBEATS).await?;
+            let output = broker.consume(&topology.output(SHARD), PREFETCH_OUTPUT).await?;
+            Ok::<_, BrokerError>([events, heartbeats, output])
+        };
+        match consuming.await {
+            Ok(consumers) => return drop(connected.send(consumers).await),
+            Err(error) => tracing::error!(%error, "cannot consume the broker's queues; retrying"),
+        }
+        tokio::time::sleep(backoff).await;
+    }
+}

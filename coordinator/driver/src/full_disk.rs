@@ -1,0 +1,119 @@
+//! Lets a coordinator clean up when its disk is full (`docs/internals/decisions/host-faults.md`).
+//!
+//! The coordinator releases its [`Reserve`] and *pauses*: it reads nothing from the broker and refuses uploads and new runs,
+//! so that the released room is left for the cleanup. It resumes when runs were deleted or the disk has gained room.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_protocol::process::{blocking, watch};
+use longshore_storage::reserve::{Reserve, Room};
+use parking_lot::Mutex;
+
+use crate::retention::Collector;
+
+/// The time between two looks at the disk, and so the longest that a pause outlasts its cause.
+const LOOK: Duration = Duration::from_secs(1);
+
+pub const PAUSED: &str = "the coordinator's disk is full, so runs wait and new ones are refused; free some space, or start \
+                      the coordinator with a lower --keep or --keep-bytes";
+
+pub struct FullDisk {
+    reserve: Option<Reserve>,
+    paused: watch::Sender<bool>,
+    /// A pause ends when the disk has so many free bytes.
+    resume_at: Mutex<u64>,
+}
+
+impl FullDisk {
+    /// Makes room for opening the store if the disk is full, and otherwise sets the reserve aside. Without a reserve, the
+    /// coordinator never pauses.
+    pub async fn before_start(reserve: Option<Reserve>) -> Arc<Self> {
+        let disk = Arc::new(Self { reserve, paused: watch::Sender::new(false), resume_at: Mutex::new(0) });
+        disk.with_reserve(|disk, reserve| {
+            if reserve.lacks_bytes() {
+                disk.pause(reserve, Reserve::release_for_start);
+            } else if reserve.room().is_some_and(Room::is_low) {
+                // The cleanup comes before what waits in the broker. This pause ends with it.
+                reserve.release_for_start();
+                disk.paused.send_replace(true);
+            } else {
+                fill(reserve);
+            }
+        })
+        .await;
+        disk
+    }
+
+    /// Pauses if a full disk is why the store has failed. Call it between two terms: a term obeys only a pause that has
+    /// begun before it.
+    pub async fn after_store_failed(self: &Arc<Self>) {
+        self.with_reserve(|disk, reserve| {
+            if reserve.lacks_bytes() {
+                disk.pause(reserve, Reserve::release);
+            }
+        })
+        .await;
+    }
+
+    pub fn paused(&self) -> watch::Receiver<bool> {
+        self.paused.subscribe()
+    }
+
+    /// Cleans up as soon as the disk runs low, ends pauses, and takes the reserve back. Runs until it is dropped.
+    pub async fn watch(self: Arc<Self>, collector: Arc<Collector>, leading: watch::Receiver<bool>) {
+        let mut paused = self.paused();
+        let mut has_cleaned = false;
+        while let Some(room) = self.with_reserve(|_, reserve| reserve.room()).await {
+            let is_new_pause = paused.has_changed().is_ok_and(|changed| changed) && *paused.borrow_and_update();
+            let is_low = room.is_some_and(Room::is_low);
+            has_cleaned &= is_low && !is_new_pause;
+            if is_low && !has_cleaned && *leading.borrow() {
+                collector.collect_and_log().await;
+                // A cleanup that has ended with its term is repeated in the next one.
+                has_cleaned = *leading.borrow();
+            }
+            // A deleted run may free only pages of the store, which the disk does not show.
+            let has_room = collector.take_has_deleted() || room.is_some_and(|room| room.free >= *self.resume_at.lock());
+            let resumes = *paused.borrow() && has_room && (has_cleaned || !is_low);
+            if resumes || (!*paused.borrow() && (has_cleaned || !is_low)) {
+                self.with_reserve(|_, reserve| fill(reserve)).await;
+            }
+            if resumes {
+                tracing::info!("the coordinator's disk has room again");
+                self.paused.send_replace(false);
+                self.set_leader_gauge(*leading.borrow());
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    /// A paused coordinator does no work for its fleet, so the alert for a missing leader must fire.
+    pub fn set_leader_gauge(&self, is_leading: bool) {
+        metrics::gauge!("longshore_leader").set(f64::from(u8::from(is_leading && !*self.paused.borrow())));
+    }
+
+    /// Blocks.
+    fn pause(&self, reserve: &Reserve, release: fn(&Reserve) -> u64) {
+        let Some(before) = reserve.room() else { return };
+        let released = release(reserve);
+        if !*self.paused.borrow() {
+            *self.resume_at.lock() = before.free + released + before.part_bytes;
+            self.paused.send_replace(true);
+            tracing::error!("{PAUSED}");
+        }
+    }
+
+    /// Runs blocking work on the reserve, if there is one.
+    async fn with_reserve<T: Send + 'static>(self: &Arc<Self>, work: fn(&Self, &Reserve) -> T) -> Option<T> {
+        let reserve = self.reserve.clone()?;
+        let disk = Arc::clone(self);
+        Some(blocking(move || work(&disk, &reserve)).await)
+    }
+}
+
+fn fill(reserve: &Reserve) {
+    if let Err(error) = reserve.fill() {
+        tracing::debug!(%error, "cannot set disk space aside yet");
+    }
+}

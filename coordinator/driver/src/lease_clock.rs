@@ -1,0 +1,98 @@
+//! The lease clock (P8): one tick a second through the heartbeat queue, at most one in flight.
+//!
+//! A worker's silence is counted in ticks that came back. So whatever delays the queue also stops the clock.
+
+use std::time::Duration;
+
+use longshore_protocol::broker::Outgoing;
+use longshore_protocol::heartbeat::HeartbeatMessage;
+use longshore_protocol::process::watch;
+use longshore_protocol::{Epoch, wire};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use crate::{SHARD, Shared};
+
+/// Sends ticks until it is dropped. `returned` holds the highest number that came back.
+pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch::Receiver<u64>) {
+    let Shared { broker, topology, tick, lease, .. } = shared;
+    let to = topology.heartbeats(SHARD).address();
+    let mut interval = tokio::time::interval(tick);
+    // After a stall the clock continues from now, without making up for missed ticks.
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut number = 0;
+    loop {
+        interval.tick().await;
+        number += 1;
+        let body = wire::encode(&HeartbeatMessage::Tick { epoch, number });
+        // A repeated publish keeps the number, so that only one of two copies counts.
+        while let Err(error) = broker.publish(vec![Outgoing::new(to.clone(), body.clone())]).await {
+            tracing::debug!(%error, number, "a tick was not confirmed");
+            interval.tick().await;
+        }
+        // After a lease the tick has expired in its queue and will not come back.
+        drop(tokio::time::timeout(lease, returned.wait_for(|returned| *returned >= number)).await);
+        // The next tick is a whole interval away, however long this one took: silence never counts faster than time.
+        interval.reset();
+    }
+}
+
+/// How a tick came back. Only one that is in time counts towards leases.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Arrival {
+    InTime,
+    Late(Duration),
+    /// The term's first one, long after the term began. It may only have waited for the connection to the broker.
+    SlowStart,
+}
+
+/// The ticks that came back.
+#[derive(Debug)]
+pub(crate) struct ReturnedTicks {
+    last: u64,
+    at: Instant,
+}
+
+impl ReturnedTicks {
+    /// None so far. The first tick is sent some time after now.
+    pub(crate) fn new() -> Self {
+        Self { last: 0, at: Instant::now() }
+    }
+
+    /// Notes a tick that came back. `None`: a repeat.
+    ///
+    /// The heartbeat queue drops messages after a lease. A tick that took at most half a lease proves that every
+    /// heartbeat of the half before was read. A slower one shows that this coordinator is behind, which says nothing
+    /// about silent workers. Each tick was sent after the previous one came back.
+    pub(crate) fn returned(&mut self, number: u64, lease: Duration) -> Option<Arrival> {
+        if number <= self.last {
+            return None;
+        }
+        let took = self.at.elapsed();
+        let arrival = match self.last {
+            _ if took <= lease / 2 => Arrival::InTime,
+            0 => Arrival::SlowStart,
+            _ => Arrival::Late(took),
+        };
+        *self = Self { last: number, at: Instant::now() };
+        Some(arrival)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEASE: Duration = Duration::from_secs(30);
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_for_the_broker_is_not_a_late_heartbeat() {
+        let mut ticks = ReturnedTicks::new();
+        tokio::time::advance(LEASE).await;
+        assert_eq!(ticks.returned(1, LEASE), Some(Arrival::SlowStart));
+        tokio::time::advance(LEASE / 2).await;
+        assert_eq!(ticks.returned(2, LEASE), Some(Arrival::InTime));
+        tokio::time::advance(LEASE).await;
+        assert_eq!(ticks.returned(3, LEASE), Some(Arrival::Late(LEASE)));
+        assert_eq!(ticks.returned(3, LEASE), None);
+    }
+}

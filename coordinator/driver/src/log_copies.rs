@@ -1,0 +1,152 @@
+//! Copies the log of a step into the logs of those that take its result (P25, P26).
+//!
+//! A task reads the other log from its start, and hands it to the writer like output of a worker. The writer cuts what it
+//! has already, so a new leader simply starts again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::output::Segment;
+use longshore_protocol::{Attempt, ExecutionId, RunId};
+use longshore_storage::logs::chunks::ChunkError;
+use longshore_storage::logs::reader::LogReader;
+use longshore_storage::store::log_rows::Selection;
+use longshore_storage::store::{Store, StoreError};
+use longshore_wire::logs::parts::LogPart;
+use tokio::sync::{Semaphore, mpsc};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::Shared;
+use crate::inputs::{LogPiece, TaskResult};
+use crate::tasks::TaskHandles;
+
+/// Pieces that are being read or wait for the writer. Ten thousand steps may hit the cache at once.
+const PIECES_MAX: usize = 16;
+
+/// A piece ends with the page of rows that passes this size.
+const PIECE_BYTES: usize = 256 * 1024;
+
+/// The wait after a store or a disk has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The copies of one term.
+pub(crate) struct LogCopies {
+    /// By follower: the run that it copies from, and what ends its task.
+    open: BTreeMap<(ExecutionId, Attempt), (RunId, DropGuard)>,
+    /// Those without a task yet: the follower, the other log, and what says that the follower's log is closed.
+    new: Vec<(AttemptId, AttemptId, CancellationToken)>,
+    pieces: Arc<Semaphore>,
+}
+
+impl LogCopies {
+    pub(crate) fn new() -> Self {
+        Self { open: BTreeMap::new(), new: Vec::new(), pieces: Arc::new(Semaphore::new(PIECES_MAX)) }
+    }
+
+    pub(crate) fn add(&mut self, follower: AttemptId, log: AttemptId, tasks: &TaskHandles) {
+        let closed = tasks.stop.child_token();
+        self.open.insert((follower.execution, follower.attempt), (log.run, closed.clone().drop_guard()));
+        self.new.push((follower, log, closed));
+    }
+
+    pub(crate) fn close(&mut self, follower: &AttemptId) {
+        self.open.remove(&(follower.execution, follower.attempt));
+    }
+
+    pub(crate) fn reads_from(&self, run: RunId) -> bool {
+        self.open.values().any(|(from, _)| *from == run)
+    }
+
+    /// Starts the new copies. Call this once the batch is saved: the other log may begin in it.
+    pub(crate) fn start(&mut self, shared: &Shared, tasks: &TaskHandles) {
+        // One pool of connections for each store, however many steps hit.
+        let mut others: BTreeMap<_, Option<Arc<dyn Store>>> = BTreeMap::new();
+        for (follower, log, closed) in self.new.drain(..).filter(|(.., closed)| !closed.is_cancelled()) {
+            let open = || Some(Arc::new(shared.history.as_ref()?.other_store(log.run)?) as Arc<dyn Store>);
+            let other = others
+                .entry(shared.history.as_ref().map(|history| history.store_file(log.run)))
+                .or_insert_with(open)
+                .clone();
+            let may_retry = other.is_none();
+            // The own store stands in for a deleted one: it has no such log, so the copy has a gap.
+            let store = other.unwrap_or_else(|| Arc::clone(&shared.store));
+            let copy = LogCopy { shared: shared.clone(), store, follower, log, may_retry, whole: true };
+            tasks
+                .tracker
+                .spawn(closed.run_until_cancelled_owned(copy.run(Arc::clone(&self.pieces), tasks.reports.clone())));
+        }
+    }
+}
+
+struct LogCopy {
+    shared: Shared,
+    store: Arc<dyn Store>,
+    follower: AttemptId,
+    log: AttemptId,
+    /// `false` for the store of another process, which will not get better.
+    may_retry: bool,
+    /// Whether nothing was missing so far.
+    whole: bool,
+}
+
+/// What follows a piece.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rest {
+    Stored,
+    NotWritten,
+    Unavailable,
+    None,
+}
+
+impl LogCopy {
+    async fn run(mut self, pieces: Arc<Semaphore>, writer: mpsc::Sender<TaskResult>) -> Option<()> {
+        let AttemptId { run, execution, attempt } = self.log;
+        let mut saved = self.shared.feed.subscribe(run);
+        let selection = Selection { run, execution: Some(execution), attempt: Some(attempt) };
+        let mut reader = LogReader::new(Arc::clone(&self.store), self.shared.chunks.clone(), selection);
+        loop {
+            let permit = Arc::clone(&pieces).acquire_owned().await.ok()?;
+            let mut segments = Vec::new();
+            let rest = self.read(&mut reader, &mut segments).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, %run, "cannot read a log for a step that takes its result");
+                let is_damaged = matches!(error, ChunkError::Store(StoreError::Unreadable { .. }));
+                let retries = self.may_retry && !is_damaged;
+                self.whole &= retries;
+                if retries { Rest::Unavailable } else { Rest::None }
+            });
+            let whole = (rest == Rest::None).then_some(self.whole);
+            let piece = LogPiece { follower: self.follower.clone(), segments, whole, _permit: permit };
+            if let Some(piece) = Some(piece).filter(|piece| whole.is_some() || !piece.segments.is_empty()) {
+                writer.send(TaskResult::Copied(piece)).await.ok()?;
+            }
+            match rest {
+                Rest::Stored => {}
+                Rest::NotWritten => saved.changed().await.ok()?,
+                Rest::Unavailable => tokio::time::sleep(RETRY_AFTER).await,
+                Rest::None => return Some(()),
+            }
+        }
+    }
+
+    async fn read(&mut self, reader: &mut LogReader, segments: &mut Vec<Segment>) -> Result<Rest, ChunkError> {
+        // Asked before the lines are read: a log that is closed now has no line that they miss.
+        let is_open = self.store.is_log_open(&self.log).await?;
+        while segments.iter().map(Segment::weight).sum::<usize>() < PIECE_BYTES {
+            let page = reader.next_parts().await?;
+            if page.is_empty() {
+                return Ok(if is_open { Rest::NotWritten } else { Rest::None });
+            }
+            for (_, part) in page {
+                match part {
+                    LogPart::Lines(lines) => segments.extend(lines.runs()?),
+                    // A log can have a gap only at its end, so the writer drops what comes after a lost chunk.
+                    LogPart::Gap { .. } => self.whole = false,
+                    LogPart::Partial(_) | LogPart::End | LogPart::Idle => {}
+                }
+            }
+        }
+        Ok(Rest::Stored)
+    }
+}

@@ -1,0 +1,94 @@
+//! Sorts the journal's entries by row, so that those of a row leave the journal when it closes (P32).
+
+use std::collections::BTreeMap;
+
+use longshore_core::journal::{End, Entry, Millis};
+use longshore_protocol::ExecutionId;
+use longshore_storage::store::recover::JournalRow;
+use longshore_storage::store::row_journal::RowJournal;
+
+/// The rows that are open. Each is known by the execution of its first step.
+#[derive(Debug, Default)]
+pub(crate) struct OpenRows {
+    /// The row of each step and rebuild.
+    rows: BTreeMap<ExecutionId, ExecutionId>,
+    open: BTreeMap<ExecutionId, OpenRow>,
+    /// By head: the number of its newest checkpoint, until it settles. The last one before that stays for good.
+    checkpoints: BTreeMap<ExecutionId, u64>,
+}
+
+#[derive(Debug, Default)]
+struct OpenRow {
+    entries: Vec<JournalRow>,
+    executions: Vec<ExecutionId>,
+}
+
+/// What a row leaves when it closes.
+pub(crate) struct ClosedRow {
+    /// Its first step.
+    pub(crate) execution: ExecutionId,
+    /// All its steps and rebuilds.
+    pub(crate) executions: Vec<ExecutionId>,
+    pub(crate) journal: RowJournal,
+    /// Whether it names blobs or snapshots, which retention must know of.
+    pub(crate) keeps: bool,
+    /// The numbers of the entries that the journal no longer needs.
+    pub(crate) archived: Vec<u64>,
+}
+
+impl OpenRows {
+    /// Whether it is a step or a rebuild of an open row.
+    pub(crate) fn has(&self, execution: ExecutionId) -> bool {
+        self.rows.contains_key(&execution)
+    }
+
+    /// Takes each journal entry that the core appends or replays.
+    pub(crate) fn note(&mut self, seq: u64, at_ms: Millis, entry: &Entry) -> Option<ClosedRow> {
+        let execution = entry.execution()?;
+        let (row, new) = match entry {
+            Entry::RowClosed { row, .. } => {
+                let previous = self.checkpoints.insert(execution, seq);
+                return self.close(*row, previous);
+            }
+            Entry::RowOpened { opened, .. } => {
+                (opened.steps.first()?.execution, opened.steps.iter().map(|step| step.execution).collect())
+            }
+            Entry::RebuildStarted { rebuild, .. } => (*self.rows.get(&execution)?, vec![*rebuild]),
+            Entry::Settled { .. } if self.checkpoints.remove(&execution).is_some() => return None,
+            _ => (*self.rows.get(&execution)?, Vec::new()),
+        };
+        self.rows.extend(new.iter().map(|execution| (*execution, row)));
+        let open = self.open.entry(row).or_default();
+        open.executions.extend(new);
+        open.entries.push(JournalRow { seq, at_ms, entry: entry.clone() });
+        None
+    }
+
+    /// `None` on replay: the row's entries have left the journal.
+    fn close(&mut self, row: ExecutionId, previous_checkpoint: Option<u64>) -> Option<ClosedRow> {
+        let OpenRow { entries, executions } = self.open.remove(&row)?;
+        for execution in &executions {
+            self.rows.remove(execution);
+        }
+        Some(ClosedRow {
+            execution: row,
+            executions,
+            journal: RowJournal::of(&entries),
+            keeps: entries.iter().any(|row| keeps_something(&row.entry)),
+            archived: entries.iter().map(|row| row.seq).chain(previous_checkpoint).collect(),
+        })
+    }
+}
+
+fn keeps_something(entry: &Entry) -> bool {
+    let result = match entry {
+        Entry::Ended { end: End::Finished(result), .. } => result,
+        Entry::Reused { shared, .. } => &shared.result,
+        Entry::RowOpened { opened, .. } => return opened.row.file.is_some(),
+        Entry::Transferred { transfer, .. } => return transfer.snapshot.is_image(),
+        _ => return false,
+    };
+    result.snapshot.is_some()
+        || result.staged.is_some()
+        || result.outputs.iter().any(|outputs| outputs.blobs().next().is_some())
+}

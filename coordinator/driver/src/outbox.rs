@@ -1,0 +1,212 @@
+//! Publishes the messages that transactions decided (P3): in order, each until the broker confirms it.
+//!
+//! Rows are read from the store. So messages that a crash left behind go first, and memory does not grow while the
+//! broker is away. The writer deletes confirmed rows.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_core::journal::JobQueue;
+use longshore_protocol::broker::{Broker, Outgoing, PublishError};
+use longshore_protocol::process::watch;
+use longshore_protocol::topology::Topology;
+use longshore_storage::store::batch::{OutboxAbout, OutboxRow};
+use longshore_storage::store::epoch::LAPSE_MS;
+use longshore_storage::store::{Store, StoreError};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use crate::Shared;
+use crate::inputs::TaskResult;
+use crate::job_queues::broker_queue;
+
+/// Messages published without waiting in between: enough to hide the confirm's round trip, few enough to repeat quickly
+/// after a lost connection.
+const BATCH: u32 = 256;
+
+/// Wait after a failed publish. It doubles up to [`BACKOFF_MAX`].
+const BACKOFF: Duration = Duration::from_millis(100);
+
+/// As long as workers wait at most before they reconnect (P8).
+const BACKOFF_MAX: Duration = Duration::from_secs(3);
+
+/// Another coordinator may lead after this time without a renewal.
+const LAPSE: Duration = Duration::from_millis(LAPSE_MS);
+
+/// The newest rows of the outbox, handed over in memory: reading them back would delay the job that follows a step. A
+/// publisher that missed some rows reads the store.
+#[derive(Clone, Debug)]
+pub(crate) struct NewestRows {
+    /// The id of the row before them.
+    after: i64,
+    /// The id of the last one, even if `rows` is empty because there are too many.
+    last: i64,
+    rows: Arc<[OutboxRow]>,
+}
+
+impl NewestRows {
+    /// At the beginning of a term, all rows are in the store.
+    pub(crate) fn recovered(last: i64) -> Self {
+        Self { after: last, last, rows: Arc::new([]) }
+    }
+
+    /// The rows of the next transaction; `None` if it has none.
+    pub(crate) fn next(&self, rows: Vec<OutboxRow>) -> Option<Self> {
+        let last = rows.last()?.id;
+        let rows: Arc<[OutboxRow]> = if rows.len() <= BATCH as usize { rows.into() } else { Arc::new([]) };
+        Some(Self { after: self.last, last, rows })
+    }
+}
+
+/// The publisher of one term.
+pub(crate) struct Publisher {
+    broker: Arc<dyn Broker>,
+    topology: Topology,
+    store: Arc<dyn Store>,
+    newest_rows: watch::Receiver<NewestRows>,
+    /// When the last transaction began that renewed the epoch; `None` before the term's first.
+    renewed: watch::Receiver<Option<Instant>>,
+    reports: mpsc::Sender<TaskResult>,
+    /// The queues of pools that were declared.
+    declared: BTreeSet<JobQueue>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum OutboxError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Publish(#[from] PublishError),
+}
+
+impl Publisher {
+    pub(crate) fn new(
+        shared: &Shared,
+        newest_rows: watch::Receiver<NewestRows>,
+        renewed: watch::Receiver<Option<Instant>>,
+        reports: mpsc::Sender<TaskResult>,
+    ) -> Self {
+        let (broker, topology, store) = (shared.broker.clone(), shared.topology.clone(), shared.store.clone());
+        Self { broker, topology, store, newest_rows, renewed, reports, declared: BTreeSet::new() }
+    }
+
+    /// Publishes until it is dropped or the writer is gone.
+    pub(crate) async fn run(mut self) {
+        let mut last = 0;
+        let mut wait = BACKOFF;
+        loop {
+            // Marked as seen before the look, so that a row that comes in between wakes this task again.
+            let newest = self.newest_rows.borrow_and_update().clone();
+            match self.publish_after(last, newest).await {
+                Ok(Some(published)) => {
+                    last = published;
+                    wait = BACKOFF;
+                }
+                Ok(None) => {
+                    if self.newest_rows.changed().await.is_err() {
+                        return;
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot publish the outbox; retrying");
+                    tokio::time::sleep(wait).await;
+                    wait = (wait * 2).min(BACKOFF_MAX);
+                }
+            }
+        }
+    }
+
+    /// Publishes the rows after `last`. Returns the id of the last published row; `None` if there was none.
+    async fn publish_after(&mut self, last: i64, newest: NewestRows) -> Result<Option<i64>, OutboxError> {
+        let rows = if newest.last == last {
+            return Ok(None);
+        } else if newest.after == last && !newest.rows.is_empty() {
+            newest.rows.to_vec()
+        } else {
+            self.store.outbox_after(last, BATCH).await?
+        };
+        let Some(published) = rows.last().map(|row| row.id) else { return Ok(None) };
+        self.declare_pools(&rows).await?;
+        self.wait_until_leading().await;
+        match self.broker.publish(messages(&rows)).await {
+            Ok(()) => self.report(rows.into_iter().map(confirmed).collect()).await,
+            Err(PublishError::Returned { .. }) => {
+                // Declare the pools' queues again: if somebody deleted one, its jobs would be returned for ever.
+                self.declared.clear();
+                self.declare_pools(&rows).await?;
+                self.publish_one_by_one(rows).await?;
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(Some(published))
+    }
+
+    /// P21: only the leader publishes. A process that was frozen wakes with messages in hand, and learns only from its
+    /// next transaction that another one leads.
+    async fn wait_until_leading(&mut self) {
+        while self.renewed.borrow_and_update().is_none_or(|renewed| renewed.elapsed() >= LAPSE) {
+            if self.renewed.changed().await.is_err() {
+                // The term is over, and this task is about to be cancelled.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Finds out which messages of a batch are returned. Publishing a message twice is harmless (P3).
+    async fn publish_one_by_one(&self, rows: Vec<OutboxRow>) -> Result<(), OutboxError> {
+        for row in rows {
+            match self.broker.publish(vec![message(&row)]).await {
+                Ok(()) => self.report(vec![confirmed(row)]).await,
+                Err(PublishError::Returned { address, .. }) => {
+                    tracing::info!(?address, "a message was returned: its queue does not exist");
+                    self.report(vec![TaskResult::Returned { id: row.id, about: row.about }]).await;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// A pool's queue must hold jobs even before the pool has workers. A worker declares its own queue.
+    async fn declare_pools(&mut self, rows: &[OutboxRow]) -> Result<(), OutboxError> {
+        for row in rows {
+            if let OutboxAbout::Job { queue, .. } = &row.about
+                && queue.is_of_pool()
+                && !self.declared.contains(queue)
+            {
+                self.broker.declare(&[broker_queue(&self.topology, queue)]).await.map_err(PublishError::from)?;
+                self.declared.insert(queue.clone());
+            }
+        }
+        Ok(())
+    }
+
+    async fn report(&self, reports: Vec<TaskResult>) {
+        for report in reports {
+            // If the term is over, nobody receives this. The rows stay, and the next term publishes them again.
+            drop(self.reports.send(report).await);
+        }
+    }
+}
+
+/// Control messages to one worker share a body, because the worker reads all of them. Each job has its own, because
+/// workers claim jobs one by one (P4).
+fn messages(rows: &[OutboxRow]) -> Vec<Outgoing> {
+    let mut messages = Vec::new();
+    for row in rows {
+        match row.about {
+            OutboxAbout::Control => message(row).join(&mut messages),
+            OutboxAbout::Job { .. } => messages.push(message(row)),
+        }
+    }
+    messages
+}
+
+fn message(row: &OutboxRow) -> Outgoing {
+    Outgoing::new(row.to.clone(), row.body.clone())
+}
+
+fn confirmed(row: OutboxRow) -> TaskResult {
+    TaskResult::Confirmed { id: row.id, about: row.about }
+}

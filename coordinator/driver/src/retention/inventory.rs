@@ -1,0 +1,156 @@
+//! Reads what all runs keep: those of a fleet's store, or of a machine.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use longshore_core::view::RunSummary;
+use longshore_protocol::RunId;
+use longshore_protocol::transfer::Location;
+use longshore_storage::history::{History, Owner};
+use longshore_storage::store::runs::{Cursor, RunFilter};
+use longshore_storage::store::sqlite::SqliteStore;
+use longshore_storage::store::{Store, StoreError};
+
+use super::journal::Engines;
+use super::kept::KeptRun;
+use super::references::References;
+
+/// Runs or cache records that are listed at a time.
+const PAGE: u32 = 1000;
+
+/// Reads what runs keep. It remembers those that are done, whose journals change only with a retry.
+#[derive(Debug, Default)]
+pub struct Inventory {
+    done: BTreeMap<RunId, KeptRun>,
+    /// Has all runs that were read since [`begin`](Self::begin).
+    pub references: References,
+}
+
+impl Inventory {
+    /// Forgets earlier readings of runs that have changed or are gone.
+    pub async fn begin(&mut self) -> Result<(), StoreError> {
+        self.references.forget_all_but(self.done.values()).await
+    }
+
+    /// The runs of a fleet that can be read, newest first, and whether those are all. Any blob may belong to another one.
+    pub(super) async fn of_store(&mut self, store: &dyn Store) -> Result<(Vec<KeptRun>, bool), StoreError> {
+        self.read_layers(store).await?;
+        let engines = Engines::read(store).await?;
+        let (mut runs, mut filter, mut all_read) = (Vec::new(), RunFilter::default(), true);
+        loop {
+            let page = store.list_runs(&filter, PAGE).await?;
+            if page.is_empty() {
+                break;
+            }
+            for summary in page {
+                let id = filter.before.insert(Cursor::at(&summary)).run;
+                match self.read(store, summary, &engines).await {
+                    Ok(run) => runs.push(run),
+                    Err(error @ StoreError::Unreadable { .. }) => {
+                        tracing::warn!(run = %id, %error, "no blob is deleted while this run cannot be read");
+                        all_read = false;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        self.forget_others(&runs);
+        Ok((runs, all_read))
+    }
+
+    async fn read_layers(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        let mut page = store.pushed_records(None, PAGE).await?;
+        while let Some(last) = page.last() {
+            let mut layers = Vec::new();
+            for record in &page {
+                layers.extend(record.pushed.iter().flat_map(Location::blobs).map(|blob| (blob, record.log.run)));
+            }
+            self.references.add_layers(&layers).await?;
+            page = store.pushed_records(Some(&last.key), PAGE).await?;
+        }
+        Ok(())
+    }
+
+    /// As [`of_store`](Self::of_store), for the runs of a machine.
+    pub async fn of_history(&mut self, history: &History) -> Result<(Vec<KeptRun>, bool), StoreError> {
+        let listing = history.list(&RunFilter::default(), u32::MAX).await?;
+        let (mut runs, mut all_read, mut up) = (Vec::new(), listing.is_complete, None);
+        if !all_read {
+            let stores: Vec<_> = listing.unreadable.iter().map(|run| history.run_store(*run)).collect();
+            tracing::warn!(?stores, "no blob is deleted while a store cannot be read");
+        }
+        for summary in listing.runs {
+            let id = summary.run;
+            let run = match (self.remembered(&summary), history.owner(id)) {
+                (Some(run), _) => Ok(run),
+                (None, Owner::Run) => self.read_file(&history.run_store(id), summary).await,
+                (None, Owner::Up) => self.read_in(&mut up, &history.up_store(), summary).await,
+            };
+            match run {
+                Ok(run) => runs.push(run),
+                Err(error) => {
+                    tracing::warn!(run = %id, %error, "no blob is deleted while this run cannot be read");
+                    all_read = false;
+                }
+            }
+        }
+        close(up).await;
+        self.forget_others(&runs);
+        Ok((runs, all_read))
+    }
+
+    /// Reads a run that has a store for itself.
+    async fn read_file(&mut self, file: &Path, summary: RunSummary) -> Result<KeptRun, StoreError> {
+        let mut open = None;
+        let run = self.read_in(&mut open, file, summary).await;
+        close(open).await;
+        // Even a store with few rows has a page for each table and index.
+        let mut run = run?;
+        run.bytes = run.bytes.max(file.metadata().map_or(0, |file| file.len()));
+        self.done.entry(run.summary.run).and_modify(|done| done.bytes = run.bytes);
+        Ok(run)
+    }
+
+    /// Opens the file unless it is `open` already.
+    async fn read_in(
+        &mut self,
+        open: &mut Option<(SqliteStore, Engines)>,
+        file: &Path,
+        summary: RunSummary,
+    ) -> Result<KeptRun, StoreError> {
+        let (store, engines) = if let Some(open) = open {
+            open
+        } else {
+            let store = SqliteStore::open_to_read(file)?;
+            let engines = Engines::read(&store).await?;
+            open.insert((store, engines))
+        };
+        self.read(store, summary, engines).await
+    }
+
+    async fn read(&mut self, store: &dyn Store, summary: RunSummary, engines: &Engines) -> Result<KeptRun, StoreError> {
+        if let Some(run) = self.remembered(&summary) {
+            return Ok(run);
+        }
+        // Logs may still grow after a run has settled.
+        let is_done = store.summary(summary.run).await?.is_some_and(|(_, done)| done);
+        let run = KeptRun::read(store, summary, engines, &mut self.references).await?;
+        self.done.extend(is_done.then(|| (run.summary.run, run.clone())));
+        Ok(run)
+    }
+
+    fn remembered(&self, summary: &RunSummary) -> Option<KeptRun> {
+        self.done.get(&summary.run).filter(|run| run.summary == *summary).cloned()
+    }
+
+    fn forget_others(&mut self, runs: &[KeptRun]) {
+        let listed: BTreeSet<RunId> = runs.iter().map(|run| run.summary.run).collect();
+        self.done.retain(|run, _| listed.contains(run));
+    }
+}
+
+async fn close(open: Option<(SqliteStore, Engines)>) {
+    if let Some((store, _)) = open {
+        store.close().await;
+    }
+}

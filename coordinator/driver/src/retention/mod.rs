@@ -1,0 +1,21 @@
+//! Deletes old runs, and the snapshots and blobs that nothing refers to any more (P27).
+//!
+//! [`inventory`] reads what is [`kept`] for each run from its [`journal`] into the [`references`], and [`plan`] decides what goes. [`own_runs`] deletes a run through the
+//! writer. [`collector`] does all that for a fleet, and deletes the [`queues`] of workers that never returned. The runs
+//! of one machine have a [cleanup](SharedCleanup) of the same parts, which also needs the Engine.
+
+mod collector;
+mod inventory;
+mod journal;
+mod kept;
+mod own_runs;
+mod plan;
+mod queues;
+mod references;
+
+pub use self::collector::{Collector, SharedCleanup};
+pub use self::inventory::Inventory;
+pub use self::kept::{KeptRun, Named};
+pub use self::own_runs::{CleanupError, OwnRuns};
+pub use self::plan::{Retention, add_blobs, add_recent_blobs, garbage_of};
+pub use self::references::References;

@@ -1,0 +1,86 @@
+//! Pins and deletes the runs of a coordinator's own store. The writer makes every change.
+
+use std::sync::Arc;
+
+use longshore_core::view::RunSummary;
+use longshore_protocol::RunId;
+use longshore_protocol::process::watch;
+use longshore_storage::blobs::BlobError;
+use longshore_storage::store::StoreError;
+use tokio::sync::{Mutex, mpsc, oneshot};
+
+use crate::Shared;
+use crate::request::{Request, ask};
+
+/// Why a cleanup ended early. The next one does the rest.
+#[derive(Debug, thiserror::Error)]
+pub enum CleanupError {
+    /// Only the leader changes the store.
+    #[error("this coordinator does not lead")]
+    NotLeading,
+    /// A store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The blob store failed.
+    #[error(transparent)]
+    Blobs(#[from] BlobError),
+    /// The Engine or the state directory of this machine failed.
+    #[error("{0}")]
+    Machine(String),
+}
+
+/// The runs that a coordinator writes.
+#[derive(Clone)]
+pub struct OwnRuns {
+    pub(super) shared: Shared,
+    driver: mpsc::Sender<Request>,
+    pub(super) leading: watch::Receiver<bool>,
+    /// No run is pinned between the look at its pin and its deletion.
+    deleting: Arc<Mutex<()>>,
+}
+
+impl OwnRuns {
+    pub fn new(shared: Shared, driver: mpsc::Sender<Request>, leading: watch::Receiver<bool>) -> Self {
+        Self { shared, driver, leading, deleting: Arc::default() }
+    }
+
+    /// Returns `false` if the run was deleted meanwhile.
+    pub(super) async fn pin(&self, run: RunId, pinned: bool) -> Result<bool, CleanupError> {
+        let _no_deletion = self.deleting.lock().await;
+        let is_own = self.shared.store.summary(run).await?.is_some();
+        match &self.shared.history {
+            Some(history) if is_own || history.run_store(run).exists() => {
+                history.pin(run, pinned).map_err(StoreError::from)?;
+            }
+            None if is_own => self.ask(|reply| Request::Pin { run, pinned, reply }).await?,
+            Some(_) | None => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Deletes a run's rows. Returns `false` if it was pinned or retried since the plan was made.
+    pub async fn delete(&self, planned: &RunSummary) -> Result<bool, CleanupError> {
+        let (run, _no_pin) = (planned.run, self.deleting.lock().await);
+        let has_changed = self.shared.store.summary(run).await?.is_some_and(|(now, _)| now != *planned);
+        let is_pinned = match &self.shared.history {
+            Some(history) => history.is_pinned(run),
+            None => self.shared.store.pinned().await?.contains(&run),
+        };
+        if has_changed || is_pinned {
+            return Ok(false);
+        }
+        while self.shared.store.summary(run).await?.is_some() {
+            if !self.ask(|reply| Request::Delete { run, reply }).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) async fn ask<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> Request + Send,
+    ) -> Result<T, CleanupError> {
+        ask(&self.driver, self.leading.clone(), request).await.ok_or(CleanupError::NotLeading)
+    }
+}

@@ -1,0 +1,137 @@
+//! Decides what is deleted.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use longshore_core::view::RunSummary;
+use longshore_protocol::{BlobHash, RunId};
+use longshore_storage::blobs::Blobs;
+use longshore_storage::store::StoreError;
+use longshore_wire::retention::Garbage;
+
+use super::kept::KeptRun;
+use super::own_runs::CleanupError;
+use super::references::References;
+
+/// Longer than any upload takes until its run is submitted, and than most repairs of a host.
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// Snapshots that the answer to a cleanup names. Each of a million rows may have one.
+const SNAPSHOTS_NAMED: usize = 10_000;
+
+/// How long things are kept. The default deletes no run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// A run, after it has settled.
+    pub keep_ms: Option<u64>,
+    /// The newest runs that fit into so many bytes, with their logs and blobs. Protected runs do not count.
+    pub keep_bytes: Option<u64>,
+    /// Whether their snapshots count too. For local runs, where no disk marks remove snapshots.
+    pub count_snapshots: bool,
+    /// A blob that nothing refers to, after its last upload.
+    pub uploads_ms: u64,
+    /// The queues of a worker, after its lease has ended.
+    pub queues_ms: u64,
+}
+
+impl Default for Retention {
+    fn default() -> Self {
+        Self { keep_ms: None, keep_bytes: None, count_snapshots: false, uploads_ms: DAY_MS, queues_ms: DAY_MS }
+    }
+}
+
+impl Retention {
+    /// The runs that are too old or do not fit, oldest first. The newest one fits whatever its size.
+    pub async fn expired(
+        &self,
+        runs: &[KeptRun],
+        is_protected: impl Fn(&RunSummary) -> bool,
+        references: &mut References,
+        now_ms: u64,
+    ) -> Result<Vec<RunId>, StoreError> {
+        let mut runs: Vec<&KeptRun> = runs.iter().filter(|run| !is_protected(&run.summary)).collect();
+        runs.sort_by_key(|run| Reverse((run.changed_at_ms(), run.summary.run)));
+        let sizes = match self.keep_bytes {
+            Some(_) => references.sizes(&runs, self.count_snapshots).await?,
+            None => vec![0; runs.len()],
+        };
+        let (mut bytes, mut expired) = (0, Vec::new());
+        for (newer, (run, own)) in runs.into_iter().zip(sizes).enumerate() {
+            bytes += run.bytes + own;
+            let is_old = self.keep_ms.is_some_and(|keep| run.changed_at_ms().saturating_add(keep) <= now_ms);
+            if is_old || (newer > 0 && self.keep_bytes.is_some_and(|keep| bytes > keep)) {
+                expired.push(run.summary.run);
+            }
+        }
+        expired.reverse();
+        Ok(expired)
+    }
+
+    /// Blobs that were uploaded after this moment stay.
+    pub fn uploaded_before(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.uploads_ms)
+    }
+}
+
+/// The `deleted` ones of these runs, and the snapshots that go with them. Leaves those runs chosen.
+pub async fn garbage_of(
+    runs: &[KeptRun],
+    deleted: &BTreeSet<RunId>,
+    references: &mut References,
+) -> Result<Garbage, StoreError> {
+    let gone: Vec<_> = runs.iter().filter(|run| deleted.contains(&run.summary.run)).collect();
+    let (bytes, summaries) = (gone.iter().map(|run| run.bytes).sum(), gone.iter().map(|run| run.summary.clone()));
+    let mut garbage = Garbage { runs: summaries.collect(), bytes, ..Garbage::default() };
+    references.choose(runs.iter(), deleted).await?;
+    let mut page = references.unused_snapshots(None).await?;
+    while !page.is_empty() {
+        let named = page.len().min(SNAPSHOTS_NAMED - garbage.snapshots.len());
+        garbage.snapshots.extend(page[..named].iter().cloned());
+        garbage.more_snapshots += (page.len() - named) as u64;
+        page = references.unused_snapshots(page.last()).await?;
+    }
+    Ok(garbage)
+}
+
+/// Adds the blobs that no staying run names, and that are neither recent nor `in_use`. Removes them `from` a store.
+pub async fn add_blobs(
+    garbage: &mut Garbage,
+    references: &mut References,
+    uploaded_before: u64,
+    in_use: &BTreeSet<BlobHash>,
+    from: Option<&Blobs>,
+) -> Result<(), CleanupError> {
+    let mut page = references.unused_blobs(None, uploaded_before).await?;
+    while !page.is_empty() {
+        for blob in &page {
+            if in_use.contains(&blob.hash) {
+                continue;
+            }
+            if let Some(blobs) = from {
+                blobs.remove(blob, uploaded_before).await?;
+            }
+            garbage.blobs += 1;
+            garbage.bytes += blob.bytes;
+        }
+        page = references.unused_blobs(page.last(), uploaded_before).await?;
+    }
+    Ok(())
+}
+
+/// For a disk that is nearly full, after [`add_blobs`] with `removed_before`: adds the recent blobs of
+/// the deleted runs too. A blob that was uploaded again after the last of those runs stays, because a new run wants it.
+pub async fn add_recent_blobs(
+    garbage: &mut Garbage,
+    references: &mut References,
+    removed_before: u64,
+    runs: &[KeptRun],
+    in_use: &BTreeSet<BlobHash>,
+    from: Option<&Blobs>,
+) -> Result<(), CleanupError> {
+    let deleted: BTreeSet<RunId> = garbage.runs.iter().map(|summary| summary.run).collect();
+    let ends = runs.iter().filter(|run| deleted.contains(&run.summary.run)).map(KeptRun::changed_at_ms);
+    // `removed_before` is zero if the blobs belong to another database, and must all stay.
+    let Some(last_end) = ends.max().filter(|_| removed_before > 0) else { return Ok(()) };
+    references.narrow_to_going(removed_before).await?;
+    add_blobs(garbage, references, last_end, in_use, from).await
+}

@@ -1,0 +1,41 @@
+//! The queues of workers that never returned. One that returns after all declares them again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use longshore_core::journal::{Entry, Millis};
+use longshore_protocol::{Shard, WorkerId};
+use longshore_storage::store::StoreError;
+
+use crate::Shared;
+
+/// A call waits for a connection. Without one, the next cleanup does it.
+const DELETE_MAX: Duration = Duration::from_secs(5);
+
+/// The workers without a lease, each with the moment at which it ended.
+pub(super) async fn lost_workers(shared: &Shared) -> Result<BTreeMap<WorkerId, Millis>, StoreError> {
+    let mut lost = BTreeMap::new();
+    for row in shared.store.journal_of_workers().await? {
+        if let Entry::LeaseEnded { worker } = row.entry {
+            lost.insert(worker, row.at_ms);
+        } else if let Entry::Joined { worker, .. } | Entry::WorkerReturned { worker } = row.entry {
+            lost.remove(&worker);
+        }
+    }
+    Ok(lost)
+}
+
+/// Returns whether the worker's queues are gone.
+pub(super) async fn delete(shared: &Shared, worker: &WorkerId) -> bool {
+    let jobs = (0..Shard::COUNT).map(|shard| shared.topology.worker_jobs(Shard(shard), worker));
+    for queue in jobs.chain([shared.topology.control(worker)]) {
+        let deleted = tokio::time::timeout(DELETE_MAX, shared.broker.delete(&queue)).await;
+        if let Err(error) =
+            deleted.map_err(|late| late.to_string()).and_then(|answer| answer.map_err(|error| error.to_string()))
+        {
+            tracing::warn!(%worker, error, "cannot delete the queues of a lost worker");
+            return false;
+        }
+    }
+    true
+}

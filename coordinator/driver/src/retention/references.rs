@@ -1,0 +1,235 @@
+//! Which run names which blob and snapshot. Each of a million rows may name some, so this is on disk, and is read a page
+//! at a time.
+//!
+//! It is a temporary database of SQLite: in memory while it is small, then in a file without a name in `TMPDIR`. Nothing
+//! in it outlives the process.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::TryStreamExt as _;
+use longshore_protocol::{BlobHash, RunId, SnapshotId};
+use longshore_storage::blobs::{Blobs, StoredBlob};
+use longshore_storage::store::{StoreError, count, from_json, from_text, sql, to_json};
+use longshore_wire::retention::KeptSnapshot;
+use sqlx::query_builder::Separated;
+use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode};
+use sqlx::{Connection as _, QueryBuilder, Sqlite, SqliteConnection};
+
+use super::kept::{KeptRun, Named, Reading};
+use super::own_runs::CleanupError;
+
+/// Rows of one statement, and of one page.
+const PAGE: usize = 500;
+
+/// A run that is read again gets a new `reading`. Only those in `chosen` count.
+const TABLES: &str = "
+    CREATE TABLE listed (blob TEXT PRIMARY KEY, bytes INT, uploaded_at_ms INT, tenants TEXT) WITHOUT ROWID;
+    CREATE TABLE named (blob TEXT, reading INT, PRIMARY KEY (blob, reading)) WITHOUT ROWID;
+    CREATE TABLE layers (blob TEXT, run TEXT, PRIMARY KEY (blob, run)) WITHOUT ROWID;
+    CREATE TABLE snapshots (id TEXT, reading INT, bytes INT, is_cached INT, kept TEXT, PRIMARY KEY (id, reading)) WITHOUT ROWID;
+    CREATE TABLE chosen (reading INTEGER PRIMARY KEY, run TEXT, place INT, is_settled INT, goes INT);
+    CREATE INDEX chosen_by_run ON chosen (run);";
+
+/// The chosen runs that name the blob `l`.
+macro_rules! naming {
+    () => {
+        "(SELECT place, goes FROM named n CROSS JOIN chosen USING (reading) WHERE n.blob = l.blob \
+         UNION ALL SELECT place, goes FROM layers n CROSS JOIN chosen USING (run) WHERE n.blob = l.blob)"
+    };
+}
+
+/// The blobs that exist, and the blobs and snapshots that runs name.
+#[derive(Debug, Default)]
+pub struct References {
+    /// Opened by its first use.
+    database: Option<SqliteConnection>,
+    readings: i64,
+}
+
+impl References {
+    /// Notes which blobs exist now.
+    pub async fn list(&mut self, blobs: &Blobs) -> Result<(), CleanupError> {
+        self.execute("DELETE FROM listed").await?;
+        let mut pages = blobs.list().try_chunks(PAGE).map_err(|error| error.1);
+        while let Some(page) = pages.try_next().await? {
+            let merge = " ON CONFLICT DO UPDATE SET bytes = MAX(bytes, excluded.bytes), tenants = tenants || \
+                         excluded.tenants, uploaded_at_ms = MAX(uploaded_at_ms, excluded.uploaded_at_ms)";
+            self.insert("INSERT INTO listed ", merge, &page, |mut values, file| {
+                values.push_bind(file.hash.to_string()).push_bind(sql(file.bytes)).push_bind(sql(file.uploaded_at_ms));
+                values.push_bind(file.tenant.as_ref().map(|tenant| format!("{tenant} ")).unwrap_or_default());
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn new_reading(&mut self) -> Reading {
+        self.readings += 1;
+        Reading(self.readings)
+    }
+
+    /// Notes some of what a run names.
+    pub async fn add(&mut self, run: &KeptRun, named: Named) -> Result<(), StoreError> {
+        let (blobs, snapshots) = (Vec::from_iter(named.blobs), Vec::from_iter(named.snapshots));
+        self.insert("INSERT OR IGNORE INTO named ", "", &blobs, |mut values, blob| {
+            values.push_bind(blob.to_string()).push_bind(run.reading.0);
+        })
+        .await?;
+        self.insert("INSERT OR REPLACE INTO snapshots ", "", &snapshots, |mut values, (id, kept)| {
+            values.push_bind(id.to_string()).push_bind(run.reading.0).push_bind(kept.bytes.map_or(0, sql));
+            values.push_bind(id.is_cached()).push_bind(to_json(kept));
+        })
+        .await
+    }
+
+    /// Notes layers of cache records, each with the run that has the record's log.
+    pub(super) async fn add_layers(&mut self, layers: &[(BlobHash, RunId)]) -> Result<(), StoreError> {
+        self.insert("INSERT OR IGNORE INTO layers ", "", layers, |mut values, (blob, run)| {
+            values.push_bind(blob.to_string()).push_bind(run.to_string());
+        })
+        .await
+    }
+
+    /// Forgets all layers, and all readings but those of these runs.
+    pub(super) async fn forget_all_but(&mut self, runs: impl Iterator<Item = &KeptRun>) -> Result<(), StoreError> {
+        self.choose(runs, &BTreeSet::new()).await?;
+        self.execute(
+            "DELETE FROM layers; DELETE FROM named WHERE reading NOT IN (SELECT reading FROM chosen); \
+             DELETE FROM snapshots WHERE reading NOT IN (SELECT reading FROM chosen)",
+        )
+        .await
+    }
+
+    /// For each run, the size of the blobs, and perhaps the snapshots, that no run before it names.
+    pub(super) async fn sizes(&mut self, runs: &[&KeptRun], with_snapshots: bool) -> Result<Vec<u64>, StoreError> {
+        const OF_BLOBS: &str = concat!(
+            "SELECT place, SUM(bytes) FROM (SELECT (SELECT MIN(place) FROM ",
+            naming!(),
+            ") AS place, bytes FROM listed l) WHERE place IS NOT NULL GROUP BY place"
+        );
+        // The ephemeral snapshots of a killed run were removed without an entry in its journal.
+        const OF_SNAPSHOTS: &str = "SELECT place, SUM(bytes) FROM (SELECT MIN(place) AS place, bytes FROM snapshots \
+            CROSS JOIN chosen USING (reading) WHERE is_settled OR is_cached GROUP BY id) GROUP BY place";
+        self.choose(runs.iter().copied(), &BTreeSet::new()).await?;
+        let mut sizes = vec![0; runs.len()];
+        for query in [OF_BLOBS].into_iter().chain(with_snapshots.then_some(OF_SNAPSHOTS)) {
+            for (place, bytes) in sqlx::query_as::<_, (u32, i64)>(query).fetch_all(self.open().await?).await? {
+                sizes[place as usize] += count(bytes);
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// Says which runs the next questions are about, and which of them go.
+    pub async fn choose(
+        &mut self,
+        runs: impl Iterator<Item = &KeptRun>,
+        going: &BTreeSet<RunId>,
+    ) -> Result<(), StoreError> {
+        let runs: Vec<(u32, &KeptRun)> = (0..).zip(runs).collect();
+        self.execute("DELETE FROM chosen").await?;
+        self.insert("INSERT OR IGNORE INTO chosen ", "", &runs, |mut values, (place, run)| {
+            values.push_bind(run.reading.0).push_bind(run.summary.run.to_string()).push_bind(*place);
+            values.push_bind(run.summary.outcome.is_some()).push_bind(going.contains(&run.summary.run));
+        })
+        .await
+    }
+
+    /// Forgets all listed blobs but those that a going run names, and that were uploaded after this moment.
+    pub(super) async fn narrow_to_going(&mut self, uploaded_after: u64) -> Result<(), StoreError> {
+        let query = sqlx::query(concat!(
+            "DELETE FROM listed AS l WHERE uploaded_at_ms <= $1 OR NOT EXISTS (SELECT 1 FROM ",
+            naming!(),
+            " WHERE goes)"
+        ));
+        query.bind(sql(uploaded_after)).execute(self.open().await?).await?;
+        Ok(())
+    }
+
+    /// The next listed blobs that no staying run names, and that were not uploaded after this moment.
+    pub async fn unused_blobs(
+        &mut self,
+        after: Option<&StoredBlob>,
+        uploaded_before: u64,
+    ) -> Result<Vec<StoredBlob>, StoreError> {
+        let query = sqlx::query_as(concat!(
+            "SELECT blob, bytes, tenants FROM listed l WHERE blob > $1 AND uploaded_at_ms <= $2 \
+             AND NOT EXISTS (SELECT 1 FROM ",
+            naming!(),
+            " WHERE NOT goes) ORDER BY blob LIMIT $3"
+        ));
+        let query = query.bind(after.map_or("", |blob| blob.hash.as_str())).bind(sql(uploaded_before));
+        let rows: Vec<(String, i64, String)> = query.bind(sql(PAGE as u64)).fetch_all(self.open().await?).await?;
+        let blob = |(hash, bytes, tenants): (String, i64, String)| {
+            let tenants = tenants.split_whitespace().map(str::to_owned).collect();
+            Ok(StoredBlob { hash: from_text("a blob's name", &hash)?, bytes: count(bytes), tenants })
+        };
+        rows.into_iter().map(blob).collect()
+    }
+
+    /// The next snapshots that only going runs name.
+    pub async fn unused_snapshots(
+        &mut self,
+        after: Option<&(SnapshotId, KeptSnapshot)>,
+    ) -> Result<Vec<(SnapshotId, KeptSnapshot)>, StoreError> {
+        let query = sqlx::query_as(
+            "SELECT id, MAX(kept) FROM snapshots CROSS JOIN chosen USING (reading) WHERE id > $1 \
+             GROUP BY id HAVING MIN(goes) ORDER BY id LIMIT $2",
+        );
+        let query = query.bind(after.map_or("", |(id, _)| id.as_str())).bind(sql(PAGE as u64));
+        query.fetch_all(self.open().await?).await?.into_iter().map(snapshot).collect()
+    }
+
+    /// For each of these snapshots, what the first chosen run that names it knows of it.
+    pub async fn keepers(&mut self, ids: &[SnapshotId]) -> Result<BTreeMap<SnapshotId, KeptSnapshot>, StoreError> {
+        let mut kept = BTreeMap::new();
+        for ids in ids.chunks(PAGE) {
+            let mut query = QueryBuilder::new("SELECT id, kept FROM snapshots CROSS JOIN chosen USING (reading) ");
+            query.push("WHERE id IN ").push_tuples(ids, |mut values, id| {
+                values.push_bind(id.to_string());
+            });
+            let query = query.push(" ORDER BY place DESC").build_query_as().persistent(false);
+            for row in query.fetch_all(self.open().await?).await? {
+                kept.extend([snapshot(row)?]);
+            }
+        }
+        Ok(kept)
+    }
+
+    async fn open(&mut self) -> Result<&mut SqliteConnection, StoreError> {
+        let database = if let Some(open) = self.database.take() {
+            open
+        } else {
+            let options = SqliteConnectOptions::new().filename("").create_if_missing(true);
+            let options = options.journal_mode(SqliteJournalMode::Memory).pragma("temp_store", "FILE");
+            let mut new = SqliteConnection::connect_with(&options).await?;
+            sqlx::raw_sql(TABLES).execute(&mut new).await?;
+            new
+        };
+        Ok(self.database.insert(database))
+    }
+
+    async fn execute(&mut self, statements: &'static str) -> Result<(), StoreError> {
+        sqlx::raw_sql(statements).execute(self.open().await?).await?;
+        Ok(())
+    }
+
+    async fn insert<T: Sync>(
+        &mut self,
+        head: &'static str,
+        tail: &'static str,
+        rows: &[T],
+        mut values: impl FnMut(Separated<'_, Sqlite, &'static str>, &T) + Send,
+    ) -> Result<(), StoreError> {
+        for rows in rows.chunks(PAGE) {
+            let mut query = QueryBuilder::new(head);
+            query.push_values(rows, &mut values).push(tail);
+            query.build().persistent(false).execute(self.open().await?).await?;
+        }
+        Ok(())
+    }
+}
+
+fn snapshot((id, kept): (String, String)) -> Result<(SnapshotId, KeptSnapshot), StoreError> {
+    Ok((SnapshotId(id), from_json("a snapshot", &kept)?))
+}

@@ -1,0 +1,177 @@
+//! Reads the rows that the core wants (P32): from their blob, and for the user's retry from their results too.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_core::journal::{RowsAnswer, RowsQuestion, RowsWanted, StoredRow, Verdict};
+use longshore_inputs::rows::{self, PrepareError};
+use longshore_pipeline::{RowData, RowId};
+use longshore_protocol::{BlobHash, InfraStage, Outcome, RunId, StepName};
+use longshore_storage::blobs::BlobError;
+use longshore_storage::store::StoreError;
+use longshore_storage::store::results::{ResultQuery, RowCursor, RowState, Rows};
+use tokio::sync::Mutex;
+
+use crate::Shared;
+use crate::inputs::TaskResult;
+use crate::tasks::TaskHandles;
+
+/// A page of rows ends with the one that passes this size: they are written in one transaction.
+const PAGE_BYTES: usize = 4 * 1024 * 1024;
+
+/// The wait after a store or a disk has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// After so many failures in a row the step is `infra`, and its result says why.
+const TRIES: u32 = 30;
+
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error(transparent)]
+    Blobs(#[from] BlobError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("a result or its row is missing")]
+    Missing,
+}
+
+impl ReadError {
+    fn may_pass(&self) -> bool {
+        match self {
+            Self::Blobs(BlobError::Io(error)) => !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData),
+            Self::Blobs(_) | Self::Store(StoreError::Unreadable { .. }) | Self::Missing => false,
+            Self::Store(_) => true,
+        }
+    }
+}
+
+/// Answers the writer of one term.
+#[derive(Clone, Default)]
+pub(crate) struct RowReader {
+    /// The rows that were prepared last. The lock lets one step at a time use the disk for that, and the instances of a
+    /// matrix share the result.
+    prepared: Arc<Mutex<Option<(RunId, RowsQuestion, RowData)>>>,
+    /// Held by the one task that has a large row in memory.
+    large_rows: Arc<Mutex<()>>,
+}
+
+impl RowReader {
+    /// Starts a task for a question. Call this once the batch is saved: a retry reads results that may be in it.
+    pub(crate) fn start(&self, wanted: RowsWanted, shared: &Shared, tasks: &TaskHandles) {
+        let by = wanted.by;
+        let (reader, shared, writer) = (self.clone(), shared.clone(), tasks.reports.clone());
+        tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
+            let mut tries = 1;
+            let answer = loop {
+                match reader.answer(&shared, &wanted).await {
+                    Ok(answer) => break answer,
+                    Err(error) if error.may_pass() && tries < TRIES => {
+                        tracing::warn!(%error, run = %by.run, "cannot read rows; trying again");
+                        tries += 1;
+                        tokio::time::sleep(RETRY_AFTER).await;
+                    }
+                    Err(error) => {
+                        let reason = format!("its rows cannot be read: {error}");
+                        break RowsAnswer::Failed(Outcome::infra(InfraStage::Prepare, reason));
+                    }
+                }
+            };
+            // If the term is over, the next leader asks again.
+            drop(writer.send(TaskResult::Rows { by, answer }).await);
+        }));
+    }
+
+    async fn answer(&self, shared: &Shared, wanted: &RowsWanted) -> Result<RowsAnswer, ReadError> {
+        let RowsWanted { by, question, used_paths } = wanted;
+        let run = by.run;
+        let rows_in = |blob| StepRows { shared, blob, used_paths, large_rows: &self.large_rows };
+        match question {
+            RowsQuestion::Prepare { for_each, outputs } => {
+                let mut last = self.prepared.lock().await;
+                if let Some((.., data)) = last.as_ref().filter(|(of, asked, _)| *of == run && asked == question) {
+                    return Ok(RowsAnswer::Prepared(data.clone()));
+                }
+                match rows::prepare(&shared.blobs, for_each, outputs.as_ref()).await {
+                    Ok(data) => Ok(RowsAnswer::Prepared(last.insert((run, question.clone(), data)).2.clone())),
+                    Err(PrepareError::Refused(reason)) => Ok(RowsAnswer::Failed(Outcome::Error { reason })),
+                    Err(PrepareError::Blobs(error)) => Err(error.into()),
+                }
+            }
+            RowsQuestion::Next { blob, offset, limit } => {
+                Ok(RowsAnswer::Next(rows_in(blob).read(*offset, *limit).await?))
+            }
+            RowsQuestion::Retried { blob, members, verdicts, after, limit } => {
+                let ids = covered(shared, run, (members, verdicts), *after, *limit).await?;
+                retried(&rows_in(blob), run, members, ids).await
+            }
+        }
+    }
+}
+
+/// Reads the stored rows of one step.
+struct StepRows<'a> {
+    shared: &'a Shared,
+    blob: &'a BlobHash,
+    used_paths: &'a BTreeSet<Vec<String>>,
+    large_rows: &'a Mutex<()>,
+}
+
+impl StepRows<'_> {
+    async fn read(&self, offset: u64, limit: usize) -> Result<Vec<StoredRow>, BlobError> {
+        let blobs = &self.shared.blobs;
+        let (lines, _turn) =
+            rows::read_lines_in_turn(blobs, self.blob, offset, limit, PAGE_BYTES, self.large_rows).await?;
+        let mut page = Vec::with_capacity(lines.len());
+        for line in lines {
+            page.push(rows::for_core(blobs, line, self.used_paths).await?);
+        }
+        Ok(page)
+    }
+}
+
+/// The first rows of which any member has one of the verdicts.
+async fn covered(
+    shared: &Shared,
+    run: RunId,
+    (members, verdicts): (&[StepName], &[Verdict]),
+    after: RowId,
+    limit: usize,
+) -> Result<Vec<RowId>, StoreError> {
+    let (mut ids, each) = (BTreeSet::new(), u32::try_from(limit).unwrap_or(u32::MAX));
+    let after = RowCursor::at_id(after);
+    for member in members {
+        for verdict in verdicts {
+            let first = ResultQuery::first(member, Rows::ByNumber(Some(RowState::of(Some(*verdict)))), each);
+            let page = shared.store.results(run, ResultQuery { after: Some(&after), ..first }).await?;
+            ids.extend(page.into_iter().map(|row| row.id));
+        }
+    }
+    Ok(ids.into_iter().take(limit).collect())
+}
+
+async fn retried(
+    stored: &StepRows<'_>,
+    run: RunId,
+    members: &[StepName],
+    ids: Vec<RowId>,
+) -> Result<RowsAnswer, ReadError> {
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    for id in ids {
+        let (mut earlier, mut offset) = (Vec::new(), 0);
+        for member in members {
+            let view = stored.shared.store.result(run, member, id).await?.ok_or(ReadError::Missing)?.view;
+            earlier.push(view.as_earlier().ok_or(ReadError::Missing)?);
+            offset = view.offset;
+        }
+        let row = stored.read(offset, 1).await?.pop().filter(|row| row.number == id.number);
+        let row = row.ok_or(ReadError::Missing)?;
+        bytes += row.end - row.offset;
+        rows.push((row, id.repeat, earlier));
+        if bytes >= PAGE_BYTES as u64 {
+            break;
+        }
+    }
+    Ok(RowsAnswer::Retried(rows))
+}

@@ -1,0 +1,115 @@
+//! Starts the tasks around the writer and connects them with it.
+
+use std::future::Future;
+use std::pin::Pin;
+
+use longshore_documents::webhooks::StoredWebhook;
+use longshore_protocol::Epoch;
+use longshore_protocol::broker::Consumer;
+use longshore_protocol::process::{Tasks, watch};
+use longshore_storage::store::epoch::RENEW;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::deliveries::{Deliveries, consume};
+use crate::inputs::{REPORTS_MAX, TaskResult};
+use crate::job_queues::{LengthRequest, report_lengths};
+use crate::outbox::{NewestRows, Publisher};
+use crate::webhook_sender::WebhookSender;
+use crate::{Shared, lease_clock};
+
+/// The writer's side of the channels to the tasks, and what it needs to start more.
+pub(crate) struct TaskHandles {
+    pub(crate) tracker: Tasks,
+    pub(crate) stop: CancellationToken,
+    /// For tasks that report to the writer.
+    pub(crate) reports: mpsc::Sender<TaskResult>,
+    /// The newest rows of the outbox, for the publisher.
+    pub(crate) newest_rows: watch::Sender<NewestRows>,
+    /// When the last transaction began that renewed the epoch, for the publisher (P21).
+    pub(crate) renewed: watch::Sender<Option<Instant>>,
+    /// The highest tick that came back, for the lease clock.
+    pub(crate) tick_returned: watch::Sender<u64>,
+    /// Orders to look at job queues (P6).
+    pub(crate) length_requests: mpsc::Sender<Vec<LengthRequest>>,
+    /// The webhooks, and a sign that their queues have grown, for their sender.
+    pub(crate) webhooks: watch::Sender<Vec<StoredWebhook>>,
+    pub(crate) deliveries_queued: watch::Sender<()>,
+}
+
+/// The running tasks.
+pub(crate) struct Started {
+    pub(crate) handles: TaskHandles,
+    pub(crate) deliveries: Deliveries,
+    pub(crate) reports: mpsc::Receiver<TaskResult>,
+    /// To be signalled once the term's first transaction is saved.
+    pub(crate) begun: oneshot::Sender<()>,
+}
+
+/// Starts the tasks of a term. `newest_row` is the last row of the outbox.
+///
+/// P21: nothing is consumed or published before the term's first transaction has proved that this process leads. The
+/// publisher and the consumers wait for it on channels of their own, because one channel would wake them in any order.
+pub(crate) fn start(
+    shared: &Shared,
+    epoch: Epoch,
+    newest_row: i64,
+    tracker: &Tasks,
+    stop: &CancellationToken,
+) -> Started {
+    let (reports, reports_received) = mpsc::channel(REPORTS_MAX);
+    let (newest_rows, newest_rows_seen) = watch::channel(NewestRows::recovered(newest_row));
+    let (renewed, renewed_seen) = watch::channel(None);
+    let (begun, begins) = oneshot::channel();
+    let (tick_returned, tick_returned_seen) = watch::channel(0);
+    // One round of looks at a time, and one set of consumers ever.
+    let (length_requests, looks_ordered) = mpsc::channel(1);
+    let (connected, connecting) = mpsc::channel(1);
+    let spawn = |task: Pin<Box<dyn Future<Output = ()> + Send>>| {
+        let stop = stop.clone();
+        tracker.spawn(async move {
+            stop.run_until_cancelled(task).await;
+        });
+    };
+    spawn(Box::pin(Publisher::new(shared, newest_rows_seen, renewed_seen, reports.clone()).run()));
+    spawn(Box::pin(consume_and_tick(shared.clone(), epoch, begins, connected, tick_returned_seen)));
+    let (broker, topology) = (shared.broker.clone(), shared.topology.clone());
+    spawn(Box::pin(report_lengths(broker, topology, looks_ordered, reports.clone())));
+    let (webhooks, webhooks_seen) = watch::channel(Vec::new());
+    let (deliveries_queued, queued) = watch::channel(());
+    if shared.deliver_webhooks {
+        // Need not wait for the first transaction: a delivery may be sent twice.
+        let sender = WebhookSender { store: shared.store.clone(), queued, reports: reports.clone() };
+        spawn(Box::pin(sender.run(webhooks_seen)));
+    }
+    let handles = TaskHandles {
+        tracker: tracker.clone(),
+        stop: stop.clone(),
+        reports,
+        newest_rows,
+        renewed,
+        tick_returned,
+        length_requests,
+        webhooks,
+        deliveries_queued,
+    };
+    Started { handles, deliveries: Deliveries::new(connecting), reports: reports_received, begun }
+}
+
+/// Consumes the coordinator's queues once the term has begun, then starts the lease clock: a tick must not be published
+/// before its queue exists (P8).
+async fn consume_and_tick(
+    shared: Shared,
+    epoch: Epoch,
+    begins: oneshot::Receiver<()>,
+    connected: mpsc::Sender<[Consumer; 3]>,
+    tick_returned: watch::Receiver<u64>,
+) {
+    let mut paused = shared.paused.clone();
+    // Without ticks, no lease ends during a pause (P8).
+    if begins.await.is_ok() && paused.wait_for(|paused| !*paused).await.is_ok() {
+        consume(&*shared.broker, &shared.topology, RENEW, &connected).await;
+        lease_clock::send_ticks(shared, epoch, tick_returned).await;
+    }
+}

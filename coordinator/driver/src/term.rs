@@ -1,0 +1,98 @@
+//! One term of a leader (P21): recover, then process batches until the epoch is lost or the process ends.
+
+use std::sync::Arc;
+
+use longshore_protocol::Epoch;
+use longshore_protocol::process::Tasks;
+use longshore_storage::store::epoch::RENEW;
+use longshore_storage::store::{Store, StoreError};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use crate::Shared;
+use crate::error::TermError;
+use crate::inputs::{Arrival, Inputs};
+use crate::leadership::Term;
+use crate::recover::recover;
+use crate::request::Request;
+use crate::tasks::{Started, start};
+use crate::writer::Writer;
+
+/// Leads until `shutdown`, or until an error says that this process no longer does.
+pub async fn lead(
+    shared: Shared,
+    epoch: Epoch,
+    commands: &mut mpsc::Receiver<Request>,
+    shutdown: &CancellationToken,
+) -> Result<(), TermError> {
+    let term = Term::new(shutdown.child_token());
+    term.lasting_for(Box::pin(run_term(shared, epoch, commands, &term.tasks, &term.ended))).await
+}
+
+async fn run_term(
+    shared: Shared,
+    epoch: Epoch,
+    commands: &mut mpsc::Receiver<Request>,
+    tasks: &Tasks,
+    stop: &CancellationToken,
+) -> Result<(), TermError> {
+    // Replaying a long journal takes longer than an epoch lapses: without renewals, two coordinators would take the
+    // epoch from each other for ever. If it is lost all the same, the first transaction says so.
+    let recovering = stop.child_token();
+    tasks.spawn(recovering.clone().run_until_cancelled_owned(renew(shared.store.clone(), epoch)));
+    let begun = begin(shared, epoch, commands, tasks, stop).await.map_err(unreadable);
+    recovering.cancel();
+    let (writer, inputs) = begun?;
+    process_batches(writer, inputs, stop).await
+}
+
+/// Reads what the last term left, starts the tasks and saves the first transaction.
+async fn begin<'a>(
+    shared: Shared,
+    epoch: Epoch,
+    commands: &'a mut mpsc::Receiver<Request>,
+    tasks: &Tasks,
+    stop: &CancellationToken,
+) -> Result<(Writer, Inputs<'a>), TermError> {
+    let recovered = recover(&shared).await?;
+    let Started { handles, deliveries, reports, begun } = start(&shared, epoch, recovered.counters.outbox, tasks, stop);
+    let mut writer = Writer::new(shared, epoch, recovered, handles);
+    writer.begin().await?;
+    // If the receiver is gone, the term has ended.
+    let _ = begun.send(());
+    Ok((writer, Inputs::new(commands, reports, deliveries)))
+}
+
+/// While a transaction runs, the inputs of the next batch gather.
+async fn process_batches(
+    mut writer: Writer,
+    mut inputs: Inputs<'_>,
+    stop: &CancellationToken,
+) -> Result<(), TermError> {
+    loop {
+        let timer = writer.time_to_wakeup();
+        let Some(batch) = inputs.next_batch(timer, stop).await else { return Ok(writer.end().await?) };
+        // Each transaction renews the epoch.
+        if matches!(batch[..], [Arrival::Renew]) && writer.last_save().elapsed() < RENEW / 2 {
+            continue;
+        }
+        writer.process(batch).await?;
+    }
+}
+
+/// What this process cannot read, the next leader cannot read either.
+fn unreadable(error: TermError) -> TermError {
+    match error {
+        TermError::Store(unreadable @ StoreError::Unreadable { .. }) => TermError::Replay(unreadable.to_string()),
+        error => error,
+    }
+}
+
+async fn renew(store: Arc<dyn Store>, epoch: Epoch) {
+    loop {
+        tokio::time::sleep(RENEW).await;
+        if let Err(error) = store.renew_epoch(epoch).await {
+            tracing::warn!(%error, %epoch, "cannot renew the epoch");
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! What one batch changes: the rows to save, and what to do once they are saved.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_core::NotRetried;
+use longshore_core::journal::{CacheChange, CacheKey, Entry, RowsWanted, SecretsWanted};
+use longshore_protocol::broker::Delivery;
+use longshore_protocol::output::Offsets;
+use longshore_protocol::{Attempt, ExecutionId, RunId};
+use longshore_storage::store::batch::Batch;
+use tokio::sync::oneshot;
+
+use crate::open_rows::ClosedRow;
+use crate::request::SubmitReply;
+
+#[derive(Default)]
+pub(super) struct Changes {
+    pub(super) batch: Batch,
+    /// Changes of cache records that are not in the batch yet.
+    pub(super) cache: Vec<(CacheKey, CacheChange)>,
+    /// Secrets that are not in the outbox yet.
+    pub(super) secrets: Vec<SecretsWanted>,
+    /// Rows to read once the batch is saved.
+    pub(super) rows_wanted: Vec<RowsWanted>,
+    /// Rows that closed, by their first steps.
+    pub(super) closed_rows: BTreeMap<ExecutionId, ClosedRow>,
+    /// Runs whose summary changed.
+    pub(super) runs: BTreeSet<RunId>,
+    /// Steps whose view changed, by index.
+    pub(super) steps: BTreeSet<(RunId, usize)>,
+    /// The pipeline hashes of new runs.
+    pub(super) hashes: BTreeMap<RunId, String>,
+    /// Runs that are settled, with all logs closed.
+    pub(super) done: Vec<RunId>,
+    pub(super) workers_changed: bool,
+    /// New bytes of output.
+    pub(super) output: Offsets,
+    /// Logs whose unfinished lines changed.
+    pub(super) partials: BTreeSet<(RunId, ExecutionId, Attempt)>,
+    pub(super) replies: Replies,
+    /// Messages to acknowledge.
+    pub(super) acks: Vec<Delivery>,
+}
+
+/// Replies to commands, sent once the batch is saved.
+#[derive(Default)]
+pub(super) struct Replies {
+    pub(super) submits: Vec<(oneshot::Sender<SubmitReply>, SubmitReply)>,
+    pub(super) saved: Vec<oneshot::Sender<()>>,
+    /// They get `true`. Refusals are sent at once.
+    pub(super) accepted: Vec<oneshot::Sender<bool>>,
+    pub(super) retries: Vec<oneshot::Sender<Result<(), NotRetried>>>,
+}
+
+impl Replies {
+    /// A client that went away gets no reply.
+    pub(super) fn send(self) {
+        for (reply, answer) in self.submits {
+            reply.send(answer).ok();
+        }
+        for reply in self.saved {
+            reply.send(()).ok();
+        }
+        for reply in self.accepted {
+            reply.send(true).ok();
+        }
+        for reply in self.retries {
+            reply.send(Ok(())).ok();
+        }
+    }
+}
+
+impl Changes {
+    /// P9: drops the `heard` entry that a newer one replaces. Workers send many events in a batch, and replay reads
+    /// only the last `heard`. One before a claim that a heartbeat reported (P7) stays: the claim counts from its
+    /// number.
+    pub(super) fn drop_superseded(&mut self, by: &Entry) {
+        let Entry::EventsProcessed { worker, incarnation, .. } = by else { return };
+        let older = self.batch.entries.iter().rposition(|row| match &row.entry {
+            Entry::EventsProcessed { worker: w, incarnation: i, .. } => w == worker && i == incarnation,
+            Entry::Accepted { worker: w, number: 0, .. } => w == worker,
+            _ => false,
+        });
+        if let Some(older) = older
+            && matches!(self.batch.entries[older].entry, Entry::EventsProcessed { .. })
+        {
+            self.batch.entries.remove(older);
+        }
+    }
+
+    /// Whether there is nothing to save. Ask once the logs' lines are in the batch.
+    pub(super) fn is_empty(&self) -> bool {
+        let Batch {
+            entries,
+            archived: _, // only with entries
+            results: _,  // likewise
+            runs,
+            steps,
+            outbox,
+            outbox_done,
+            logs,
+            log_rows,
+            log_ends,
+            chunks,
+            cache,
+            pins,
+            secrets,
+            documents,
+            expire_documents: _,
+            deleted,
+        } = &self.batch;
+        let rows = entries.len() + runs.len() + steps.len() + outbox.len() + outbox_done.len();
+        let log_rows = logs.len() + log_rows.len() + log_ends.len() + chunks.len();
+        let kept = cache.len() + pins.len() + secrets.len() + documents.len() + deleted.len();
+        rows + log_rows + kept + self.runs.len() + self.steps.len() == 0
+    }
+}

@@ -1,0 +1,151 @@
+//! Commands of the API.
+
+use std::time::Duration;
+
+use longshore_core::NotRetried;
+use longshore_core::journal::{Input, NotPassed};
+use longshore_protocol::{ExecutionId, RunId};
+use longshore_storage::store::StoreError;
+use longshore_storage::store::batch::SecretRow;
+use longshore_storage::store::documents::DocumentChanges;
+
+use super::Writer;
+use super::changes::Changes;
+use crate::request::{Request, SubmitReply};
+
+/// How long the writer waits for the journal of a run that is reopened: less than the epoch takes to lapse.
+const REOPEN_MAX: Duration = Duration::from_secs(1);
+
+impl Writer {
+    pub(super) async fn command(&mut self, command: Request, changes: &mut Changes) -> Result<(), StoreError> {
+        if command.is_abandoned() {
+            // It may have waited since an earlier term, and its sender was told that it failed.
+            return Ok(());
+        }
+        let (command, mut audit) = match command {
+            Request::Audited { entry, request } => (*request, entry),
+            command => (command, DocumentChanges::new()),
+        };
+        match command {
+            Request::Audited { .. } => unreachable!("a request has one entry"),
+            Request::MayRead { worker, key, blob, is_in_session, reply } => {
+                reply
+                    .send(self.core.has_key(&worker, &key) && (is_in_session || self.core.needs_blob(&worker, &blob)))
+                    .ok();
+            }
+            Request::Submit { submit, reply } => {
+                let answer = self.submit(*submit, changes).await?;
+                audit.retain(|_, _| answer == SubmitReply::New);
+                changes.replies.submits.push((reply, answer));
+            }
+            Request::Cancel { run, by, reply } => {
+                self.apply(&Input::Cancel { run, by }, changes);
+                changes.replies.saved.push(reply);
+            }
+            Request::CancelSteps { run, steps, reply } => {
+                self.apply(&Input::CancelSteps { run, steps }, changes);
+                changes.replies.saved.push(reply);
+            }
+            Request::Approve { run, steps, by, reply } => {
+                self.apply(&Input::Approve { run, steps, by }, changes);
+                changes.replies.saved.push(reply);
+            }
+            // Errors and views need no transaction, so their replies go at once.
+            Request::Retry { run, only, named, reply } => match self.retry(run, only, named, changes).await {
+                Ok(()) => changes.replies.retries.push(reply),
+                Err(refused) => {
+                    audit.clear();
+                    reply.send(Err(refused)).ok();
+                }
+            },
+            Request::LiveStep { run, execution, reply } => {
+                drop(reply.send(self.core.present(run, execution, self.now)));
+            }
+            Request::Snapshots { reply } => drop(reply.send(self.core.snapshots())),
+            Request::BlobsInUse { reply } => drop(reply.send(self.core.blobs_in_use())),
+            Request::Pin { run, pinned, reply } => {
+                changes.batch.pins.insert(run, pinned);
+                changes.replies.saved.push(reply);
+            }
+            Request::Secret { tenant, name, sealed, rule, reply } => {
+                changes.batch.documents.extend(rule);
+                let row = sealed.map(|sealed| SecretRow { sealed, set_at_ms: self.now });
+                changes.batch.secrets.insert((tenant, name), row);
+                changes.replies.saved.push(reply);
+            }
+            Request::Documents { changes: documents, reply } => {
+                changes.batch.documents.extend(documents);
+                changes.replies.saved.push(reply);
+            }
+            Request::Drain { worker, draining, reply } if self.core.takes_requests(&worker) => {
+                self.apply(&Input::Drain { worker, draining }, changes);
+                changes.replies.accepted.push(reply);
+            }
+            Request::Drain { reply, .. } => {
+                reply.send(false).ok();
+            }
+            // If the transaction fails, no worker attaches, and the session ends by itself.
+            Request::Debug { workers, session, reply } => {
+                let chosen = workers.into_iter().find(|worker| self.core.takes_requests(worker));
+                if let Some(worker) = chosen.clone() {
+                    self.apply(&Input::Debug { worker, session }, changes);
+                }
+                audit.retain(|_, _| chosen.is_some());
+                reply.send(chosen).ok();
+            }
+            Request::Running { limit, reply } => drop(reply.send(self.core.running().take(limit).collect())),
+            Request::Delete { run, reply } if self.core.run_summary(run).is_some() || self.copies.reads_from(run) => {
+                reply.send(false).ok();
+            }
+            Request::Delete { run, reply } => {
+                changes.batch.deleted.push(run);
+                changes.replies.accepted.push(reply);
+            }
+            Request::RemoveSnapshots { snapshots, reply } => {
+                self.apply(&Input::RemoveSnapshots { snapshots }, changes);
+                changes.replies.saved.push(reply);
+            }
+        }
+        changes.batch.documents.extend(audit);
+        Ok(())
+    }
+
+    /// Reopens a settled run. If the core has forgotten it, its journal is replayed first.
+    async fn retry(
+        &mut self,
+        run: RunId,
+        only: Vec<NotPassed>,
+        named: Vec<ExecutionId>,
+        changes: &mut Changes,
+    ) -> Result<(), NotRetried> {
+        let forgotten = self.core.run_summary(run).is_none();
+        if forgotten && let Err(reason) = self.recall(run).await {
+            // A damaged run, or readers that keep the store busy, must not end the term for all other runs (P21).
+            tracing::error!(reason, %run, "cannot reopen a run");
+            return Err(NotRetried::Unknown);
+        }
+        if let Err(refused) = self.core.retryable(run, &only, &named) {
+            // A run that was in memory before stays there: this batch may still write something of it.
+            if forgotten {
+                self.core.forget(run);
+                self.usage.forget(run);
+            }
+            return Err(refused);
+        }
+        self.apply(&Input::Retry { run, only, named }, changes);
+        Ok(())
+    }
+
+    async fn recall(&mut self, run: RunId) -> Result<(), String> {
+        let entries = tokio::time::timeout(REOPEN_MAX, self.shared.store.entries_to_recall(run)).await;
+        let entries = entries.map_err(|_| "the store did not answer in time".to_owned())?;
+        let entries = entries.map_err(|error| error.to_string())?;
+        for (_, entry) in &entries {
+            self.usage.note(entry);
+        }
+        self.core.recall(run, entries).map_err(|illegal| {
+            self.usage.forget(run);
+            illegal.to_string()
+        })
+    }
+}

@@ -1,0 +1,105 @@
+//! Messages of workers, and the ticks of the lease clock.
+
+use longshore_core::journal::Input;
+use longshore_protocol::Epoch;
+use longshore_protocol::broker::{Delivery, dead_letter};
+use longshore_protocol::event::EventMessage;
+use longshore_protocol::heartbeat::HeartbeatMessage;
+use longshore_protocol::wire::{self, Unreadable};
+
+use super::Writer;
+use super::changes::Changes;
+use crate::deliveries::InboundQueue;
+use crate::lease_clock::Arrival;
+
+/// Job queues are looked at every so many ticks. The deadline for a claim is ten times as long.
+const QUEUE_POLL_TICKS: u64 = 3;
+
+impl Writer {
+    pub(super) fn delivery(&mut self, source: InboundQueue, delivery: Delivery, changes: &mut Changes) {
+        match source {
+            InboundQueue::Events => self.read(wire::decode_all, delivery, changes, Self::events),
+            InboundQueue::Heartbeats => self.read(wire::decode, delivery, changes, Self::heartbeat),
+            InboundQueue::Output => self.read(wire::decode, delivery, changes, Self::output),
+        }
+    }
+
+    /// Decodes a message and handles it. An unreadable one goes to the dead letters (P1).
+    fn read<M>(
+        &mut self,
+        decode: impl FnOnce(&[u8]) -> Result<M, Unreadable>,
+        mut delivery: Delivery,
+        changes: &mut Changes,
+        handle: impl FnOnce(&mut Self, M, &mut Changes),
+    ) {
+        match decode(&delivery.body) {
+            Ok(message) => {
+                // Only the ack is still needed. A batch holds megabytes of output, in three forms already.
+                delivery.body = Vec::new();
+                handle(self, message, changes);
+                changes.acks.push(delivery);
+            }
+            Err(reason) => self.dead_letter(delivery, reason),
+        }
+    }
+
+    /// A task moves the message, because the broker may be away and consumers must not wait (P1). The prefetch bounds
+    /// the number of these tasks: each message stays unacknowledged until it is moved.
+    fn dead_letter(&self, delivery: Delivery, reason: Unreadable) {
+        let (broker, topology) = (self.shared.broker.clone(), self.shared.topology.clone());
+        let stop = self.tasks.stop.clone();
+        self.tasks.tracker.spawn(async move {
+            let moved = dead_letter(&*broker, &topology, delivery, &reason);
+            if let Some(Err(error)) = stop.run_until_cancelled(moved).await {
+                tracing::warn!(%error, "cannot dead-letter an unreadable message; the broker delivers it again");
+            }
+        });
+    }
+
+    fn events(&mut self, messages: Vec<EventMessage>, changes: &mut Changes) {
+        for message in messages {
+            self.apply(&Input::Event(message), changes);
+        }
+    }
+
+    fn heartbeat(&mut self, message: HeartbeatMessage, changes: &mut Changes) {
+        match message {
+            HeartbeatMessage::Heartbeat(heartbeat) => self.apply(&Input::Heartbeat(heartbeat), changes),
+            HeartbeatMessage::Tick { epoch, number } => self.tick(epoch, number, changes),
+        }
+    }
+
+    /// A tick came back. At most one is in flight, so each number counts once; ticks of an earlier term do not (P8).
+    fn tick(&mut self, epoch: Epoch, number: u64, changes: &mut Changes) {
+        if epoch != self.epoch {
+            return;
+        }
+        let Some(arrival) = self.ticks.returned(number, self.shared.lease) else { return };
+        self.tasks.tick_returned.send_replace(number);
+        // P6: a worker cannot claim a job that is still in the outbox, and a killed broker may need half a minute to accept
+        // it. If the core gave up the attempt meanwhile, two attempts would run at once, in the same parent's container.
+        self.apply(&Input::Unpublished { workers: self.outbox.jobs.workers_with_unconfirmed() }, changes);
+        match arrival {
+            Arrival::InTime => self.apply(&Input::Tick { epoch }, changes),
+            Arrival::Late(took) => {
+                tracing::warn!(
+                    seconds = took.as_secs(),
+                    "heartbeats arrive late; no lease ends until they are on time"
+                );
+            }
+            Arrival::SlowStart => {}
+        }
+        changes.workers_changed = true;
+        if number.is_multiple_of(QUEUE_POLL_TICKS) {
+            self.look_at_job_queues();
+        }
+    }
+
+    /// Orders the lengths of the queues that hold unclaimed jobs (P6).
+    fn look_at_job_queues(&self) {
+        let queues = self.core.queues_to_watch().into_iter();
+        let length_requests = queues.filter_map(|queue| self.outbox.jobs.look(queue)).collect();
+        // While an earlier order is still running, this one is dropped. The next comes some ticks later.
+        drop(self.tasks.length_requests.try_send(length_requests));
+    }
+}

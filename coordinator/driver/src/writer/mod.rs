@@ -1,0 +1,310 @@
+//! The one writer: passes each input of a batch to the core and saves what follows in one transaction (P3).
+//!
+//! * [`commands`], [`submit`], [`messages`], [`output`] and [`reports`] turn inputs into inputs of the core;
+//! * [`cache`] answers what the core wants to know of cache records, [`secrets`] sends what it grants;
+//! * [`changes`] collects what the core decides: journal entries, changed views, messages to publish;
+//! * [`rows`] adds the results of rows, [`webhooks`] the deliveries for what was settled;
+//! * [`save`] writes them in one transaction, then publishes, replies and acks.
+
+mod cache;
+mod changes;
+mod commands;
+mod gauges;
+mod messages;
+mod output;
+mod reports;
+mod rows;
+mod save;
+mod secrets;
+mod statuses;
+mod submit;
+mod webhooks;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use longshore_core::journal::{Effect, Entry, Input, Millis};
+use longshore_core::{Core, Decision};
+use longshore_protocol::control::ControlMessage;
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, wire};
+use longshore_storage::logs::open_logs::OpenLogs;
+use longshore_storage::store::StoreError;
+use longshore_storage::store::batch::{EntryRow, NewLog, OutboxAbout, OutboxRow};
+use longshore_storage::store::recover::Counters;
+use tokio::time::Instant;
+
+use self::changes::Changes;
+use crate::Shared;
+use crate::comparisons::Comparisons;
+use crate::inputs::Arrival;
+use crate::job_queues::broker_queue;
+use crate::lease_clock::ReturnedTicks;
+use crate::log_copies::LogCopies;
+use crate::open_rows::OpenRows;
+use crate::open_steps::OpenSteps;
+use crate::pool_gauges::PoolGauges;
+use crate::recover::{Outbox, Recovered};
+use crate::row_reader::RowReader;
+use crate::tasks::TaskHandles;
+use crate::usage::TenantUsage;
+use crate::wall_clock::WallClock;
+
+/// The writer of one term. After an error, memory is ahead of the store and the term is over.
+pub(crate) struct Writer {
+    shared: Shared,
+    epoch: Epoch,
+    core: Core,
+    logs: OpenLogs,
+    copies: LogCopies,
+    counters: Counters,
+    tasks: TaskHandles,
+    outbox: Outbox,
+    /// Confirmed messages, whose rows the next transaction deletes. A transaction of their own would delay the answers
+    /// to workers, and what a crash leaves behind is published again, which is harmless (P3).
+    confirmed: Vec<i64>,
+    /// Attempts whose output came before their `accepted`. The writer asks for it again as soon as they are claimed.
+    early: BTreeSet<(RunId, ExecutionId, Attempt)>,
+    ticks: ReturnedTicks,
+    open_steps: OpenSteps,
+    rows: OpenRows,
+    row_reader: RowReader,
+    comparisons: Comparisons,
+    /// Of the steps of open rows: how their last log ends.
+    last_lines: BTreeMap<ExecutionId, Option<String>>,
+    pool_gauges: PoolGauges,
+    usage: TenantUsage,
+    last_save: Instant,
+    clock: WallClock,
+    /// The time of the current batch.
+    now: Millis,
+}
+
+impl Writer {
+    pub(crate) fn new(shared: Shared, epoch: Epoch, recovered: Recovered, tasks: TaskHandles) -> Self {
+        let Recovered { core, newest, counters, outbox, logs, open_steps, rows, usage, webhooks } = recovered;
+        tasks.webhooks.send_replace(webhooks);
+        Self {
+            shared,
+            epoch,
+            core,
+            logs,
+            counters,
+            tasks,
+            outbox,
+            confirmed: Vec::new(),
+            copies: LogCopies::new(),
+            early: BTreeSet::new(),
+            ticks: ReturnedTicks::new(),
+            open_steps,
+            rows,
+            row_reader: RowReader::default(),
+            comparisons: Comparisons::new(),
+            last_lines: BTreeMap::new(),
+            pool_gauges: PoolGauges::default(),
+            usage,
+            last_save: Instant::now(),
+            clock: WallClock::after(newest),
+            now: newest,
+        }
+    }
+
+    /// The first transaction of a term: confirms the stored output of open logs, then tells the core that it leads
+    /// (P8).
+    pub(crate) async fn begin(&mut self) -> Result<(), StoreError> {
+        let mut changes = Changes::default();
+        self.read_clock(&mut changes);
+        for claim in self.core.open_logs() {
+            if let Some(offsets) = self.logs.stored(&claim) {
+                self.apply(&Input::Stored { claim, offsets }, &mut changes);
+            }
+        }
+        for (follower, log) in self.core.logs_to_copy() {
+            self.copies.add(follower, log, &self.tasks);
+        }
+        self.apply(&Input::Lead { epoch: self.epoch }, &mut changes);
+        self.serve_cache(&mut changes).await?;
+        changes.workers_changed = true;
+        self.save(changes, 1).await
+    }
+
+    /// Processes one batch. After an error, nothing of it was saved.
+    pub(crate) async fn process(&mut self, batch: Vec<Arrival>) -> Result<(), StoreError> {
+        let inputs = batch.len();
+        let mut changes = Changes::default();
+        self.read_clock(&mut changes);
+        let mut renew = false;
+        for arrival in batch {
+            match arrival {
+                Arrival::Request(command) => self.command(command, &mut changes).await?,
+                Arrival::TaskResult(report) => self.report(report, &mut changes),
+                Arrival::Delivery(source, delivery) => self.delivery(source, delivery, &mut changes),
+                Arrival::Timer => self.apply(&Input::WakeUp, &mut changes),
+                // Without a broker no ticks come, and steps wait all the same.
+                Arrival::Renew => (renew, changes.workers_changed) = (true, true),
+            }
+        }
+        self.serve_cache(&mut changes).await?;
+        self.send_secrets(&mut changes).await?;
+        self.logs.write(&mut self.counters.change, &mut changes.batch);
+        if changes.is_empty() && !renew {
+            // For example a heartbeat without news, a repeated event or a confirm: there is nothing to save.
+            self.after_save(changes).await;
+            return Ok(());
+        }
+        self.save(changes, inputs).await
+    }
+
+    /// Sets the time of a batch. The core hears of a jump first, or its timeouts would count the skipped time.
+    fn read_clock(&mut self, changes: &mut Changes) {
+        self.now = self.clock.now();
+        if let Some(by_ms) = self.clock.take_jump() {
+            tracing::warn!(by_ms, "the host's clock has jumped ahead; timeouts do not count the skipped time");
+            self.apply(&Input::ClockJumped { by_ms }, changes);
+        }
+    }
+
+    /// Ends the term. Deletes the confirmed rows, so that the next term does not publish them again.
+    pub(crate) async fn end(&mut self) -> Result<(), StoreError> {
+        if self.confirmed.is_empty() { Ok(()) } else { self.save(Changes::default(), 0).await }
+    }
+
+    /// How long until the core wants to be woken.
+    pub(crate) fn time_to_wakeup(&mut self) -> Option<Duration> {
+        if self.core.cache_lookups().next().is_some() {
+            return Some(Duration::ZERO);
+        }
+        let at = self.core.next_wakeup()?;
+        Some(Duration::from_millis(at.saturating_sub(self.clock.now())))
+    }
+
+    /// When the last transaction was saved.
+    pub(crate) fn last_save(&self) -> Instant {
+        self.last_save
+    }
+
+    /// Passes an input to the core and collects what it decides.
+    fn apply(&mut self, input: &Input, changes: &mut Changes) {
+        let Decision { entries, effects, secrets, rows_wanted, comparisons, cache, runs, touched, fenced, repeats } =
+            self.core.apply(input, self.now);
+        for kind in fenced {
+            count_fenced(kind.word());
+        }
+        if repeats > 0 {
+            metrics::counter!("longshore_event_repeats_total").increment(u64::from(repeats));
+        }
+        for effect in effects {
+            self.queue_message(effect, changes);
+        }
+        let mut claimed = Vec::new();
+        for entry in entries {
+            claimed.extend(self.append(entry, changes));
+        }
+        for comparison in comparisons {
+            self.comparisons.start(comparison, self.shared.blobs.clone(), &self.tasks);
+        }
+        changes.cache.extend(cache);
+        changes.secrets.extend(secrets);
+        changes.rows_wanted.extend(rows_wanted);
+        changes.runs.extend(runs);
+        changes.steps.extend(touched);
+        // P12: output that came before its claim is requested again, now that the attempt has an owner.
+        for claim in claimed {
+            if let Some(stored) = self.logs.stored(&claim) {
+                self.apply(&Input::Gap { claim, stored }, changes);
+            }
+        }
+    }
+
+    /// Appends an entry to the journal. Returns the claimed attempt if its output came too early.
+    fn append(&mut self, entry: Entry, changes: &mut Changes) -> Option<AttemptId> {
+        self.note_row(self.counters.seq + 1, &entry, changes);
+        let mut claimed = None;
+        match &entry {
+            Entry::LogClosed { run, execution, attempt, gap } => {
+                let claim = AttemptId { run: *run, execution: *execution, attempt: *attempt };
+                self.logs.close(&claim, *gap, &mut self.counters.change, &mut changes.batch);
+                self.shared.feed.hide(&claim);
+                self.copies.close(&claim);
+            }
+            Entry::Followed { run, execution, attempt, log, .. } => {
+                let claim = AttemptId { run: *run, execution: *execution, attempt: *attempt };
+                self.begin_log(&claim, changes);
+                self.copies.add(claim, log.clone(), &self.tasks);
+            }
+            Entry::Accepted { run, execution, attempt, .. } if self.early.remove(&(*run, *execution, *attempt)) => {
+                claimed = Some(AttemptId { run: *run, execution: *execution, attempt: *attempt });
+            }
+            Entry::Joined { .. } | Entry::WorkerReturned { .. } | Entry::LeaseEnded { .. } => {
+                changes.workers_changed = true;
+            }
+            Entry::Submitted { .. }
+            | Entry::CancelAsked { .. }
+            | Entry::StepCancelAsked { .. }
+            | Entry::ApprovalAsked { .. }
+            | Entry::Approved { .. }
+            | Entry::RetryAsked { .. }
+            | Entry::EventsProcessed { .. }
+            | Entry::Evaluated { .. }
+            | Entry::Dispatched { .. }
+            | Entry::Accepted { .. }
+            | Entry::Started { .. }
+            | Entry::Ended { .. }
+            | Entry::Retried { .. }
+            | Entry::Settled { .. }
+            | Entry::RunSettled { .. }
+            | Entry::SnapshotDropped { .. }
+            | Entry::Released { .. }
+            | Entry::FilesLost { .. }
+            | Entry::Transferred { .. }
+            | Entry::ImageResolved { .. }
+            | Entry::ClockJumped { .. }
+            | Entry::Reused { .. }
+            | Entry::Detached { .. }
+            | Entry::RowsPrepared { .. }
+            | Entry::RowOpened { .. }
+            | Entry::RowClosed { .. }
+            | Entry::RowsReopened { .. }
+            | Entry::RebuildStarted { .. } => {}
+        }
+        self.usage.note(&entry);
+        changes.drop_superseded(&entry);
+        self.counters.seq += 1;
+        changes.batch.entries.push(EntryRow { seq: self.counters.seq, at_ms: self.now, entry });
+        claimed
+    }
+
+    fn begin_log(&mut self, claim: &AttemptId, changes: &mut Changes) {
+        self.logs.begin(claim);
+        // P20: a rebuild's log has a name of its own, while its command sees the step's name.
+        let step = self.core.log_name(claim).expect("the core has just begun this attempt");
+        changes.batch.logs.push(NewLog { claim: claim.clone(), step });
+    }
+
+    /// Puts an effect's message into the outbox.
+    fn queue_message(&mut self, effect: Effect, changes: &mut Changes) {
+        let (about, to, body) = match effect {
+            Effect::Dispatch { queue, job } => {
+                let claim = AttemptId { run: job.run, execution: job.execution, attempt: job.attempt };
+                self.begin_log(&claim, changes);
+                let to = broker_queue(&self.shared.topology, &queue).address();
+                self.outbox.jobs.dispatched(queue.clone());
+                (OutboxAbout::Job { queue, claim }, to, wire::encode(&*job))
+            }
+            Effect::Tell { worker, incarnation, control } => {
+                let to = self.shared.topology.control(&worker).address();
+                // P22: every control message names the epoch and its receiver.
+                let message = ControlMessage { epoch: self.epoch, worker, incarnation, control };
+                (OutboxAbout::Control, to, wire::encode(&message))
+            }
+        };
+        self.counters.outbox += 1;
+        self.outbox.unconfirmed.insert(self.counters.outbox);
+        changes.batch.outbox.push(OutboxRow { id: self.counters.outbox, about, to, body });
+    }
+}
+
+/// Counts a stale message, or a part of one, that was dropped (P12).
+fn count_fenced(kind: &'static str) {
+    metrics::counter!("longshore_fenced_total", "kind" => kind).increment(1);
+}

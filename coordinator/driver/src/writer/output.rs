@@ -1,0 +1,55 @@
+//! Output of steps: stored if it comes from the attempt's owner and continues the log (P12, P14).
+
+use longshore_core::OutputCheck;
+use longshore_core::journal::Input;
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::output::{OutputMessage, Segment, Stream};
+
+use super::changes::Changes;
+use super::{Writer, count_fenced};
+
+/// Attempts remembered because their output came before their claim. Beyond this number, the output comes some ticks
+/// later, with the usual resend.
+const EARLY_MAX: usize = 1_024;
+
+impl Writer {
+    pub(super) fn output(&mut self, message: OutputMessage, changes: &mut Changes) {
+        let OutputMessage { worker, incarnation, claim, runs, partial } = message;
+        match self.core.check_output(&worker, incarnation, &claim) {
+            OutputCheck::Current => self.store_output(claim, runs, partial, changes),
+            OutputCheck::Early => {
+                metrics::counter!("longshore_output_early_total").increment(1);
+                if self.early.len() < EARLY_MAX {
+                    self.early.insert((claim.run, claim.execution, claim.attempt));
+                }
+            }
+            OutputCheck::Stale => count_fenced("output"),
+        }
+    }
+
+    /// Adds output to its log and tells the core how far the log is stored.
+    fn store_output(&mut self, claim: AttemptId, runs: Vec<Segment>, partial: Vec<Segment>, changes: &mut Changes) {
+        let only_partial = runs.is_empty() && !partial.is_empty();
+        let Some(added) = self.logs.add(&claim, runs) else { return count_fenced("output") };
+        if added.ended_partial {
+            // Before the whole line is readable: otherwise a reader could see a part of it after it.
+            self.shared.feed.hide(&claim);
+        }
+        if added.ended_partial || !partial.is_empty() {
+            changes.partials.insert((claim.run, claim.execution, claim.attempt));
+        }
+        let gap = !self.logs.set_partial(&claim, partial) || added.gap;
+        for stream in [Stream::Stdout, Stream::Stderr] {
+            *changes.output.of_mut(stream) += added.new.of(stream);
+        }
+        // P15: also if everything was stored before, so that a worker that sent it again learns that.
+        if added.new.total() > 0 || !(gap || only_partial) {
+            self.apply(&Input::Stored { claim: claim.clone(), offsets: added.stored }, changes);
+        }
+        // P14: after `Stored`, so that the worker resends from there.
+        if gap {
+            metrics::counter!("longshore_output_gaps_total").increment(1);
+            self.apply(&Input::Gap { claim, stored: added.stored }, changes);
+        }
+    }
+}

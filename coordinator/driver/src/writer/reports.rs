@@ -1,0 +1,81 @@
+//! Reports of the tasks around the writer.
+
+use longshore_core::journal::Input;
+use longshore_protocol::event::AttemptId;
+use longshore_storage::logs::chunks::{ChunkError, Sealed};
+use longshore_storage::store::batch::{ChunkRow, OutboxAbout};
+
+use super::Writer;
+use super::changes::Changes;
+use crate::inputs::{LogPiece, TaskResult};
+
+impl Writer {
+    pub(super) fn report(&mut self, report: TaskResult, changes: &mut Changes) {
+        match report {
+            TaskResult::Confirmed { id, about } => {
+                self.published(id, &about);
+            }
+            TaskResult::Returned { id, about } => {
+                if self.published(id, &about) {
+                    self.returned(about, changes);
+                }
+            }
+            TaskResult::QueueLength { queue, dispatched, messages } => {
+                // P6: an empty queue says nothing about a job that was dispatched after the look.
+                if self.outbox.jobs.is_current(&queue, dispatched) {
+                    self.apply(&Input::QueueLength { queue, messages }, changes);
+                }
+            }
+            TaskResult::Copied(piece) => self.copied(piece, changes),
+            TaskResult::Compared { comparison, obstacle } => {
+                self.apply(&Input::Compared { comparison, obstacle }, changes);
+            }
+            TaskResult::Rows { by, answer } => self.apply(&Input::Rows { by, answer }, changes),
+            TaskResult::Sealed { claim, chunks } => self.sealed(&claim, chunks, changes),
+            TaskResult::Documents { changes: documents, reply } => {
+                changes.batch.documents.extend(documents);
+                changes.replies.saved.push(reply);
+            }
+        }
+    }
+
+    /// Notes that a message left the outbox. `false` for a repeat: a batch that was published twice is confirmed twice.
+    fn published(&mut self, id: i64, about: &OutboxAbout) -> bool {
+        if !self.outbox.unconfirmed.remove(&id) {
+            return false;
+        }
+        self.confirmed.push(id);
+        if let OutboxAbout::Job { queue, .. } = about {
+            self.outbox.jobs.confirmed(queue);
+        }
+        true
+    }
+
+    fn returned(&mut self, about: OutboxAbout, changes: &mut Changes) {
+        let kind = if matches!(about, OutboxAbout::Control) { "control" } else { "job" };
+        metrics::counter!("longshore_returned_total", "kind" => kind).increment(1);
+        if let OutboxAbout::Job { claim, .. } = about {
+            self.apply(&Input::Unroutable { claim }, changes);
+        }
+    }
+
+    fn copied(&mut self, LogPiece { follower: claim, segments, whole, .. }: LogPiece, changes: &mut Changes) {
+        if let (Some(added), Some(whole)) = (self.logs.add(&claim, segments), whole) {
+            self.apply(&Input::LogCopied { claim, stored: added.stored, whole }, changes);
+        }
+    }
+
+    fn sealed(
+        &mut self,
+        claim: &AttemptId,
+        chunks: Result<Vec<(ChunkRow, Sealed)>, ChunkError>,
+        changes: &mut Changes,
+    ) {
+        let chunks = chunks.unwrap_or_else(|error| {
+            tracing::error!(%error, run = %claim.run, "cannot seal a log; it stays open");
+            Vec::new()
+        });
+        self.logs.sealed(claim, &chunks);
+        changes.batch.chunks.extend(chunks.into_iter().map(|(chunk, _)| chunk));
+    }
+}

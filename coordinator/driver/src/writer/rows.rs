@@ -1,0 +1,59 @@
+//! Saves the results of rows, and takes closed rows out of journal and memory (P32).
+
+use std::collections::BTreeMap;
+
+use longshore_core::journal::Entry;
+use longshore_protocol::event::AttemptId;
+use longshore_storage::store::batch::ResultRow;
+
+use super::Writer;
+use super::changes::Changes;
+
+impl Writer {
+    /// Follows an entry that is about to get the number `seq`.
+    pub(super) fn note_row(&mut self, seq: u64, entry: &Entry, changes: &mut Changes) {
+        if let Entry::LogClosed { run, execution, attempt, .. } = entry
+            && self.rows.has(*execution)
+        {
+            let line = self.logs.last_line(&AttemptId { run: *run, execution: *execution, attempt: *attempt });
+            self.last_lines.insert(*execution, line);
+        }
+        if let Some(mut closed) = self.rows.note(seq, self.now, entry) {
+            changes.batch.archived.extend(closed.archived.drain(..));
+            changes.closed_rows.insert(closed.execution, closed);
+        }
+    }
+
+    /// Adds the views of the rows that changed.
+    pub(super) fn add_results(&mut self, changes: &mut Changes) {
+        // A blob that was made by hand may have a number twice, and Postgres would refuse the batch.
+        let mut results = BTreeMap::new();
+        for (run, mut view) in changes.steps.iter().filter_map(|(run, at)| Some((*run, self.core.row_view(*run, *at)?)))
+        {
+            let execution = view.view.execution;
+            if view.view.outcome.as_ref().is_some_and(|outcome| !outcome.is_passed()) {
+                view.last_line = self.last_lines.get(&execution).cloned().flatten();
+            }
+            let closed = changes.closed_rows.get(&execution);
+            let (journal, keeps) = (closed.map(|it| it.journal.clone()), closed.is_some_and(|it| it.keeps));
+            results.insert((run, view.of.clone(), view.id), ResultRow { run, view, journal, keeps });
+        }
+        changes.batch.results = results.into_values().collect();
+    }
+
+    /// The batch is saved.
+    pub(super) fn move_rows_on(&mut self, changes: &mut Changes) {
+        for execution in changes.closed_rows.values().flat_map(|closed| &closed.executions) {
+            self.last_lines.remove(execution);
+        }
+        let mut runs: Vec<_> =
+            changes.batch.results.iter().filter(|it| it.journal.is_some()).map(|it| it.run).collect();
+        runs.dedup();
+        for run in runs {
+            self.core.forget_closed_rows(run);
+        }
+        for wanted in changes.rows_wanted.drain(..) {
+            self.row_reader.start(wanted, &self.shared, &self.tasks);
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The end of a batch: one transaction, then everything that is visible outside (P3).
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use longshore_core::journal::Entry;
+use longshore_protocol::RunId;
+use longshore_protocol::broker::Delivery;
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::output::Stream;
+use longshore_storage::store::StoreError;
+use longshore_storage::store::batch::{Batch, EntryRow, RunRow, StepRow};
+use tokio::time::Instant;
+
+use super::Writer;
+use super::changes::Changes;
+use crate::inputs::TaskResult;
+use crate::metrics::{attempt_started, attempt_waited, entry_saved};
+
+impl Writer {
+    /// Saves a batch in one transaction. `inputs` is how many it has.
+    pub(super) async fn save(&mut self, mut changes: Changes, inputs: usize) -> Result<(), StoreError> {
+        self.add_views(&mut changes);
+        self.add_deliveries(&mut changes);
+        self.add_statuses(&mut changes);
+        // Only new documents make their table grow.
+        changes.batch.expire_documents = (!changes.batch.documents.is_empty()).then_some(self.now);
+        changes.batch.outbox_done = std::mem::take(&mut self.confirmed);
+        let begun = Instant::now();
+        self.shared.store.save(self.epoch, &changes.batch).await?;
+        self.last_save = Instant::now();
+        self.tasks.renewed.send_replace(Some(begun));
+        metrics::histogram!("longshore_store_commit_seconds").record(begun.elapsed());
+        metrics::histogram!("longshore_store_batch_inputs").record(inputs as f64);
+        self.share_records(&mut changes).await;
+        self.after_save(changes).await;
+        Ok(())
+    }
+
+    /// Adds the changed rows of the read tables.
+    fn add_views(&mut self, changes: &mut Changes) {
+        // Steps first, so that readers see a run settle after its last step; and a placeholder after its instances.
+        let (instances, others): (Vec<&_>, Vec<&_>) =
+            changes.steps.iter().partition(|(run, index)| self.core.is_instance(*run, *index));
+        for (run, index) in instances.into_iter().chain(others) {
+            if let Some(view) = self.core.step_view(*run, *index) {
+                self.counters.change += 1;
+                self.open_steps.put(*run, *index, view.phase);
+                changes.batch.steps.push(StepRow { change: self.counters.change, run: *run, index: *index, view });
+            }
+        }
+        self.add_results(changes);
+        let done_by_steps = changes.steps.iter().map(|(run, _)| *run).filter(|run| self.core.is_done(*run));
+        let runs: BTreeSet<RunId> = changes.runs.iter().copied().chain(done_by_steps).collect();
+        for run in runs {
+            if let Some(summary) = self.core.run_summary(run) {
+                self.counters.change += 1;
+                let done = self.core.is_done(run);
+                let pipeline_hash = changes.hashes.remove(&run).unwrap_or_default();
+                changes.batch.runs.push(RunRow { change: self.counters.change, summary, pipeline_hash, done });
+                changes.done.extend(done.then_some(run));
+            }
+        }
+    }
+
+    /// The batch is on disk. Only now does anything of it become visible outside.
+    pub(super) async fn after_save(&mut self, mut changes: Changes) {
+        self.publish(&mut changes);
+        self.wake_webhook_sender(&changes.batch);
+        self.shared.feed.documents_saved(&changes.batch.documents);
+        std::mem::take(&mut changes.replies).send();
+        self.wake_readers(&changes);
+        for stream in [Stream::Stdout, Stream::Stderr] {
+            metrics::counter!("longshore_output_bytes_total", "stream" => stream.word())
+                .increment(changes.output.of(stream));
+        }
+        metrics::counter!("longshore_log_chunks_total").increment(changes.batch.chunks.len() as u64);
+        for row in &changes.batch.entries {
+            self.count_entry(row, &changes.batch);
+        }
+        self.move_rows_on(&mut changes);
+        for run in &changes.done {
+            self.forget(*run);
+        }
+        self.seal_logs();
+        self.copies.start(&self.shared, &self.tasks);
+        if changes.workers_changed {
+            self.update_gauges();
+        }
+        ack(changes.acks).await;
+    }
+
+    /// Hands the batch's messages to the publisher.
+    fn publish(&self, changes: &mut Changes) {
+        let rows = std::mem::take(&mut changes.batch.outbox);
+        let newest = self.tasks.newest_rows.borrow().next(rows);
+        if let Some(newest) = newest {
+            self.tasks.newest_rows.send_replace(newest);
+        }
+    }
+
+    /// Wakes the streams of changed runs. Unfinished lines are shown first, now that everything before them is
+    /// readable.
+    fn wake_readers(&self, changes: &Changes) {
+        for (run, execution, attempt) in &changes.partials {
+            let claim = AttemptId { run: *run, execution: *execution, attempt: *attempt };
+            if let Some(step) = self.core.log_name(&claim) {
+                self.shared.feed.show(&claim, &step, self.logs.partial(&claim));
+            }
+        }
+        let batch = &changes.batch;
+        let steps = batch.steps.iter().map(|row| row.run).chain(batch.results.iter().map(|row| row.run));
+        let runs = batch.runs.iter().map(|row| row.summary.run);
+        let log_rows = batch.log_rows.iter().map(|row| row.claim.run);
+        let log_ends = batch.log_ends.iter().map(|end| end.claim.run);
+        let partials = changes.partials.iter().map(|(run, ..)| *run);
+        let changed: BTreeSet<RunId> = steps.chain(runs).chain(log_rows).chain(log_ends).chain(partials).collect();
+        self.shared.feed.saved(changed);
+    }
+
+    fn count_entry(&self, row: &EntryRow, batch: &Batch) {
+        entry_saved(&row.entry);
+        if let Some(waited) = self.core.waited(&row.entry, row.at_ms) {
+            attempt_waited(&waited);
+        }
+        if let Entry::Started { execution, attempt, .. } = &row.entry {
+            let views = batch.steps.iter().map(|step| &step.view).chain(batch.results.iter().map(|row| &row.view.view));
+            let attempts = views.filter(|view| view.execution == *execution).flat_map(|view| &view.attempts);
+            attempts.filter(|view| view.attempt == *attempt).for_each(attempt_started);
+        }
+    }
+
+    /// Frees the memory of a run that is done.
+    fn forget(&mut self, run: RunId) {
+        self.core.forget(run);
+        self.logs.forget_run(run);
+        // Attempts that nobody ever claimed would fill the set, and no early output would be requested again.
+        self.early.retain(|(early, ..)| *early != run);
+        self.open_steps.forget(run);
+        self.usage.forget(run);
+    }
+
+    /// Starts to seal the logs whose open end is long enough for a chunk.
+    fn seal_logs(&mut self) {
+        for order in self.logs.to_seal() {
+            let (store, files) = (self.shared.store.clone(), self.shared.chunks.clone());
+            let reports = self.tasks.reports.clone();
+            let stop = self.tasks.stop.clone();
+            self.tasks.tracker.spawn(async move {
+                let sealing = async {
+                    let chunks = files.seal(&*store, &order).await;
+                    // If the term is over, nobody receives this: the log stays open, and the next term seals it.
+                    drop(reports.send(TaskResult::Sealed { claim: order.claim, chunks }).await);
+                };
+                stop.run_until_cancelled(sealing).await;
+            });
+        }
+    }
+}
+
+/// Acks all messages at once: one after the other, each would cost a hop to the connection's task.
+async fn ack(deliveries: Vec<Delivery>) {
+    for acked in join_all(deliveries.into_iter().map(Delivery::ack)).await {
+        // After an error the connection is gone, and the broker delivers the message again, as a repeat.
+        if let Err(error) = acked {
+            tracing::debug!(%error, "cannot ack a message");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Sends secrets to the workers that the core names, sealed to their keys (P29).
+
+use std::collections::BTreeMap;
+
+use longshore_core::journal::{Effect, SecretsWanted};
+use longshore_documents::accounts::WorkerPass;
+use longshore_documents::secrets::SecretSource;
+use longshore_protocol::RunId;
+use longshore_protocol::control::Control;
+use longshore_protocol::policy::FORK_TENANTS;
+use longshore_protocol::secret::{SecretValue, SecretsAnswer};
+use longshore_storage::store::documents::Kind;
+use longshore_storage::store::{StoreError, from_json};
+use longshore_wire::repositories::labels::DEPENDABOT;
+use longshore_wire::repositories::secret_rule::SecretRule;
+
+use super::Writer;
+use super::changes::Changes;
+
+/// A secret, or why there is none, for the step's author.
+type Found = Result<SecretValue, String>;
+
+impl Writer {
+    pub(super) async fn send_secrets(&mut self, changes: &mut Changes) -> Result<(), StoreError> {
+        // The instances of a matrix want the same ones.
+        let mut found: BTreeMap<(String, String), Found> = BTreeMap::new();
+        for SecretsWanted { worker, incarnation, key, claim, tenant, names } in std::mem::take(&mut changes.secrets) {
+            let mut values = Vec::new();
+            // P33. A worker gets its pass before it takes a job.
+            if self.shared.strict_workers && !WorkerPass::exists(&*self.shared.store, &worker, &key, self.now).await? {
+                tracing::warn!(%worker, "a worker without a pass gets no secrets");
+                let reason = format!(
+                    "worker {worker} gets no secrets: it has shown no token, and the coordinator has --strict-workers"
+                );
+                let control = Control::Secrets { claim, answer: SecretsAnswer::Missing(reason), lacks_pass: true };
+                self.queue_message(Effect::Tell { worker, incarnation, control }, changes);
+                continue;
+            }
+            for name in names {
+                if let Some(reason) = self.why_not(claim.run, &tenant, &name).await? {
+                    values.push(Err(reason));
+                    continue;
+                }
+                let id = (tenant.clone(), name);
+                if !found.contains_key(&id) {
+                    found.insert(id.clone(), self.find_secret(&id.0, &id.1).await?);
+                }
+                values.push(found[&id].clone().map(|value| (id.1, value)));
+            }
+            let values: Result<BTreeMap<String, SecretValue>, String> = values.into_iter().collect();
+            let sealed = values.and_then(|values| key.seal(&values).ok_or(format!("worker {worker} has no valid key")));
+            let answer = sealed.map_or_else(SecretsAnswer::Missing, SecretsAnswer::Sealed);
+            self.queue_message(
+                Effect::Tell { worker, incarnation, control: Control::Secrets { claim, answer, lacks_pass: false } },
+                changes,
+            );
+        }
+        Ok(())
+    }
+
+    /// Asked for each attempt, so a rule also holds for the retry of an older run.
+    async fn why_not(&self, run: RunId, tenant: &str, name: &str) -> Result<Option<String>, StoreError> {
+        let hint = "skip the step with `when: not event.fork`";
+        if self.core.run_summary(run).is_some_and(|run| run.labels.contains_key(DEPENDABOT)) {
+            return Ok(Some(format!("it needs the secret {name}, and Dependabot's branches get none; {hint}")));
+        }
+        if tenant.starts_with(FORK_TENANTS) {
+            return Ok(Some(format!("it needs the secret {name}, and pull requests from forks get none; {hint}")));
+        }
+        let id = SecretRule::id(tenant, name);
+        let Some(json) = self.shared.store.document_for_writer(Kind::SecretRule, &id).await? else { return Ok(None) };
+        let rule: SecretRule = from_json("the rule of a secret", &json)?;
+        let is_allowed = self.core.run_summary(run).is_some_and(|run| rule.allows(&run.labels));
+        Ok((!is_allowed).then(|| format!("the secret {name} is only for runs on {rule}, and not for pull requests")))
+    }
+
+    async fn find_secret(&self, tenant: &str, name: &str) -> Result<Found, StoreError> {
+        Ok(match &*self.shared.secrets {
+            SecretSource::None => {
+                Err(format!("it needs the secret {name}, but the coordinator was started without --secrets-key"))
+            }
+            SecretSource::Given(given) => given.get(name).cloned().ok_or_else(|| {
+                format!("the secret {name} is not set; put it into the environment or the file of --secrets-file")
+            }),
+            SecretSource::Stored(key) => match self.shared.store.secret(tenant, name).await? {
+                Some(sealed) => key.open(tenant, name, &sealed).ok_or_else(|| {
+                    format!("the secret {name} was stored under another --secrets-key than the coordinator has; set it again")
+                }),
+                None => Err(format!("the secret {name} is not set; set it with `longshore secret set {name}`")),
+            },
+        })
+    }
+}

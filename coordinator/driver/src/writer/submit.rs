@@ -1,0 +1,48 @@
+//! Takes a run, unless it is known or its tenant has too much open. Only the writer can say so for requests that come
+//! at the same time.
+
+use longshore_core::journal::{Input, Millis};
+use longshore_protocol::RunId;
+use longshore_storage::store::StoreError;
+use longshore_storage::store::documents::{Document, Kind};
+
+use super::Writer;
+use super::changes::Changes;
+use crate::request::{Submit, SubmitReply};
+
+/// An idempotency key lasts longer than any client repeats a request.
+const KEY_MS: Millis = 24 * 60 * 60 * 1000;
+
+impl Writer {
+    pub(super) async fn submit(&mut self, submit: Submit, changes: &mut Changes) -> Result<SubmitReply, StoreError> {
+        let Submit { run, key, tenant, pipeline, pipeline_hash, usage, limits } = submit;
+        let of_key = match &key {
+            Some(key) => self.run_of_key(key, changes).await?,
+            None => None,
+        };
+        for run in of_key.into_iter().chain([run]) {
+            // The core forgets runs that are done: only the store knows those.
+            if self.core.run_summary(run).is_some() || self.shared.store.is_known(run).await? {
+                return Ok(SubmitReply::Known(run));
+            }
+        }
+        if let Err(exceeded) = limits.check(self.usage.of(&tenant).plus(usage)) {
+            return Ok(SubmitReply::OverLimit(exceeded));
+        }
+        if let Some(key) = key {
+            changes.batch.documents.insert((Kind::SubmitKey, key), Some(Document::of(&run, Some(self.now + KEY_MS))));
+        }
+        self.usage.add(run, &tenant, || usage);
+        changes.hashes.insert(run, pipeline_hash);
+        self.apply(&Input::Submit { run, tenant, pipeline: Box::new(pipeline) }, changes);
+        Ok(SubmitReply::New)
+    }
+
+    async fn run_of_key(&mut self, key: &str, changes: &mut Changes) -> Result<Option<RunId>, StoreError> {
+        let json = match changes.batch.documents.get(&(Kind::SubmitKey, key.to_owned())) {
+            Some(in_batch) => in_batch.as_ref().map(|document| document.json.clone()),
+            None => self.shared.store.document_for_writer(Kind::SubmitKey, key).await?,
+        };
+        Ok(json.and_then(|json| serde_json::from_str(&json).ok()))
+    }
+}

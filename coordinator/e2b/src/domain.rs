@@ -1,0 +1,39 @@
+//! The domain under which a client finds the ports of sandboxes. An SDK that is given none uses E2B's own domain, and
+//! sends its requests and tokens there.
+
+use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::uri::Authority;
+use longshore_sandboxes::Sandboxes;
+
+use crate::inside::header;
+
+/// Served if the operator names no domain. Names under `localhost` stand for the loopback (RFC 6761).
+pub(crate) const LOCAL: &str = "sandbox.localhost";
+
+/// Names under `invalid` never resolve. This one puts the missing flag into the client's error message.
+const MISSING: &str = "coordinator-needs-sandbox-domain.invalid";
+
+pub(crate) struct Domain(pub(crate) String);
+
+impl FromRequestParts<Arc<Sandboxes>> for Domain {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, sandboxes: &Arc<Sandboxes>) -> Result<Self, Infallible> {
+        let domain = sandboxes.config.domain.clone().or_else(|| local(header(&parts.headers, "host")?));
+        Ok(Self(domain.unwrap_or_else(|| MISSING.to_owned())))
+    }
+}
+
+/// The domain for a client that reaches the coordinator through its own loopback.
+fn local(host: &str) -> Option<String> {
+    let authority: Authority = host.parse().ok()?;
+    let address = authority.host().trim_matches(['[', ']']).parse::<IpAddr>();
+    let is_local = authority.host() == "localhost"
+        || address.is_ok_and(|address| address == Ipv4Addr::LOCALHOST || address == Ipv6Addr::LOCALHOST);
+    is_local.then(|| authority.port_u16().map_or_else(|| LOCAL.to_owned(), |port| format!("{LOCAL}:{port}")))
+}

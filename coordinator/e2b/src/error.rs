@@ -1,0 +1,147 @@
+//! Errors as E2B's clients know them. They choose their exceptions by status, by code, and by some words of the message.
+
+use axum::Json;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use longshore_http::ApiError;
+use longshore_sandboxes::SandboxError;
+use longshore_service::ServiceError;
+use longshore_supervisor::calls::Cause;
+use serde_json::{Value, json};
+
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct Refusal {
+    status: StatusCode,
+    message: String,
+    /// The sandbox takes no calls. Its inside says so as a proxy before it would.
+    is_absent: bool,
+}
+
+impl Refusal {
+    pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into(), is_absent: false }
+    }
+
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(crate) fn unauthorized(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, message)
+    }
+
+    /// Not 404, which clients take for a sandbox that is gone.
+    pub(crate) fn not_served(method: &Method, path: &str) -> Self {
+        Self::new(StatusCode::NOT_IMPLEMENTED, format!("Longshore does not serve {method} {path}"))
+    }
+
+    /// For a request to the inside of a sandbox.
+    pub(crate) fn inside(self) -> Self {
+        if self.is_absent { Self { status: StatusCode::BAD_GATEWAY, ..self } } else { self }
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        json!({ "code": self.status.as_u16(), "message": self.message })
+    }
+
+    /// As the error of an RPC.
+    pub(crate) fn rpc(&self) -> Value {
+        let code = match self.status.as_u16() {
+            _ if self.is_absent => "unavailable",
+            400 | 413 => "invalid_argument",
+            401 => "unauthenticated",
+            403 => "permission_denied",
+            404 => "not_found",
+            409 => "already_exists",
+            429 | 507 => "resource_exhausted",
+            501 => "unimplemented",
+            504 => "deadline_exceeded",
+            // Not `unavailable`, which clients report as the sandbox's own timeout.
+            _ => "internal",
+        };
+        json!({ "code": code, "message": self.message })
+    }
+
+    pub(crate) fn into_rpc_response(self) -> Response {
+        let this = self.inside();
+        (this.status, Json(this.rpc())).into_response()
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        // A request for a sandbox has used most of its timeout before it gets 429. The SDK's own retry would end in a
+        // timeout, and hide the 429 on which a harness waits for room.
+        let no_retry = (self.status == StatusCode::TOO_MANY_REQUESTS).then_some([("should-retry", "false")]);
+        (self.status, no_retry, Json(self.json())).into_response()
+    }
+}
+
+impl From<SandboxError> for Refusal {
+    fn from(error: SandboxError) -> Self {
+        let is_absent = !error.is_fleets_fault()
+            && matches!(error, SandboxError::Unknown(_) | SandboxError::Ended(..) | SandboxError::Paused(_));
+        let status = match error {
+            SandboxError::Service(error) => return error.into(),
+            SandboxError::Unreachable(..) | SandboxError::NotStarted(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            SandboxError::Ended(..) if !is_absent => StatusCode::GONE,
+            SandboxError::Unknown(_)
+            | SandboxError::Ended(..)
+            | SandboxError::Paused(_)
+            | SandboxError::FilesLost(_)
+            | SandboxError::NotFound(_) => StatusCode::NOT_FOUND,
+            SandboxError::Invalid(_) => StatusCode::BAD_REQUEST,
+            SandboxError::Abandoned => StatusCode::REQUEST_TIMEOUT,
+            SandboxError::NoRoom(_) => StatusCode::TOO_MANY_REQUESTS,
+            SandboxError::Inside(ref failure) => match failure.cause {
+                Cause::Invalid => StatusCode::BAD_REQUEST,
+                Cause::NotFound => StatusCode::NOT_FOUND,
+                Cause::Exists => StatusCode::CONFLICT,
+                Cause::UnknownUser => StatusCode::UNAUTHORIZED,
+                Cause::Denied => StatusCode::FORBIDDEN,
+                Cause::NoSpace => StatusCode::INSUFFICIENT_STORAGE,
+                Cause::TooMany => StatusCode::TOO_MANY_REQUESTS,
+                Cause::Refused => StatusCode::BAD_GATEWAY,
+                Cause::Paused | Cause::Gone | Cause::Other => StatusCode::INTERNAL_SERVER_ERROR,
+            },
+        };
+        Self { status, message: error.to_string(), is_absent }
+    }
+}
+
+impl From<ServiceError> for Refusal {
+    fn from(error: ServiceError) -> Self {
+        ApiError::from(error).into()
+    }
+}
+
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        match error {
+            ApiError::Service(ServiceError::Unauthorized) => {
+                Self::unauthorized("the API key is unknown; `longshore sandbox env` makes one of a token")
+            }
+            ApiError::Service(ServiceError::InvalidPipeline(reason)) => Self::invalid(reason),
+            error => {
+                if let ApiError::Service(ServiceError::Internal(message)) = &error {
+                    tracing::error!(message, "a request about a sandbox failed");
+                }
+                Self::new(error.status(), error.to_string())
+            }
+        }
+    }
+}
+
+impl From<PathRejection> for Refusal {
+    fn from(error: PathRejection) -> Self {
+        Self::invalid(error.body_text())
+    }
+}
+
+impl From<QueryRejection> for Refusal {
+    fn from(error: QueryRejection) -> Self {
+        Self::invalid(error.body_text())
+    }
+}

@@ -1,0 +1,335 @@
+//! The life of sandboxes.
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
+use jiff::Timestamp;
+use longshore_documents::sandboxes::{OnTimeout, Phase, Record};
+use longshore_protocol::features::Egress;
+use longshore_protocol::process::wall_ms;
+use longshore_sandboxes::{Patience, Sandbox, SandboxError, Sandboxes};
+use longshore_service::caller::Caller;
+use longshore_supervisor::calls::{Call, Reply, Sample};
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::domain::Domain;
+use crate::error::Refusal;
+use crate::network::Network;
+use crate::settings::{Connect, New, millis};
+use crate::{parse, timestamp};
+
+/// Clients choose their features by it.
+const ENVD_VERSION: &str = "0.6.4";
+
+/// Of one page, and of one fork.
+const COUNT_MAX: usize = 100;
+
+/// Among the metadata of a sandbox whose last pause kept only its files.
+const LOST_PROCESSES: (&str, &str) = ("longshore.processes", "lost");
+
+pub(crate) type SandboxesState = State<Arc<Sandboxes>>;
+pub(crate) type By = Extension<Caller>;
+
+/// The body of the requests for a timeout, a pause and a fork.
+#[derive(Deserialize)]
+struct Options {
+    timeout: Option<u32>,
+    memory: Option<bool>,
+    count: Option<usize>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Filter {
+    metadata: Option<String>,
+    state: Option<String>,
+    template: Option<String>,
+    started_after: Option<Timestamp>,
+    order: Option<String>,
+}
+
+/// Which part of a list.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Page {
+    limit: Option<usize>,
+    next_token: Option<String>,
+}
+
+/// In seconds since the Unix epoch.
+#[derive(Deserialize)]
+pub(crate) struct Period {
+    start: Option<u64>,
+    end: Option<u64>,
+}
+
+pub(crate) async fn create(
+    domain: Domain,
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    body: Bytes,
+) -> Result<(StatusCode, Json<Value>), Refusal> {
+    let mut new: New = parse(&body)?;
+    let template = new.template.take().unwrap_or_else(|| "base".to_owned());
+    let (patience, _waiting) = Patience::of_request();
+    let wanted = new.wanted(patience)?;
+    let creating = Arc::clone(&sandboxes);
+    let sandbox = sandboxes.term().await?.finish(async move { creating.create(&by, &template, wanted).await }).await?;
+    Ok((StatusCode::CREATED, Json(described(&sandboxes, &domain, &sandbox.record()))))
+}
+
+/// Newest first, unless it says otherwise.
+pub(crate) async fn list<const ONLY_RUNNING: bool>(
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    filter: Result<Query<Filter>, QueryRejection>,
+    page: Result<Query<Page>, QueryRejection>,
+) -> Result<Response, Refusal> {
+    let (Query(filter), Query(page), tenant, now) = (filter?, page?, by.own_tenant()?, wall_ms());
+    let pairs: Vec<_> =
+        filter.metadata.iter().flat_map(|all| all.split('&')).filter_map(|pair| pair.split_once('=')).collect();
+    let states = if ONLY_RUNNING { "running" } else { filter.state.as_deref().unwrap_or("running,paused") };
+    let fits = |record: &Arc<Record>| {
+        // SDKs encode keys and values once or twice.
+        let has = |(key, value): &(&str, &str)| {
+            [1, 2].iter().any(|times| record.metadata.get(&decoded(key, *times)) == Some(&decoded(value, *times)))
+        };
+        record.tenant == tenant
+            && state_of(record, now).is_some_and(|state| states.contains(state))
+            && pairs.iter().all(has)
+            && filter.template.as_ref().is_none_or(|template| *template == record.template)
+            && filter
+                .started_after
+                .is_none_or(|after| i128::from(record.created_at_ms) >= after.as_millisecond().into())
+    };
+    let records = sandboxes.all().await?.into_iter().map(|sandbox| sandbox.record()).filter(fits);
+    let found = records.map(|record| (record.id.clone(), record)).collect();
+    Ok(page.of(found, filter.order.as_deref() == Some("asc"), |record| listed(&sandboxes, record, now)))
+}
+
+impl Page {
+    /// The token is the key of the last item.
+    pub(crate) fn of<T>(
+        &self,
+        mut items: Vec<(String, T)>,
+        is_ascending: bool,
+        show: impl Fn(&T) -> Value,
+    ) -> Response {
+        items.sort_by(|(a, _), (b, _)| if is_ascending { a.cmp(b) } else { b.cmp(a) });
+        items.retain(|(key, _)| {
+            self.next_token.as_ref().is_none_or(|last| if is_ascending { key > last } else { key < last })
+        });
+        let (shown, rest) = items.split_at(items.len().min(self.limit.unwrap_or(COUNT_MAX).clamp(1, COUNT_MAX)));
+        let next = shown.last().filter(|_| !rest.is_empty()).map(|(key, _)| [("x-next-token", key.clone())]);
+        (next, Json(shown.iter().map(|(_, item)| show(item)).collect::<Vec<_>>())).into_response()
+    }
+}
+
+pub(crate) async fn show(
+    domain: Domain,
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    Path(id): Path<String>,
+) -> Result<Json<Value>, Refusal> {
+    Ok(Json(described(&sandboxes, &domain, &existing(&sandboxes, &by, &id).await?.record())))
+}
+
+/// 404 for one that has ended, also by the fleet's fault: clean-up code expects nothing else.
+pub(crate) async fn kill(
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    Path(id): Path<String>,
+) -> Result<StatusCode, Refusal> {
+    let sandbox = sandboxes.find_of(&by.own_tenant()?, &id).await?;
+    match sandbox.term().finish(async move { sandboxes.kill(&by, &sandbox).await }).await {
+        Err(error @ SandboxError::Ended(..)) => Err(Refusal::new(StatusCode::NOT_FOUND, error.to_string())),
+        killed => Ok(killed.map(|()| StatusCode::NO_CONTENT)?),
+    }
+}
+
+pub(crate) async fn set_timeout(
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<StatusCode, Refusal> {
+    let (sandbox, timeout_ms) = (existing(&sandboxes, &by, &id).await?, millis(parse::<Options>(&body)?.timeout));
+    Ok(sandbox
+        .term()
+        .finish(async move { sandboxes.set_timeout(&sandbox, timeout_ms).await })
+        .await
+        .map(|()| StatusCode::NO_CONTENT)?)
+}
+
+pub(crate) async fn pause(
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<StatusCode, Refusal> {
+    let (sandbox, keeps_processes) =
+        (existing(&sandboxes, &by, &id).await?, parse::<Options>(&body)?.memory != Some(false));
+    let is_new = sandbox.term().finish(async move { sandboxes.pause(&sandbox, keeps_processes).await }).await?;
+    if is_new {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(Refusal::new(StatusCode::CONFLICT, format!("sandbox {id} is paused already")))
+    }
+}
+
+/// 201 if it was paused.
+pub(crate) async fn connect(
+    domain: Domain,
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<(StatusCode, Json<Value>), Refusal> {
+    let sandbox = existing(&sandboxes, &by, &id).await?;
+    let (patience, _waiting) = Patience::of_request();
+    let resumption = parse::<Connect>(&body)?.resumption(patience)?;
+    let (resuming, resumed) = (Arc::clone(&sandboxes), Arc::clone(&sandbox));
+    let was_paused = sandbox.term().finish(async move { resuming.resume(&resumed, resumption).await }).await?;
+    Ok((
+        if was_paused { StatusCode::CREATED } else { StatusCode::OK },
+        Json(described(&sandboxes, &domain, &sandbox.record())),
+    ))
+}
+
+pub(crate) async fn set_network(
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<StatusCode, Refusal> {
+    let (sandbox, egress) = (existing(&sandboxes, &by, &id).await?, parse::<Network>(&body)?.egress(None)?);
+    Ok(sandbox
+        .term()
+        .finish(async move { sandboxes.set_egress(&sandbox, egress).await })
+        .await
+        .map(|()| StatusCode::NO_CONTENT)?)
+}
+
+pub(crate) async fn fork(
+    domain: Domain,
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<(StatusCode, Json<Value>), Refusal> {
+    let (sandbox, Options { timeout, count, .. }) = (existing(&sandboxes, &by, &id).await?, parse(&body)?);
+    let count = Some(count.unwrap_or(1)).filter(|count| (1..=COUNT_MAX).contains(count));
+    let wanted = (count.ok_or_else(|| Refusal::invalid(format!("`count` is 1 to {COUNT_MAX}")))?, millis(timeout));
+    let (patience, _waiting) = Patience::of_request();
+    let forking = Arc::clone(&sandboxes);
+    let forks = sandbox.term().finish(async move { forking.fork(&by, &sandbox, wanted, patience).await }).await?;
+    let result = |fork: Result<Arc<Sandbox>, SandboxError>| match fork {
+        Ok(sandbox) => json!({ "sandbox": described(&sandboxes, &domain, &sandbox.record()) }),
+        Err(error) => json!({ "error": Refusal::from(error).json() }),
+    };
+    Ok((StatusCode::CREATED, Json(forks.into_iter().map(result).collect())))
+}
+
+pub(crate) async fn metrics(
+    State(sandboxes): SandboxesState,
+    Extension(by): By,
+    Path(id): Path<String>,
+    period: Result<Query<Period>, QueryRejection>,
+) -> Result<Json<Value>, Refusal> {
+    let (sandbox, Query(Period { start, end })) = (existing(&sandboxes, &by, &id).await?, period?);
+    let record = sandbox.record();
+    if record.phase(wall_ms()) != Phase::Running {
+        return Ok(Json(json!([])));
+    }
+    let Reply::Usage(samples) = sandboxes.call(&sandbox, &Call::Usage).await? else {
+        return Err(SandboxError::unexpected().into());
+    };
+    let processors = cpu_count(&sandboxes, &record);
+    let metric = |(before, now): (&Sample, &Sample)| {
+        let cores =
+            now.cpu_ms.saturating_sub(before.cpu_ms) as f64 / now.at_ms.saturating_sub(before.at_ms).max(1) as f64;
+        json!({
+            "timestamp": timestamp(now.at_ms),
+            "timestampUnix": now.at_ms / 1000,
+            "cpuCount": processors,
+            "cpuUsedPct": 100.0 * cores / processors as f64,
+            "memUsed": now.memory_bytes,
+            "memTotal": record.container.memory_bytes,
+            "memCache": 0,
+            "diskUsed": now.disk_used_bytes,
+            "diskTotal": now.disk_bytes,
+        })
+    };
+    let pairs = samples.first().into_iter().chain(&samples).zip(&samples);
+    let wanted = start.unwrap_or(0)..=end.unwrap_or(u64::MAX);
+    Ok(Json(pairs.filter(|(_, sample)| wanted.contains(&(sample.at_ms / 1000))).map(metric).collect()))
+}
+
+/// A sandbox of the caller that has not ended.
+pub(crate) async fn existing(sandboxes: &Sandboxes, by: &Caller, id: &str) -> Result<Arc<Sandbox>, Refusal> {
+    let sandbox = sandboxes.find_of(&by.own_tenant()?, id).await?;
+    sandbox.check_exists()?;
+    Ok(sandbox)
+}
+
+fn state_of(record: &Record, now: u64) -> Option<&'static str> {
+    match record.phase(now) {
+        Phase::Running => Some("running"),
+        Phase::Paused => Some("paused"),
+        Phase::Ended => None,
+    }
+}
+
+/// Without its tokens.
+fn listed(sandboxes: &Sandboxes, record: &Record, now: u64) -> Value {
+    let mut metadata = record.metadata.clone();
+    metadata.extend(record.lost_processes.then(|| (LOST_PROCESSES.0.to_owned(), LOST_PROCESSES.1.to_owned())));
+    json!({
+        "sandboxID": record.id,
+        "templateID": record.template,
+        "alias": record.template,
+        "clientID": "longshore",
+        "envdVersion": ENVD_VERSION,
+        "state": state_of(record, now).unwrap_or("running"),
+        "startedAt": timestamp(record.created_at_ms),
+        "endAt": timestamp(record.until_ms),
+        "cpuCount": cpu_count(sandboxes, record),
+        "memoryMB": record.container.memory_bytes >> 20,
+        "diskSizeMB": 0,
+        "metadata": metadata,
+        "pausedRetentionSeconds": (record.expires_at_ms() - record.until_ms) / 1000,
+        "expiresAt": (record.phase(now) == Phase::Paused).then(|| timestamp(record.expires_at_ms())),
+    })
+}
+
+fn described(sandboxes: &Sandboxes, domain: &Domain, record: &Record) -> Value {
+    let mut all = listed(sandboxes, record, wall_ms());
+    let on_timeout = if record.on_timeout == OnTimeout::End { "kill" } else { "pause" };
+    all["envdAccessToken"] = record.token.as_str().into();
+    all["trafficAccessToken"] = record.port_token().into();
+    all["domain"] = domain.0.as_str().into();
+    all["allowInternetAccess"] = (record.reach.egress == Some(Egress::Internet)).into();
+    all["lifecycle"] = json!({ "onTimeout": on_timeout, "autoResume": record.on_timeout == OnTimeout::Doze });
+    all
+}
+
+/// A sandbox without a limit has the processors of its host. The count is 1 while the host is unknown.
+fn cpu_count(sandboxes: &Sandboxes, record: &Record) -> u64 {
+    let of_host = || {
+        let worker = &record.place()?.worker;
+        let host = sandboxes.service.workers().into_iter().find(|host| host.worker == *worker)?;
+        Some(host.capacity.millicpus?.div_ceil(1000).max(1))
+    };
+    record.container.processors().or_else(of_host).unwrap_or(1)
+}
+
+fn decoded(text: &str, times: usize) -> String {
+    (0..times).fold(text.replace('+', " "), |text, _| percent_decode_str(&text).decode_utf8_lossy().into_owned())
+}

@@ -1,0 +1,96 @@
+//! A standby forwards to the leader what only the leader can serve. So clients may use the address of any coordinator.
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::Method;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, LOCATION, RETRY_AFTER, SET_COOKIE, WARNING};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use longshore_service::caller::Caller;
+use longshore_service::{Service, ServiceError};
+use longshore_wire::transport::{BODY_BYTES_MAX, DELIVERY_BYTES_MAX};
+
+use crate::body_limit;
+use crate::error::ApiError;
+use crate::forwarder::{ANSWER_MAX, FORWARDED, Forwarder, SendError};
+
+/// The headers of the leader's answer that are not about its connection, and that the standby does not add itself.
+const RELAYED: [HeaderName; 6] = [CACHE_CONTROL, CONTENT_TYPE, LOCATION, RETRY_AFTER, SET_COOKIE, WARNING];
+
+/// Marks a request that is not to be forwarded.
+#[derive(Clone, Copy)]
+pub struct AnswerHere;
+
+/// Runs after authentication, so that no large body is read without a valid token. The leader checks the token again.
+pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Request, next: Next) -> Response {
+    let Some(forwarder) = forwarder else { return next.run(request).await };
+    let service = &forwarder.service;
+    let needs_leader = match request.uri().path() {
+        "/v1/workers" | "/v1/capabilities" | "/v1/snapshots" | "/workers" | "/signed-in" => true,
+        // Only the leader knows which blobs a worker may have.
+        path if path.starts_with("/v1/blobs/") => service.strict_workers && request.method() == Method::GET,
+        // The page of a step says how many are ahead of it.
+        path if path.starts_with("/runs/") && path.contains("/steps/") => true,
+        _ => !request.method().is_safe(),
+    };
+    if !needs_leader || request.extensions().get::<AnswerHere>().is_some() || request.headers().contains_key(FORWARDED)
+    {
+        return next.run(request).await;
+    }
+    let Some(leader) = service.other_leader().await else { return next.run(request).await };
+    let (parts, body) = request.into_parts();
+    // A stranger may read a public repository, and the forge deliver to it.
+    let bytes_max = match parts.extensions.get::<Caller>() {
+        _ if parts.method.is_safe() => 0,
+        Some(_) => BODY_BYTES_MAX,
+        None => DELIVERY_BYTES_MAX + 1,
+    };
+    let body = match body_limit::whole(body, bytes_max).await {
+        Ok(body) => body,
+        Err(error) => return error.into_response(),
+    };
+    let sent = tokio::select! {
+        biased;
+        sent = forwarder.send(&leader, &parts, body.clone()) => sent,
+        () = until_replaced(service, &leader) => Err(SendError::NoAnswer("it no longer leads".to_owned())),
+    };
+    match sent {
+        Ok(answer) => {
+            let is_submit =
+                matches!(parts.uri.path(), "/v1/runs" | "/v2/runs" | "/v3/runs" | "/v4/runs" | "/v1/pipelines");
+            if let Some(caller) = parts.extensions.get::<Caller>().filter(|_| is_submit && answer.status().is_success())
+            {
+                service.uploads.release_all(&caller.grant.tenant);
+            }
+            relay(answer)
+        }
+        // This process may lead next, so the request waits for that.
+        Err(SendError::NoConnection(error)) => {
+            tracing::warn!(leader, %error, "cannot connect to the leader");
+            next.run(Request::from_parts(parts, Body::from(body))).await
+        }
+        // For operators: perhaps a wrong `--advertise`, or a firewall between coordinators.
+        Err(SendError::NoAnswer(reason)) => {
+            tracing::warn!(leader, reason, "cannot forward a request to the leader");
+            ApiError::from(ServiceError::NotLeading).into_response()
+        }
+    }
+}
+
+/// Returns when `leader` no longer leads. A cleanup may take long, but a frozen leader would never answer.
+async fn until_replaced(service: &Service, leader: &str) {
+    loop {
+        tokio::time::sleep(ANSWER_MAX).await;
+        if service.other_leader().await.is_none_or(|current| current != leader) {
+            return;
+        }
+    }
+}
+
+fn relay(answer: reqwest::Response) -> Response {
+    let mut response = Response::builder().status(answer.status());
+    for (name, value) in answer.headers().iter().filter(|(name, _)| RELAYED.contains(name)) {
+        response = response.header(name, value);
+    }
+    response.body(Body::from_stream(answer.bytes_stream())).expect("status and header come from a response")
+}

@@ -1,0 +1,29 @@
+//! Refuses requests that add data while the coordinator's disk is full.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse as _, Response};
+use longshore_driver::full_disk::{FullDisk, PAUSED};
+use longshore_service::ServiceError;
+
+use crate::error::ApiError;
+
+/// Refuses uploads and new runs during a pause. The status is that of a missing leader, which clients and workers retry.
+pub(crate) async fn refuse_while_paused(State(disk): State<Arc<FullDisk>>, request: Request, next: Next) -> Response {
+    let path = request.uri().path();
+    // Runs are submitted under several versions of the API.
+    let adds_data = path.ends_with("/runs") || path.starts_with("/v1/blobs/") || path == "/v1/pipelines";
+    if adds_data && !request.method().is_safe() && *disk.paused().borrow() {
+        return (StatusCode::SERVICE_UNAVAILABLE, ApiError::from(ServiceError::DiskFull(PAUSED.to_owned())))
+            .into_response();
+    }
+    next.run(request).await
+}
+/// Makes a router refuse uploads and new runs while the disk is full.
+pub fn guard_full_disk(router: Router, disk: Arc<FullDisk>) -> Router {
+    router.layer(from_fn_with_state(disk, refuse_while_paused))
+}

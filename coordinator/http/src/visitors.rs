@@ -1,0 +1,55 @@
+//! Those who come without a token: people who have signed in with their forge, and strangers who read a public repository.
+//!
+//! A visitor's scopes hold for one request. They follow from the repository that its path is about, so on every other
+//! route a visitor has none.
+
+use axum::http::request::Parts;
+use longshore_documents::accounts::{Person, Right};
+use longshore_service::caller::{Caller, KnownBy};
+use longshore_service::{Service, ServiceError};
+use longshore_wire::repositories::labels;
+use longshore_wire::tokens::Scope;
+
+use crate::error::ApiError;
+
+/// The paths that are about no repository, and show a visitor only their own.
+const LISTS: [&str; 5] = ["/", "/repositories", "/v1/repositories", "/api", "/sign-out"];
+
+pub(crate) async fn identify_visitor(
+    service: &Service,
+    person: Option<Person>,
+    request: &Parts,
+) -> Result<Caller, ApiError> {
+    let (path, id) = (request.uri.path(), repository_in(service, request.uri.path()).await?);
+    let is_public = match &id {
+        Some(id) => service.is_public(id).await?,
+        None => false,
+    };
+    let Some(Person { login, rights, .. }) = person else {
+        let id = id.filter(|_| is_public && request.method.is_safe()).ok_or(ServiceError::Unauthorized)?;
+        return Ok(Caller::visitor(String::new(), KnownBy::Stranger, &[Scope::Read], [id].into()));
+    };
+    let right = id.as_ref().and_then(|id| rights.get(id).copied()).or(is_public.then_some(Right::Read));
+    let (scopes, ids) = match id.zip(right) {
+        Some((id, right)) => (right.scopes(), [id].into()),
+        None if LISTS.contains(&path) && (request.method.is_safe() || !path.starts_with("/v1/")) => {
+            (Right::Read.scopes(), rights.into_keys().collect())
+        }
+        // As for another tenant's.
+        None => return Err(ServiceError::NotFound("page").into()),
+    };
+    Ok(Caller::visitor(login, KnownBy::Session, scopes, ids))
+}
+
+/// The id of the repository that a path names, or whose run it names.
+async fn repository_in(service: &Service, path: &str) -> Result<Option<String>, ApiError> {
+    let mut parts = path.strip_prefix("/v1").unwrap_or(path).split('/').skip(1);
+    Ok(match (parts.next(), parts.next()) {
+        (Some("repositories"), id) => id.map(str::to_owned),
+        (Some("runs"), Some(run)) => match run.parse() {
+            Ok(run) => service.store.summary(run).await?.and_then(|(run, _)| labels::repository_of(&run)),
+            Err(_) => None,
+        },
+        _ => None,
+    })
+}

@@ -1,0 +1,72 @@
+//! Makes sure that each row has a key of its own, and numbers the samples of each task.
+
+use std::collections::HashMap;
+
+use longshore_pipeline::{SampleCounts, check_row_key};
+
+/// Stands between a task's key and the number of its sample.
+const SAMPLE_SIGN: char = '#';
+
+/// Stands for a key or an image. Among the most rows, two are equal by chance once in 10^15 files.
+pub type Digest = [u8; 12];
+
+pub fn digest(text: &str) -> Digest {
+    *blake3::hash(text.as_bytes()).as_bytes().first_chunk().expect("a hash has 32 bytes")
+}
+
+/// The key of the task that a sample with this key belongs to.
+pub fn task_of(sample: &str) -> &str {
+    sample.rsplit_once(SAMPLE_SIGN).map_or(sample, |(task, _)| task)
+}
+
+/// The keys so far.
+pub(super) enum Keys {
+    /// The place of each key's row.
+    Unique(HashMap<Digest, u32>),
+    Samples(HashMap<Digest, TaskSamples>),
+}
+
+#[derive(Default)]
+pub(super) struct TaskSamples {
+    read: u32,
+    selected: u32,
+}
+
+impl Keys {
+    pub(super) fn new(has_samples: bool) -> Self {
+        if has_samples { Self::Samples(HashMap::new()) } else { Self::Unique(HashMap::new()) }
+    }
+
+    /// Returns the row's own key. In a message, `place_name` stands before the place of an earlier row.
+    pub(super) fn add(&mut self, key: String, place: u64, place_name: &str) -> Result<String, String> {
+        let own = match self {
+            Self::Unique(places) => {
+                if let Some(first) = places.insert(digest(&key), place.try_into().unwrap_or(u32::MAX)) {
+                    let hint = "if they are samples of one task, set `samples: true` (or --samples)";
+                    return Err(format!("the key `{key}` is also that of {place_name} {first}; {hint}"));
+                }
+                key
+            }
+            Self::Samples(tasks) => {
+                let task = tasks.entry(digest(&key)).or_default();
+                task.read += 1;
+                format!("{key}{SAMPLE_SIGN}{}", task.read)
+            }
+        };
+        check_row_key(&own).map(|()| own).map_err(|why| format!("the row's key {why}"))
+    }
+
+    /// Notes that the row with this own key runs.
+    pub(super) fn select(&mut self, own: &str) {
+        if let Self::Samples(tasks) = self {
+            tasks.entry(digest(task_of(own))).or_default().selected += 1;
+        }
+    }
+
+    /// Of the selected rows. `None` unless they are samples.
+    pub(super) fn sample_counts(&self) -> Option<SampleCounts> {
+        let Self::Samples(tasks) = self else { return None };
+        let counts = || tasks.values().map(|task| task.selected).filter(|count| *count > 0);
+        Some(SampleCounts { tasks: counts().count() as u64, fewest: counts().min()?, most: counts().max()? })
+    }
+}

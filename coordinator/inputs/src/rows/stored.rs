@@ -1,0 +1,101 @@
+//! Reads some lines of a blob of rows. Anybody who may submit can have made it, so each line is checked.
+
+use std::io;
+
+use longshore_pipeline::{ROW_KEY_BYTES_MAX, ROWS_MAX, RowLine, check_row_key};
+use longshore_protocol::BlobHash;
+use longshore_protocol::features::ROW_BYTES_MAX;
+use longshore_storage::blobs::{BlobError, Blobs};
+use tokio::sync::{Mutex, MutexGuard};
+
+use super::error::WHOLE_ROW_BYTES_MAX;
+
+/// The largest row with the longest key, each byte of it escaped, and the rest of its line.
+const LINE_BYTES_MAX: usize = WHOLE_ROW_BYTES_MAX + 6 * ROW_KEY_BYTES_MAX + 100;
+
+/// The first read: a window of small rows. Each further one is as large as all before it, up to the maximum.
+const FIRST_READ_BYTES: usize = 64 * 1024;
+const READ_BYTES_MAX: usize = 4 << 20;
+
+/// A line of a blob, and its place there.
+#[derive(Debug)]
+pub struct StoredLine {
+    /// Of its first byte.
+    pub offset: u64,
+    /// The offset of the next line.
+    pub end: u64,
+    /// Its content.
+    pub line: RowLine,
+}
+
+/// Up to `lines_max` lines from the one that begins at `offset`. The line that reaches `bytes_max` is the last. None only
+/// at the end of the blob. The cost is that of these lines, whatever the blob's size.
+///
+/// # Errors
+/// [`BlobError::Io`] of the kind [`NotFound`](io::ErrorKind::NotFound) if the blob is missing, and
+/// [`InvalidData`](io::ErrorKind::InvalidData) if one of these lines is no row.
+pub async fn read_lines(
+    blobs: &Blobs,
+    blob: &BlobHash,
+    offset: u64,
+    lines_max: usize,
+    bytes_max: usize,
+) -> Result<Vec<StoredLine>, BlobError> {
+    read_lines_in_turn(blobs, blob, offset, lines_max, bytes_max, &Mutex::new(())).await.map(|(lines, _)| lines)
+}
+
+/// As [`read_lines`], but takes `large_rows` before it reads more of a line than a job can carry. The caller keeps the
+/// guard while it has the lines, so that readers do not all hold a large row at once.
+pub async fn read_lines_in_turn<'a>(
+    blobs: &Blobs,
+    blob: &BlobHash,
+    offset: u64,
+    lines_max: usize,
+    bytes_max: usize,
+    large_rows: &'a Mutex<()>,
+) -> Result<(Vec<StoredLine>, Option<MutexGuard<'a, ()>>), BlobError> {
+    let mut turn = None;
+    // `bytes` begin at `offset`, and `taken` of them are in `lines`.
+    let (mut lines, mut bytes, mut taken, mut is_at_end) = (Vec::new(), Vec::new(), 0, false);
+    while lines.is_empty() || (lines.len() < lines_max && taken < bytes_max) {
+        let (rest, at) = (&bytes[taken..], offset + taken as u64);
+        let damaged = |why: &str| {
+            io::Error::new(io::ErrorKind::InvalidData, format!("the line at byte {at} of the rows {blob} {why}"))
+        };
+        let end = memchr::memchr(b'\n', rest).map(|end| end + 1);
+        let length = end.unwrap_or(rest.len());
+        if length > LINE_BYTES_MAX {
+            return Err(damaged(&format!("has more than {LINE_BYTES_MAX} bytes")).into());
+        }
+        if end.is_none() && !is_at_end {
+            if length > ROW_BYTES_MAX && turn.is_none() {
+                turn = Some(large_rows.lock().await);
+            }
+            let (from, wanted) = (offset + bytes.len() as u64, bytes.len().clamp(FIRST_READ_BYTES, READ_BYTES_MAX));
+            let more = blobs.read_range(blob, from, wanted).await?.ok_or_else(|| BlobError::missing(blob))?;
+            is_at_end = more.len() < wanted;
+            bytes.extend(more);
+        } else if length == 0 {
+            break;
+        } else {
+            let line = parsed(&rest[..length]).map_err(|why| damaged(&why))?;
+            lines.push(StoredLine { offset: at, end: at + length as u64, line });
+            taken += length;
+        }
+    }
+    Ok((lines, turn))
+}
+
+/// The error is the rest of a sentence about the line.
+fn parsed(bytes: &[u8]) -> Result<RowLine, String> {
+    // Not the parser's message: it may quote a blob that is somebody else's.
+    let line: RowLine = serde_json::from_slice(bytes).map_err(|_| "is no JSON with `number`, `key` and `row`")?;
+    if !(1..=ROWS_MAX).contains(&line.number) {
+        return Err(format!("has a number that is not 1 to {ROWS_MAX}"));
+    }
+    check_row_key(&line.key).map_err(|why| format!("has a key that {why}"))?;
+    if !line.row.get().starts_with('{') || line.row.get().len() > WHOLE_ROW_BYTES_MAX {
+        return Err(format!("has a row that is no object of at most {WHOLE_ROW_BYTES_MAX} bytes"));
+    }
+    Ok(line)
+}

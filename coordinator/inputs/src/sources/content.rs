@@ -1,0 +1,78 @@
+//! The hash of a pack's files for cache keys. It is the same for every checkout of a commit: it has names, kinds, links
+//! and bytes, but no times, little of the modes, and of `.git` only [what is checked out](crate::sources::git).
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, BufReader, Read as _, Seek as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use longshore_protocol::BlobHash;
+use longshore_protocol::sources::{Entry, Manifest, ancestors};
+use tar::EntryType;
+
+use super::git::Repository;
+
+/// The hash of a source directory, from its manifest. Only a few files of `.git` are read from `dir`.
+pub(super) fn of_sources(dir: &Path, manifest: &Manifest) -> io::Result<BlobHash> {
+    let mut hasher = blake3::Hasher::new();
+    let mut repositories = BTreeMap::<&[u8], Repository>::new();
+    for (name, entry) in &manifest.0 {
+        if let Some(git) = ancestors(name).skip(1).filter(|dir| *dir == b".git" || dir.ends_with(b"/.git")).last() {
+            let inside = String::from_utf8_lossy(&name[git.len() + 1..]);
+            let content = if Repository::parses(&inside, entry.size) {
+                read_as_packed(&dir.join(OsStr::from_bytes(name)), entry)
+            } else {
+                Some(entry.hash.as_bytes().to_vec())
+            };
+            // A file that git has rewritten since it was packed counts like any other source.
+            if let Some(content) = content {
+                repositories.entry(git).or_default().add(&inside, entry.size, &content[..])?;
+                continue;
+            }
+        }
+        hasher.update(name).update(&[0, entry.kind as u8, entry.is_executable().into()]).update(entry.hash.as_bytes());
+    }
+    for repository in repositories.values() {
+        hasher.update(repository.hash().as_bytes());
+    }
+    Ok(BlobHash::finish(&hasher))
+}
+
+fn read_as_packed(path: &Path, entry: &Entry) -> Option<Vec<u8>> {
+    let mut content = Vec::new();
+    crate::sources::pack::open(path).ok()?.take(entry.size).read_to_end(&mut content).ok()?;
+    (blake3::hash(&content) == entry.hash).then_some(content)
+}
+
+/// The hash of a build context, which is part of the names of built images. Reads a pack from its start, and leaves it there.
+/// What a build copies is root's, so it counts whether others may read.
+pub(super) fn of_context(mut pack: &File) -> io::Result<BlobHash> {
+    let (mut hasher, mut repositories) = (blake3::Hasher::new(), BTreeMap::<PathBuf, Repository>::new());
+    for entry in tar::Archive::new(BufReader::new(pack)).entries()? {
+        let entry = entry?;
+        let path = entry.path()?.into_owned();
+        if let Some(git) = path.ancestors().skip(1).filter(|dir| dir.ends_with(".git")).last() {
+            let name = path.strip_prefix(git).unwrap_or(git).to_string_lossy();
+            repositories.entry(git.to_owned()).or_default().add(&name, entry.size(), entry)?;
+            continue;
+        }
+        let (kind, mode) = (entry.header().entry_type(), entry.header().mode()?);
+        let usual: u32 = match kind {
+            EntryType::Symlink => 0o777,
+            _ if mode & 0o100 != 0 => 0o755,
+            _ => 0o644,
+        };
+        let mode = if mode & 0o004 == 0 { usual & 0o700 } else { usual };
+        hasher.update(&entry.path_bytes()).update(&[0]);
+        hasher.update(&entry.link_name_bytes().unwrap_or_default()).update(&[0, kind.as_byte()]);
+        hasher.update(&mode.to_le_bytes()).update(&entry.size().to_le_bytes());
+        hasher.update_reader(entry)?;
+    }
+    for repository in repositories.values() {
+        hasher.update(repository.hash().as_bytes());
+    }
+    pack.rewind()?;
+    Ok(BlobHash::finish(&hasher))
+}

@@ -1,0 +1,138 @@
+//! The directory of a pipeline file, and how far its paths and links may lead.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use longshore_protocol::encoding::decode;
+
+use super::Unfetched;
+
+/// What a look at one entry costs, counted as bytes: about as long as reading these.
+pub(super) const ENTRY_COST: u64 = 16 * 1024;
+
+/// What a byte of a Dockerfile or of an ignore file costs, and a line of the latter: each becomes an automaton.
+pub(super) const PARSED_BYTE_COST: u64 = 256;
+const PATTERN_BYTE_COST: u64 = 4096;
+const PATTERN_COST: u64 = 64 * 1024;
+
+/// What a pointer of Git LFS begins with.
+pub(super) const LFS_POINTER: &[u8] = b"version http";
+
+/// The directory to which the paths of a pipeline are relative.
+#[derive(Debug)]
+pub struct Directory {
+    base: PathBuf,
+    /// Where packs are written.
+    scratch: PathBuf,
+    /// `None` on the submitter's own machine.
+    bounds: Option<Bounds>,
+    /// In a checkout: the files whose content could not be fetched from Git LFS.
+    pub(super) unfetched: Unfetched,
+}
+
+#[derive(Debug)]
+struct Bounds {
+    /// Without links. Nothing outside exists.
+    root: PathBuf,
+    /// Links to directories, and many paths into one tree, can ask for any amount of work.
+    bytes_left: AtomicU64,
+}
+
+impl Directory {
+    /// One of the user who runs this process: paths lead anywhere. The empty path is the working directory.
+    pub fn own(base: PathBuf) -> Self {
+        Self { base, scratch: std::env::temp_dir(), bounds: None, unfetched: Unfetched::new() }
+    }
+
+    /// One in somebody else's tree. At most `bytes_max` are read, and only below `root`.
+    pub(super) fn within(root: &Path, base: &Path, scratch: &Path, bytes_max: u64) -> io::Result<Self> {
+        let root = root.canonicalize()?;
+        let base = root.join(base);
+        let bounds = Some(Bounds { root, bytes_left: bytes_max.into() });
+        Ok(Self { base, scratch: scratch.to_owned(), bounds, unfetched: Unfetched::new() })
+    }
+
+    /// Refuses a file that begins like this, if it stands for one in Git LFS. A step would take it for the real one.
+    pub(super) fn refuse_pointer(&self, path: &Path, beginning: &[u8]) -> io::Result<()> {
+        if !self.unfetched.is_empty()
+            && beginning.trim_ascii_start().starts_with(LFS_POINTER)
+            && let Some(reason) = self.unfetched.get(&self.follow(path)?)
+        {
+            let hint = "if no step needs it, leave it out with .longshoreignore";
+            return Err(io::Error::other(format!("it is in Git LFS, and {reason}; {hint}")));
+        }
+        Ok(())
+    }
+
+    /// Where it is.
+    pub fn path(&self) -> &Path {
+        &self.base
+    }
+
+    pub(super) fn scratch(&self) -> &Path {
+        &self.scratch
+    }
+
+    pub(super) fn is_bounded(&self) -> bool {
+        self.bounds.is_some()
+    }
+
+    /// The path without links. Whatever may follow a link asks this first.
+    pub(super) fn follow(&self, path: &Path) -> io::Result<PathBuf> {
+        let real = path.canonicalize();
+        let Some(Bounds { root, .. }) = &self.bounds else { return real };
+        // One error for all: another one would tell what is outside.
+        real.ok().filter(|real| real.starts_with(root)).ok_or_else(|| ErrorKind::NotFound.into())
+    }
+
+    /// A file of settings, which is read whole.
+    pub(super) fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        /// `BuildKit` takes no larger Dockerfile.
+        const BYTES_MAX: u64 = 16 << 20;
+        let path = self.follow(path)?;
+        let bytes = path.metadata()?.len();
+        if bytes > BYTES_MAX {
+            return Err(io::Error::other(format!("it has {bytes} bytes, the limit is {BYTES_MAX}")));
+        }
+        self.spend(bytes)?;
+        std::fs::read(path)
+    }
+
+    /// The text of a file that a pipeline includes. No link leads out, on the submitter's machine either.
+    pub fn text(&self, path: &str) -> Result<String, String> {
+        let read = || {
+            let real = self.follow(&self.base.join(path))?;
+            if !real.starts_with(self.follow(&self.base.join("."))?) || !real.is_file() {
+                return Err(io::Error::other("it is no file, or a link that leads outside"));
+            }
+            self.read(&real)
+        };
+        let bytes = read().map_err(|error| match error.kind() {
+            ErrorKind::NotFound => "there is no such file".to_owned(),
+            _ => self.shown(&error.to_string()),
+        })?;
+        decode(bytes).map_err(|error| error.to_string())
+    }
+
+    /// An ignore file.
+    pub(super) fn read_patterns(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let bytes = self.read(path)?;
+        let lines = memchr::memchr2_iter(b'\n', b'\r', &bytes).count();
+        self.spend(lines as u64 * PATTERN_COST + bytes.len() as u64 * PATTERN_BYTE_COST).map(|()| bytes)
+    }
+
+    /// Counts bytes that are about to be read.
+    pub(super) fn spend(&self, bytes: u64) -> io::Result<()> {
+        let Some(Bounds { bytes_left, .. }) = &self.bounds else { return Ok(()) };
+        let spent = bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes));
+        spent.map(drop).map_err(|_| io::Error::other("the pipeline and its archive ask for too much work"))
+    }
+
+    /// A message without the place of the tree on this machine.
+    pub(super) fn shown(&self, message: &str) -> String {
+        let Some(Bounds { root, .. }) = &self.bounds else { return message.to_owned() };
+        let root = root.to_string_lossy();
+        message.replace(&format!("{root}/"), "").replace(&*root, ".")
+    }
+}

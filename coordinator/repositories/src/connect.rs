@@ -1,0 +1,273 @@
+//! Connects a repository, removes it, and sets up the sign-in with its forge. Only an admin says where requests go.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use longshore_documents::random;
+use longshore_documents::repositories::{
+    Credentials, HookState, POLL_BESIDE_WEBHOOK_MS, POLL_MS, StoredRepository, Tip, note_changes, range, save_overview,
+    save_trigger,
+};
+use longshore_driver::request::Request;
+use longshore_protocol::process::wall_ms;
+use longshore_protocol::secret::SecretValue;
+use longshore_service::ServiceError;
+use longshore_service::caller::Caller;
+use longshore_service::tokens::check_tenant;
+use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_wire::audit::Action;
+use longshore_wire::repositories::note::{Note, Topic};
+use longshore_wire::repositories::requests::{
+    RemovedRepository, RepositoryRequest, RepositoryView, SignInRequest, SignInSet,
+};
+use longshore_wire::repositories::trigger::Trigger;
+use longshore_wire::repositories::{ForgeKind, Overview, Repository, id_of};
+use tokio::time::timeout;
+
+use crate::Repositories;
+use crate::forges::{Connection, Delivery, Expected, Forge, SignInApp};
+use crate::git::{self, Address, Refs};
+use crate::identity::Record;
+
+/// Each has two tasks, and a mirror.
+const REPOSITORIES_MAX: usize = 1_000;
+
+/// From a second to a day.
+const POLL_MS_RANGE: std::ops::RangeInclusive<u64> = 1_000..=24 * 60 * 60_000;
+
+/// For all questions to a remote that is being added.
+const PROBE_MAX: Duration = Duration::from_mins(5);
+
+impl Repositories {
+    /// Connects a repository, and returns whether it is new. An existing one gets the new token and settings.
+    pub async fn connect(
+        &self,
+        caller: &Caller,
+        request: RepositoryRequest,
+    ) -> Result<(bool, RepositoryView), ServiceError> {
+        let key = self.service.secrets_key()?;
+        let address = check(&request)?;
+        let typed = address.name();
+        let namesake = self.service.all_repositories().await?.into_iter().find(|it| it.is_called(&typed));
+        let kind = match request.forge.or(namesake.as_ref().map(|it| it.forge).filter(|kind| *kind != ForgeKind::Git)) {
+            Some(kind) => kind,
+            None => Connection::detect(&address, &request.access).await.map_err(cannot("be read"))?,
+        };
+        let connection = Connection::new(address, kind, request.access.clone(), Expected::Any, &self.forge_budgets)
+            .map_err(ServiceError::BadRequest)?;
+        let probed = timeout(PROBE_MAX, probe(&connection, request.public)).await;
+        let (overview, refs) = probed.map_err(|_| cannot("be read")("it does not answer"))??;
+        let identity = connection.forge.as_ref().and_then(Forge::identity);
+        if let Some(namesake) = namesake.filter(|it| it.identity != identity) {
+            self.relocate(&namesake.id).await?;
+        }
+
+        let _alone = self.repository_edits.lock().await;
+        let record = self.record_for(&typed, &connection.address().name(), identity, request.reuse_name).await?;
+        let before: Option<StoredRepository> =
+            self.service.store.read(Kind::Repository, &id_of(record.label())).await?;
+        let is_new = before.is_none();
+        let was_plain = before.as_ref().is_some_and(|it| it.repository.forge == ForgeKind::Git);
+        if is_new && self.service.all_repositories().await?.len() >= REPOSITORIES_MAX {
+            return Err(ServiceError::TooLarge(format!("a fleet has at most {REPOSITORIES_MAX} repositories")));
+        }
+        let connected = before.as_ref().map(|it| &it.repository);
+        let repository = self.describe(caller, &request, &connection, kind, &record, connected)?;
+        // The same as before, or deliveries that are on their way would be refused.
+        let old = before.as_ref().and_then(|stored| stored.credentials(Some(key)).ok());
+        let webhook_secret = old.map_or_else(|| SecretValue(random::hex::<32>()), |old| old.webhook_secret);
+        let mut changes = DocumentChanges::new();
+        if is_new {
+            changes = self.leftovers(&repository).await?;
+            changes.insert((Kind::RemovedRepository, repository.id.clone()), None);
+            save_overview(&overview, &repository.id, &mut changes);
+        }
+        if let Some(forge) = &connection.forge {
+            changes.extend(self.register_hooks(forge, &repository, connected, &webhook_secret).await?);
+        }
+        // What it has when we first see it is no event.
+        for (name, object) in refs.iter().filter(|(name, _)| is_new || (was_plain && Tip::pull_of(name).is_some())) {
+            Tip::new(name, object).save(&repository.id, &mut changes);
+        }
+        let stored =
+            StoredRepository::new(repository.clone(), &Credentials { access: request.access, webhook_secret }, key);
+        changes.insert((Kind::Repository, repository.id.clone()), Some(Document::of(&stored, None)));
+        let deed = (Action::AddRepository, None, repository.name.clone());
+        self.service.audited(caller, deed, |reply| Request::Documents { changes, reply }).await?;
+        Ok((is_new, self.view_of(caller, repository).await?))
+    }
+
+    /// Removes a repository, even if its Git host is gone. Its runs stay.
+    pub async fn disconnect(&self, caller: &Caller, id: &str) -> Result<RemovedRepository, ServiceError> {
+        let alone = self.repository_edits.lock().await;
+        let stored = self.service.repository(caller, id).await?;
+        let (repository, mut warnings) = (&stored.repository, Vec::new());
+        let mut changes = self.leftovers(repository).await?;
+        changes.extend(
+            [Kind::Repository, Kind::Overview, Kind::HookState].map(|kind| ((kind, repository.id.clone()), None)),
+        );
+        changes.insert((Kind::RemovedRepository, repository.id.clone()), Some(Document::of(repository, None)));
+        let deed = (Action::RemoveRepository, None, repository.name.clone());
+        self.service.audited(caller, deed, |reply| Request::Documents { changes, reply }).await?;
+        drop(alone);
+        if let Some(url) = &repository.webhook {
+            let removed = match self.connection(&stored).map(|connection| connection.forge) {
+                Ok(Some(forge)) => forge.remove_hook(url).await.map_err(|error| error.to_string()),
+                other => other.map(drop),
+            };
+            warnings.extend(removed.err().map(|reason| format!("its webhook stays at the forge: {reason}")));
+        }
+        Ok(RemovedRepository { warnings })
+    }
+
+    /// Sets the OAuth application with which people sign in, for all repositories of this one's Git host.
+    pub async fn set_sign_in(
+        &self,
+        caller: &Caller,
+        id: &str,
+        request: SignInRequest,
+    ) -> Result<SignInSet, ServiceError> {
+        let Repository { url, forge: kind, .. } = self.service.repository(caller, id).await?.repository;
+        let SignInRequest { client_id, client_secret } = request;
+        if self.service.tokens.is_empty() {
+            return Err(ServiceError::NoTokens);
+        }
+        let on_forge =
+            Address::parse(&url).ok().and_then(|address| address.on_forge()).filter(|_| kind != ForgeKind::Git);
+        let (forge, _) =
+            on_forge.ok_or_else(|| ServiceError::BadRequest("a plain remote of git has no sign-in".to_owned()))?;
+        let app = SignInApp::new(forge.clone(), kind, (client_id, client_secret), self.service.secrets_key()?);
+        let changes = [((Kind::SignInApp, app.id.clone()), Some(Document::of(&app, None)))].into();
+        self.service
+            .audited(caller, (Action::SetSignIn, None, forge.clone()), |reply| Request::Documents { changes, reply })
+            .await?;
+        Ok(SignInSet { forge, redirect_uri: self.service.link("/signed-in") })
+    }
+
+    /// `before` is the repository as it is connected now.
+    fn describe(
+        &self,
+        caller: &Caller,
+        request: &RepositoryRequest,
+        connection: &Connection,
+        forge: ForgeKind,
+        record: &Record,
+        before: Option<&Repository>,
+    ) -> Result<Repository, ServiceError> {
+        let config = self.config.as_ref().ok_or(ServiceError::ReadOnly)?;
+        let tenant = request.tenant.as_ref().or(before.map(|it| &it.tenant)).unwrap_or(&caller.grant.tenant).clone();
+        check_tenant(&tenant)?;
+        let id = id_of(record.label());
+        let address = connection.address();
+        let (name, former_names) = match record {
+            Record::Own(own) => (own.name.clone(), own.former_names.clone()),
+            Record::New { .. } => (address.name(), Vec::new()),
+        };
+        let has_webhook = config.public_url.is_some() && forge != ForgeKind::Git && !request.no_webhook;
+        let mut repository = Repository {
+            webhook: has_webhook.then(|| self.service.link(&format!("/v1/repositories/{id}/deliveries"))),
+            poll_ms: request.poll_ms.unwrap_or(if has_webhook { POLL_BESIDE_WEBHOOK_MS } else { POLL_MS }),
+            badge: before.map_or_else(|| format!("{id}{}", random::hex::<8>()), |it| it.badge.clone()),
+            added_at_ms: before.map_or_else(wall_ms, |it| it.added_at_ms),
+            url: address.url(),
+            public: request.public,
+            label: Some(record.label().to_owned()).filter(|label| *label != name),
+            identity: connection.forge.as_ref().and_then(Forge::identity),
+            id,
+            name,
+            former_names,
+            tenant,
+            forge,
+        };
+        repository.move_to(address.name(), address.url());
+        Ok(repository)
+    }
+
+    /// Gives the forge the webhooks that `repository` needs, in place of that of `before`. Returns what to save.
+    async fn register_hooks(
+        &self,
+        forge: &Forge,
+        repository: &Repository,
+        before: Option<&Repository>,
+        secret: &SecretValue,
+    ) -> Result<DocumentChanges, ServiceError> {
+        if let Some(old) = before.filter(|it| it.webhook != repository.webhook).and_then(|it| it.webhook.as_ref()) {
+            forge.remove_hook(old).await.map_err(cannot("lose its old webhook"))?;
+        }
+        let mut warning = None;
+        if let Some(url) = &repository.webhook {
+            let public_url = self.service.link("");
+            let app_url = self.service.link(&format!("/v1/forges/{}/deliveries", repository.forge_id()));
+            let app_secret = self.service.secrets_key()?.app_webhook_secret(&repository.forge_id());
+            if !forge.route_reruns(&public_url, &app_url, &app_secret).await.map_err(cannot("get a webhook"))? {
+                warning = Some(format!(
+                    "the Re-run button of checks does nothing; activate the webhook in the settings of the App, \
+                     with the address {public_url}, and add the repository again"
+                ));
+            }
+            forge.add_hook(url, secret).await.map_err(cannot("get a webhook"))?;
+        }
+        let mut changes = HookState::Untested.document(&repository.id);
+        changes.extend(note_changes(Topic::Delivery, &repository.id, warning.as_deref()));
+        Ok(changes)
+    }
+
+    /// What removes the documents of a repository that do not expire, and its notes. Its statuses are sent if it comes back.
+    async fn leftovers(&self, repository: &Repository) -> Result<DocumentChanges, ServiceError> {
+        let (id, prefix, mut changes) = (&repository.id, repository.prefix(), DocumentChanges::new());
+        let all = |kind| range(kind, &prefix, u32::MAX);
+        for Tip { name, .. } in self.service.store.read_all(all(Kind::Tip)).await? {
+            Tip::remove(id, &name, &mut changes);
+        }
+        changes.insert((Kind::EventOrder, id.clone()), None);
+        for kind in [Kind::DueTrigger, Kind::WaitingTrigger] {
+            for trigger in self.service.store.read_all::<Trigger>(all(kind)).await? {
+                save_trigger(&trigger.dismissed("its repository was removed"), id, &mut changes);
+            }
+        }
+        for Delivery { id, .. } in self.service.store.read_all(all(Kind::ForgeDelivery)).await? {
+            changes.insert((Kind::ForgeDelivery, id), None);
+        }
+        for Note { topic, .. } in self.service.store.read_all(all(Kind::Note)).await? {
+            changes.extend(note_changes(topic, id, None));
+        }
+        Ok(changes)
+    }
+}
+
+/// Checks what needs no request to the remote, and returns the address.
+fn check(request: &RepositoryRequest) -> Result<Address, ServiceError> {
+    if let Some(tenant) = &request.tenant {
+        check_tenant(tenant)?;
+    }
+    if request.poll_ms.is_some_and(|ms| !POLL_MS_RANGE.contains(&ms)) {
+        return Err(ServiceError::BadRequest(
+            "refs are compared at least once a day, and at most once a second".into(),
+        ));
+    }
+    Address::parse(&request.url).map_err(|why| ServiceError::BadRequest(format!("the address: {why}")))
+}
+
+/// Checks that a repository can be cloned and takes statuses. Returns its refs, with those of its pull requests.
+async fn probe(connection: &Connection, is_public: bool) -> Result<(Overview, Refs), ServiceError> {
+    let Some(forge) = &connection.forge else {
+        let remote = connection.remote().await.map_err(cannot("be read"))?;
+        let default_branch = git::default_branch(&remote).await.map_err(cannot("be cloned"))?;
+        let refs = git::advertised(&remote).await.map_err(cannot("be cloned"))?;
+        return Ok((Overview { default_branch, ..Overview::default() }, refs));
+    };
+    let about = forge.about().await.map_err(cannot("be read"))?;
+    if is_public && about.is_private() {
+        return Err(cannot("be public here")("it is private at its forge"));
+    }
+    forge.check_reporting().await.map_err(cannot("take statuses"))?;
+    let remote = connection.remote().await.map_err(cannot("be read"))?;
+    let mut refs = git::advertised(&remote).await.map_err(cannot("be cloned"))?;
+    let pulls = forge.open_pulls().await.map_err(cannot("show its pull requests"))?;
+    refs.extend(pulls.into_iter().map(|pull| (Tip::of_pull(pull.number), pull.head.commit)));
+    Ok((Overview { is_private: about.is_private(), default_branch: about.default_branch, ..Overview::default() }, refs))
+}
+
+fn cannot<E: Display>(what: &'static str) -> impl Fn(E) -> ServiceError {
+    move |error| ServiceError::UnusableRepository(format!("the repository cannot {what}: {error}"))
+}

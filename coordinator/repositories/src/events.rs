@@ -1,0 +1,93 @@
+//! Lists, starts and approves the events of a repository.
+
+use longshore_documents::repositories::{range, save_trigger};
+use longshore_driver::request::Request;
+use longshore_pipeline::{EventName, label_value};
+use longshore_service::caller::Caller;
+use longshore_service::{ServiceError, paging};
+use longshore_storage::store::documents::{DocumentChanges, DocumentRange, Kind};
+use longshore_wire::audit::Action;
+use longshore_wire::repositories::requests::{StartRequest, TriggerList};
+use longshore_wire::repositories::trigger::{Trigger, TriggerState};
+use longshore_wire::repositories::{Overview, PIPELINES_DIR, Repository};
+use uuid::Uuid;
+
+use crate::Repositories;
+use crate::git::is_object_id;
+
+impl Repositories {
+    pub async fn events(&self, of: &Repository, limit: Option<u32>, after: &str) -> Result<TriggerList, ServiceError> {
+        let prefix = of.prefix();
+        let read = |limit| self.service.store.read_all(DocumentRange { after, ..range(Kind::Trigger, &prefix, limit) });
+        let cursor = |last: &Trigger| Trigger::id_in_log(&of.id, last.id).split_off(prefix.len());
+        let (events, next_cursor) = paging::page(limit, read, cursor).await?;
+        Ok(TriggerList { events, next_cursor })
+    }
+
+    pub async fn event(&self, of: &Repository, id: Uuid) -> Result<Trigger, ServiceError> {
+        self.service
+            .store
+            .read(Kind::Trigger, &Trigger::id_in_log(&of.id, id))
+            .await?
+            .ok_or(ServiceError::NotFound("event"))
+    }
+
+    pub async fn start_event(&self, by: &Caller, id: &str, request: StartRequest) -> Result<Trigger, ServiceError> {
+        let repository = self.service.repository(by, id).await?.repository;
+        let overview: Overview = self.service.store.read(Kind::Overview, id).await?.unwrap_or_default();
+        let reference = request.reference.filter(|name| !name.is_empty()).unwrap_or(overview.default_branch);
+        let new = Trigger::new(EventName::Manual, reference, String::new());
+        let event = request.id.unwrap_or(new.id);
+        match self.event(&repository, event).await {
+            Err(ServiceError::NotFound(_)) => {}
+            known => return known,
+        }
+        let file = request.file.strip_prefix(&format!("{PIPELINES_DIR}/")).unwrap_or(&request.file).to_owned();
+        // Its runs have this time in their ids, and so the same ones if two requests pass the look above.
+        let secs = event.get_timestamp().map(|time| time.to_unix()).filter(|_| event.get_version_num() == 7);
+        let (secs, nanos) = secs.ok_or_else(|| ServiceError::BadRequest("`id` must be a UUID v7".to_owned()))?;
+        let deed = (Action::Start, None, format!("{} {file} {}", repository.name, new.reference));
+        let trigger = Trigger {
+            id: event,
+            at_ms: secs * 1000 + u64::from(nanos / 1_000_000),
+            author: label_value(by.name()),
+            file: Some(file),
+            parameters: request.parameters.into_iter().collect(),
+            ..new
+        };
+        let mut changes = DocumentChanges::new();
+        save_trigger(&trigger, id, &mut changes);
+        self.service.audited(by, deed, |reply| Request::Documents { changes, reply }).await.map(|()| trigger)
+    }
+
+    /// It names the whole id: a stranger can make another commit that begins with the same digits.
+    pub async fn approve(&self, by: &Caller, id: &str, commit: &str) -> Result<Vec<Trigger>, ServiceError> {
+        let repository = self.service.repository(by, id).await?.repository;
+        if !is_object_id(commit) {
+            return Err(ServiceError::BadRequest(
+                "an approval names all 40 digits of its commit, or all 64".to_owned(),
+            ));
+        }
+        let (prefix, mut changes) = (Trigger::waiting_prefix(id, commit), DocumentChanges::new());
+        let mut events: Vec<Trigger> =
+            self.service.store.read_all(range(Kind::WaitingTrigger, &prefix, u32::MAX)).await?;
+        if events.is_empty() {
+            return Err(ServiceError::NotFound(
+                "commit that waits for an approval; its pull request may have a newer one",
+            ));
+        }
+        if !self.service.policy().await?.pools.values().any(|pool| pool.forks) {
+            return Err(ServiceError::NoPoolForForks);
+        }
+        for trigger in &mut events {
+            if let Some(pull) = &mut trigger.pull {
+                (pull.needs_approval, pull.approved_by) = (false, Some(by.name().to_owned()));
+            }
+            trigger.state = TriggerState::Queued;
+            trigger.refused = false;
+            save_trigger(&trigger, id, &mut changes);
+        }
+        let deed = (Action::Approve, None, format!("{} {commit}", repository.name));
+        self.service.audited(by, deed, |reply| Request::Documents { changes, reply }).await.map(|()| events)
+    }
+}

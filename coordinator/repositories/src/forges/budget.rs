@@ -1,0 +1,119 @@
+//! The rate limits of an account at a forge. All repositories that use the account share them.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep_until};
+
+use super::client::ForgeError;
+
+/// GitHub allows an account 100 concurrent requests, and others may use the account too.
+const CONCURRENT_MAX: usize = 32;
+
+/// A minute, and time for a request to arrive: the forge counts arrivals.
+const WINDOW: Duration = Duration::from_secs(65);
+
+/// The part of a limit that polls may use. The rest is for statuses and for the questions that an event raises.
+const POLL_SHARE: f64 = 2.0 / 3.0;
+
+/// The budgets that are in use, by a hash of forge and account.
+#[derive(Default)]
+pub struct Budgets(Mutex<HashMap<blake3::Hash, Weak<Budget>>>);
+
+pub(super) struct Budget {
+    concurrent: Semaphore,
+    /// When each of the latest points was spent, oldest first. Requests wait in this lock's queue, in their order.
+    spent: tokio::sync::Mutex<VecDeque<Instant>>,
+    /// Nothing is sent until then: GitHub bans those who ignore its refusals.
+    limited_until: Mutex<Instant>,
+    /// INVARIANT: the sum over the budget's [`Poller`]s.
+    polls_per_hour: AtomicU64,
+}
+
+/// One repository's claim on a budget for its polls. Dropping it releases the claim.
+pub(super) struct Poller {
+    budget: Arc<Budget>,
+    /// The requests that the repository would like to send.
+    polls_per_hour: AtomicU64,
+}
+
+impl Budgets {
+    pub(super) fn of(&self, root: &str, account: &str) -> Arc<Budget> {
+        let mut all = self.0.lock();
+        all.retain(|_, budget| budget.strong_count() > 0);
+        let entry = all.entry(blake3::hash(format!("{root} {account}").as_bytes())).or_default();
+        let budget = entry.upgrade().unwrap_or_default();
+        *entry = Arc::downgrade(&budget);
+        budget
+    }
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self {
+            concurrent: Semaphore::new(CONCURRENT_MAX),
+            spent: tokio::sync::Mutex::default(),
+            limited_until: Mutex::new(Instant::now()),
+            polls_per_hour: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Budget {
+    /// Waits until a request of so many points may be sent. The caller holds the permit until it has the answer.
+    pub(super) async fn spend(&self, points: u32, per_minute: Option<u32>) -> Result<SemaphorePermit<'_>, ForgeError> {
+        self.check_not_limited()?;
+        let permit = self.concurrent.acquire().await.expect("nobody closes the semaphore");
+        if let Some(limit) = per_minute {
+            let mut spent = self.spent.lock().await;
+            while let Some(&oldest) = spent.front().filter(|_| spent.len() + points as usize > limit as usize) {
+                sleep_until(oldest + WINDOW).await;
+                spent.pop_front();
+            }
+            spent.extend((0..points).map(|_| Instant::now()));
+        }
+        self.check_not_limited().map(|()| permit)
+    }
+
+    /// The forge has asked us to send nothing for so long.
+    pub(super) fn pause(&self, wait: Duration) {
+        let mut until = self.limited_until.lock();
+        *until = (*until).max(Instant::now() + wait);
+    }
+
+    pub(super) fn poller(self: &Arc<Self>) -> Poller {
+        Poller { budget: Arc::clone(self), polls_per_hour: AtomicU64::new(0) }
+    }
+
+    fn check_not_limited(&self) -> Result<(), ForgeError> {
+        let wait = self.limited_until.lock().saturating_duration_since(Instant::now());
+        if wait.is_zero() { Ok(()) } else { Err(ForgeError::Limited(wait)) }
+    }
+}
+
+impl Poller {
+    /// Stretches the intervals of all pollers by the same factor, until together they fit their share of the limit.
+    pub(super) fn interval(&self, wanted: Duration, requests: u32, per_minute: u32) -> Duration {
+        let total = self.claim((u64::from(requests) * 3600).div_ceil(wanted.as_secs().max(1)));
+        let allowed = f64::from(per_minute) * 60.0 * POLL_SHARE;
+        wanted.mul_f64((total as f64 / allowed).max(1.0))
+    }
+
+    /// Replaces this poller's claim, and returns the sum of all claims.
+    fn claim(&self, polls_per_hour: u64) -> u64 {
+        self.budget.polls_per_hour.fetch_add(polls_per_hour, Relaxed);
+        let before = self.polls_per_hour.swap(polls_per_hour, Relaxed);
+        self.budget.polls_per_hour.fetch_sub(before, Relaxed) - before
+    }
+}
+
+impl Drop for Poller {
+    fn drop(&mut self) {
+        self.claim(0);
+    }
+}

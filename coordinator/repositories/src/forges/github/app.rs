@@ -1,0 +1,122 @@
+//! A GitHub App signs a short token of its own, and exchanges it for a token that is limited to one repository.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use longshore_protocol::process::wall_ms;
+use longshore_protocol::secret::SecretValue;
+use parking_lot::Mutex;
+use reqwest::Method;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use tokio_rustls::rustls::SignatureScheme;
+use tokio_rustls::rustls::crypto::ring::sign::any_supported_type;
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::sign::Signer;
+
+use crate::forges::client::{Client, ForgeError};
+use crate::forges::forge::Forge;
+use crate::forges::hooks::{HookConfig, hook_config};
+
+/// An installation's token holds for an hour. A fetch that begins with it has time to log in.
+const TOKEN_USE: Duration = Duration::from_mins(45);
+
+pub(in crate::forges) struct App {
+    id: String,
+    /// RS256, by the library that speaks our TLS.
+    signer: Box<dyn Signer>,
+    token: Mutex<Option<(SecretValue, Instant)>>,
+}
+
+#[derive(Clone, Deserialize)]
+struct Installation {
+    id: u64,
+}
+
+#[derive(Deserialize)]
+struct Issued {
+    token: SecretValue,
+}
+
+impl App {
+    pub(super) fn new(id: String, pem: &SecretValue) -> Result<Self, String> {
+        let key = PrivateKeyDer::from_pem_slice(pem.0.as_bytes()).ok().and_then(|key| any_supported_type(&key).ok());
+        let signer = key.and_then(|key| key.choose_scheme(&[SignatureScheme::RSA_PKCS1_SHA256]));
+        let signer = signer.ok_or("the App's key is no private RSA key in PEM; take the file that GitHub has made")?;
+        Ok(Self { id, signer, token: Mutex::default() })
+    }
+
+    /// An installation may cover the repositories of several tenants, so the token covers only that of `forge`.
+    pub(super) async fn token(&self, forge: &Forge) -> Result<SecretValue, ForgeError> {
+        if let Some((token, _)) = self.token.lock().as_ref().filter(|(_, since)| since.elapsed() < TOKEN_USE) {
+            return Ok(token.clone());
+        }
+        let since = Instant::now();
+        let path = forge.location().path();
+        let issued = if let Some(identity) = forge.identity() {
+            let only = json!({ "repository_ids": [identity.id] });
+            match self.issue(&forge.client, &path, &only).await? {
+                // The name may be another repository's by now.
+                None => self.issue(&forge.client, &format!("/repositories/{}", identity.id), &only).await?,
+                issued => issued,
+            }
+        } else {
+            self.issue(&forge.client, &path, &json!({ "repositories": [path.rsplit('/').next()] })).await?
+        };
+        let token = issued.ok_or_else(|| ForgeError::Denied("the App is not installed there".to_owned()))?;
+        *self.token.lock() = Some((token.clone(), since));
+        Ok(token)
+    }
+
+    /// `None` if the repository at `path` has no installation, or none that covers what `only` names.
+    async fn issue(&self, client: &Client, path: &str, only: &Value) -> Result<Option<SecretValue>, ForgeError> {
+        let own = self.own_token()?;
+        let issued = async {
+            let Installation { id } = client.get_conditionally(&format!("{path}/installation"), &own).await?;
+            client.call(Method::POST, &format!("/app/installations/{id}/access_tokens"), &own, Some(only.clone())).await
+        };
+        match issued.await {
+            Ok(Issued { token }) => Ok(Some(token)),
+            Err(ForgeError::NotFound | ForgeError::Rejected(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// An App has one webhook, which another service may rely on. So it is changed only if it leads to us already.
+    pub(super) async fn set_hook(
+        &self,
+        client: &Client,
+        public_url: &str,
+        url: &str,
+        secret: &SecretValue,
+    ) -> Result<bool, ForgeError> {
+        let own = self.own_token()?;
+        let current = match client.call::<HookConfig>(Method::GET, "/app/hook/config", &own, None).await {
+            Err(ForgeError::NotFound) => return Ok(false),
+            config => config?.url.unwrap_or_default(),
+        };
+        if current != url && current.trim_end_matches('/') != public_url {
+            return Ok(false);
+        }
+        client.call::<IgnoredAny>(Method::PATCH, "/app/hook/config", &own, Some(hook_config(url, secret))).await?;
+        Ok(true)
+    }
+
+    pub(super) fn forget_token(&self) {
+        *self.token.lock() = None;
+    }
+
+    /// A JSON Web Token. GitHub takes ten minutes at most, and its clock may differ by one.
+    fn own_token(&self) -> Result<SecretValue, ForgeError> {
+        let now = wall_ms() / 1000;
+        let parts =
+            [json!({ "alg": "RS256", "typ": "JWT" }), json!({ "iss": self.id, "iat": now - 60, "exp": now + 480 })];
+        let signed = parts.map(|part| BASE64.encode(part.to_string())).join(".");
+        let signature = self.signer.sign(signed.as_bytes()).map_err(|error| ForgeError::Denied(error.to_string()))?;
+        Ok(SecretValue(format!("{signed}.{}", BASE64.encode(signature))))
+    }
+}

@@ -1,0 +1,76 @@
+//! A status as one of GitHub's checks, which has room for errors and summaries. Only an App may make one.
+
+use longshore_documents::repositories::{State, Status};
+use longshore_protocol::http::percent_encoded;
+use reqwest::Method;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use crate::forges::client::ForgeError;
+use crate::forges::cut;
+use crate::forges::forge::Forge;
+use crate::forges::statuses::{CONTEXT_CHARS_MAX, NO_COMMIT};
+
+/// GitHub takes 65,535, and counts bytes.
+const SUMMARY_BYTES_MAX: usize = 65_000;
+
+#[derive(Deserialize)]
+struct Checks {
+    check_runs: Vec<Check>,
+}
+
+#[derive(Deserialize)]
+struct Check {
+    id: u64,
+    external_id: Option<String>,
+}
+
+/// Changes the check with the status's key, or makes it. GitHub keeps its id for us.
+pub(super) async fn set(forge: &Forge, status: &Status, link: &str, summaries: &str) -> Result<(), ForgeError> {
+    let name = cut(&status.context, CONTEXT_CHARS_MAX);
+    let query = format!("check_name={}&filter=all&per_page=100", percent_encoded(&name));
+    let Checks { check_runs } = forge.get(&format!("/commits/{}/check-runs?{query}", status.commit)).await?;
+    let output = json!({ "title": cut(&status.description, 250), "summary": summary(status, link, summaries) });
+    let mut body = json!({ "name": name, "external_id": status.key, "details_url": link, "output": output });
+    let (state, conclusion) = match status.state {
+        State::Waiting => ("queued", None),
+        State::Running => ("in_progress", None),
+        State::Passed => ("completed", Some("success")),
+        State::Failed => ("completed", Some("failure")),
+        // With `neutral`, a commit that nothing has tested could be merged.
+        State::Infra => ("completed", Some("action_required")),
+        State::Cancelled => ("completed", Some("cancelled")),
+        State::Skipped => ("completed", Some("skipped")),
+    };
+    body["status"] = state.into();
+    if let Some(conclusion) = conclusion {
+        body["conclusion"] = conclusion.into();
+    }
+    let known = check_runs.iter().find(|check| check.external_id.as_ref() == Some(&status.key));
+    let (method, path) = if let Some(Check { id, .. }) = known {
+        (Method::PATCH, format!("/check-runs/{id}"))
+    } else {
+        body["head_sha"] = status.commit.as_str().into();
+        (Method::POST, "/check-runs".to_owned())
+    };
+    forge.call::<IgnoredAny>(method, &path, Some(body)).await.map(drop)
+}
+
+/// Leaves no trace, but the error shows our rights: GitHub checks those before it looks for the commit.
+pub(super) async fn set_for_no_commit(forge: &Forge) -> Result<(), ForgeError> {
+    let body = json!({ "name": "longshore", "head_sha": NO_COMMIT });
+    forge.call::<IgnoredAny>(Method::POST, "/check-runs", Some(body)).await.map(drop)
+}
+
+/// Markdown. Errors quote their file, so they are indented: no text can end that kind of block.
+fn summary(status: &Status, link: &str, summaries: &str) -> String {
+    let details = status.details.split(['\n', '\r']).filter(|line| !line.is_empty());
+    let details: String = details.flat_map(|line| ["    ", line, "\n"]).collect();
+    let mut text = format!("[Open in Longshore]({link})\n\n{details}\n{summaries}");
+    if text.len() > SUMMARY_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(SUMMARY_BYTES_MAX));
+        text.push_str("\n\n… The rest is in Longshore.");
+    }
+    text
+}

@@ -1,0 +1,169 @@
+//! Where a repository is.
+
+use std::path::PathBuf;
+
+use longshore_pipeline::label_value;
+use reqwest::Url;
+
+/// Its name is the value of a label.
+const BYTES_MAX: usize = 240;
+
+const FORMS: &str = "write https://HOST/OWNER/NAME, ssh://HOST/PATH, USER@HOST:PATH, git://HOST/PATH or /PATH";
+
+/// An address that git takes. INVARIANT: it has no password, and no `..`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Address {
+    /// What all repositories of its forge begin with; on this machine, the directory above it.
+    root: String,
+    /// The rest, as it was written.
+    path: String,
+    /// With its port. Empty on this machine.
+    host: String,
+}
+
+/// How a repository is reached.
+pub(super) enum Transport {
+    Web,
+    /// `login` is the destination as `ssh` takes it.
+    Ssh {
+        login: String,
+        path: String,
+    },
+    /// By `git://`.
+    Daemon,
+    Local(PathBuf),
+}
+
+impl Address {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim().trim_end_matches('/');
+        let text = text.strip_prefix("file://").unwrap_or(text);
+        let (root, path, host) = if text.starts_with('/') {
+            let (above, name) = text.rsplit_once('/').unwrap_or_default();
+            (format!("{above}/"), name.to_owned(), String::new())
+        } else if text.contains("://") {
+            of_url(text)?
+        } else {
+            let (login, path) = text.split_once(':').filter(|(login, _)| !login.contains('/')).ok_or(FORMS)?;
+            let host = login.rsplit('@').next().unwrap_or_default();
+            (format!("{login}:"), path.to_owned(), host.to_owned())
+        };
+        let address = Self { root, path, host };
+        let url = address.url();
+        let is_plain = label_value(&url) == url && !url.starts_with('-') && !address.path.starts_with([':', '-']);
+        if address.path.is_empty() || !is_plain || url.len() > BYTES_MAX || url.split('/').any(|part| part == "..") {
+            return Err(format!("{FORMS}, with at most {BYTES_MAX} bytes and without `..`"));
+        }
+        Ok(address)
+    }
+
+    pub fn url(&self) -> String {
+        format!("{}{}", self.root, self.path)
+    }
+
+    /// `HOST/OWNER/NAME`: the same for all ways to write it.
+    pub fn name(&self) -> String {
+        let path = self.path.trim_end_matches("/.git").trim_end_matches(".git");
+        if self.host.is_empty() { format!("{}{path}", self.root) } else { format!("{}/{path}", self.host) }
+    }
+
+    /// If it is on the web: the address of its forge, which may have a path, and `OWNER/NAME`.
+    pub(crate) fn on_forge(&self) -> Option<(String, String)> {
+        let mut parts = self.path.trim_end_matches(".git").rsplitn(3, '/');
+        let (name, owner) = (parts.next()?, parts.next()?);
+        let forge = format!("{}{}", self.root, parts.next().unwrap_or_default());
+        self.is_web().then(|| (forge.trim_end_matches('/').to_owned(), format!("{owner}/{name}")))
+    }
+
+    pub(super) fn transport(&self) -> Transport {
+        let login = self.root.trim_end_matches(['/', ':']).to_owned();
+        match self.root.split_once("://") {
+            Some(("ssh", _)) => Transport::Ssh { login, path: format!("/{}", self.path) },
+            Some(("git", _)) => Transport::Daemon,
+            Some(_) => Transport::Web,
+            None if self.host.is_empty() => Transport::Local(self.url().into()),
+            None => Transport::Ssh { login, path: self.path.clone() },
+        }
+    }
+
+    fn is_web(&self) -> bool {
+        self.root.starts_with("http://") || self.root.starts_with("https://")
+    }
+
+    /// The address in a `.gitmodules`, unless that is on another forge. We reach it in the same way as this one.
+    pub(super) fn submodule(&self, written: &str) -> Option<Self> {
+        let path = if written.starts_with("./") || written.starts_with("../") {
+            let mut parts: Vec<&str> = self.path.split('/').collect();
+            for part in written.split('/').filter(|part| !matches!(*part, "" | ".")) {
+                if part == ".." {
+                    parts.pop()?;
+                } else {
+                    parts.push(part);
+                }
+            }
+            parts.join("/")
+        } else {
+            let other = Self::parse(&without_user(written)).ok()?;
+            let machine = |address: &Self| address.host.split(':').next().map(str::to_owned);
+            let both_are_web = self.is_web() && other.is_web();
+            let is_other_transport = !both_are_web && !self.host.is_empty();
+            (other.root == self.root || (is_other_transport && machine(&other) == machine(self)))
+                .then_some(other.path)?
+        };
+        Self::parse(&format!("{}{path}", self.root)).ok().filter(|found| found.root.starts_with(&self.root))
+    }
+}
+
+/// People copy addresses with their own user's name into `.gitmodules`.
+fn without_user(written: &str) -> String {
+    let url = Url::parse(written).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    url.and_then(|mut url| url.set_username("").ok().map(|()| url.into())).unwrap_or_else(|| written.to_owned())
+}
+
+fn of_url(text: &str) -> Result<(String, String, String), String> {
+    let url = Url::parse(text).map_err(|error| format!("{error}; {FORMS}"))?;
+    if url.password().is_some() || (url.scheme() != "ssh" && !url.username().is_empty()) {
+        return Err("it has a user or a password; give the token apart from it".to_owned());
+    }
+    if !matches!(url.scheme(), "http" | "https" | "ssh" | "git") || url.query().or(url.fragment()).is_some() {
+        return Err(FORMS.to_owned());
+    }
+    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    let host = format!("{}{port}", url.host_str().ok_or(FORMS)?);
+    let path = url.path().trim_start_matches('/');
+    Ok((url.as_str().strip_suffix(path).ok_or(FORMS)?.to_owned(), path.to_owned(), host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_way_to_write_an_address_has_the_same_name() {
+        for text in
+            ["https://Git.test/a/b.git", "https://git.test/a/b/", "git@git.test:a/b.git", "ssh://u@git.test/a/b"]
+        {
+            assert_eq!(Address::parse(text).unwrap().name(), "git.test/a/b", "{text}");
+        }
+        let below = Address::parse("http://git.test:3000/forge/a/b.git").unwrap();
+        assert_eq!(below.on_forge(), Some(("http://git.test:3000/forge".to_owned(), "a/b".to_owned())));
+        for wrong in
+            ["", "a/b", "-oProxy=x:y", "ext::sh", "https://u:s3cret@git.test/a", "ftp://x/y", "/a/../b", "/a\nb"]
+        {
+            assert!(Address::parse(wrong).is_err_and(|error| !error.contains("s3cret")), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_submodule_is_on_the_same_forge() {
+        let found = |own, written| Address::parse(own).unwrap().submodule(written).map(|it| it.url());
+        for written in ["../c.git", "../../a/c.git", "https://git.test/a/c.git", "git@git.test:a/c.git"] {
+            assert_eq!(found("https://git.test/a/b.git", written).unwrap(), "https://git.test/a/c.git");
+        }
+        for written in ["../../../c", "http://git.test/a/c", "https://git.test:1/c", "https://git.test.x/c", "/srv/c"] {
+            assert_eq!(found("https://git.test/a/b.git", written), None, "{written}");
+        }
+        assert_eq!(found("/srv/git/b", "../c").unwrap(), "/srv/git/c");
+        assert_eq!([found("/srv/git/b", "../../c"), found("/srv/git/b", "/etc/c")], [None, None]);
+    }
+}

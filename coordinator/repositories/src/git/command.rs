@@ -1,0 +1,342 @@
+//! Runs `git`. It reads no settings of this machine's users, asks for nothing, and ends with its caller.
+
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use longshore_protocol::http::is_loopback;
+use longshore_protocol::process::blocking;
+use longshore_protocol::secret::SecretValue;
+use reqwest::Url;
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::Command;
+
+use super::address::Address;
+use super::{certificates, damage};
+
+/// Far more than a checkout of the largest commit takes.
+const LOCAL_MAX: Duration = Duration::from_mins(5);
+
+/// The first fetch of the largest repository, at a megabyte a second.
+pub(super) const REMOTE_MAX: Duration = Duration::from_mins(90);
+
+/// The list of the largest commit's files.
+const OUTPUT_BYTES_MAX: u64 = 128 << 20;
+
+/// Of its complaints. The first lines say it.
+const STDERR_BYTES_MAX: u64 = 1_000;
+
+/// Starts git within the limits that its variables name. The modes of files must not depend on how the coordinator was
+/// started.
+const START_GIT: &str = r#"umask 022; ulimit -c 0
+[ -z "$MEMORY_KIB" ] || ulimit -d "$MEMORY_KIB"
+[ -z "$FILE_BLOCKS" ] || ulimit -f "$FILE_BLOCKS"
+exec git "$@""#;
+
+/// Starts ssh as git would. Only a failure of ssh itself keeps its exit code, [`SSH_FAILED`].
+const START_SSH: &str = r#"eval "$GIT_SSH_COMMAND" '"$@"' || exit $(($? == 255 ? 255 : 1))"#;
+const SSH_FAILED: i32 = 255;
+
+/// What git may know of our environment: how to find programs, and how to reach a remote.
+const PASSED_ON: [&str; 9] = [
+    "PATH",
+    "SSH_AUTH_SOCK",
+    "http_proxy",
+    "https_proxy",
+    "HTTPS_PROXY",
+    "all_proxy",
+    "ALL_PROXY",
+    "no_proxy",
+    "NO_PROXY",
+];
+
+/// Git has one exit code for all failures, so only its words tell a refusal from an outage.
+const REFUSALS: [&str; 8] = [
+    "Authentication failed",
+    "could not read Username",
+    "returned error: 403",
+    "returned error: 30",
+    "' not found",
+    "Permission denied (",
+    "does not appear to be a git repository",
+    "not our ref",
+];
+
+/// Likewise for what is our disk's fault, and not the commit's.
+const DISK_FAULTS: [&str; 5] =
+    ["No space left", "Disk quota", "Input/output error", "Read-only file", "unable to write"];
+
+/// A repository elsewhere, and the header `Authorization` for it.
+#[derive(Clone, Debug)]
+pub struct Remote {
+    pub address: Address,
+    pub authorization: Option<SecretValue>,
+}
+
+/// Why git has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum GitError {
+    /// It may work later: the remote is away, the disk is full.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The remote refuses our credentials.
+    #[error("the remote refuses access; is the token revoked, or the repository renamed? {0}")]
+    Denied(String),
+    /// The repository or the commit exceeds a limit.
+    #[error("{0}")]
+    TooLarge(String),
+    /// It will fail again for this commit.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<io::Error> for GitError {
+    fn from(error: io::Error) -> Self {
+        Self::Unavailable(format!("the coordinator's copy of the repository cannot be written: {error}"))
+    }
+}
+
+/// One call.
+pub(super) struct Git {
+    command: Command,
+    peer: Peer,
+    bytes_max: u64,
+    input: Vec<u8>,
+    /// The mirror that is checked for damage if the call fails.
+    mirror: Option<PathBuf>,
+}
+
+/// Whom a call talks to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Peer {
+    Nobody,
+    Remote {
+        has_tls: bool,
+    },
+    /// A program other than git, on the remote's host.
+    SshCommand,
+}
+
+/// Git has children, which a signal to it alone would leave behind.
+struct Group(Option<Pid>);
+
+impl Git {
+    pub(super) fn new() -> Self {
+        // A commit graph would be one more file that can be damaged. By default, git syncs neither loose objects nor refs.
+        let settings = [
+            "gc.autoDetach=false",
+            "core.commitGraph=false",
+            "gc.writeCommitGraph=false",
+            "core.fsync=objects,reference",
+        ];
+        Self::script(START_GIT).args(settings.into_iter().flat_map(|setting| ["-c", setting]))
+    }
+
+    /// Runs git's ssh instead of git.
+    pub(super) fn ssh() -> Self {
+        Self { peer: Peer::SshCommand, ..Self::script(START_SSH) }
+    }
+
+    fn script(script: &str) -> Self {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", script, "git"]).env_clear();
+        command.envs(PASSED_ON.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        let ssh = "ssh -o BatchMode=yes -o ConnectTimeout=20 -o ServerAliveInterval=40";
+        command.env("GIT_SSH_COMMAND", std::env::var_os("GIT_SSH_COMMAND").unwrap_or_else(|| ssh.into()));
+        command.envs([
+            ("HOME", "/nonexistent"), // else it would log in with `.netrc`
+            ("GIT_CONFIG_NOSYSTEM", "1"),
+            ("GIT_ATTR_NOSYSTEM", "1"),
+            ("GIT_TERMINAL_PROMPT", "0"),
+            ("GIT_NO_REPLACE_OBJECTS", "1"),
+            ("GIT_ALLOW_PROTOCOL", "http:https:ssh:git:file"),
+            ("GIT_HTTP_LOW_SPEED_LIMIT", "1"),
+            ("GIT_HTTP_LOW_SPEED_TIME", "120"),
+        ]);
+        command.current_dir("/").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+        Self { command, peer: Peer::Nobody, bytes_max: OUTPUT_BYTES_MAX, input: Vec::new(), mirror: None }
+    }
+
+    /// For the repository in this directory.
+    pub(super) fn of(git_dir: &Path) -> Self {
+        Self::new().env("GIT_DIR", git_dir)
+    }
+
+    pub(super) fn args(mut self, args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Self {
+        self.command.args(args);
+        self
+    }
+
+    pub(super) fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
+        self.command.env(name, value);
+        self
+    }
+
+    /// Marks the call as one that reads this mirror. If it fails because the mirror is damaged, the mirror is removed,
+    /// and the error is [`GitError::Unavailable`]: the commit is not to blame.
+    pub(super) fn reading(self, mirror: &Path) -> Self {
+        Self { mirror: Some(mirror.to_owned()), ..self }
+    }
+
+    /// Sends records to the standard input, each followed by `terminator`.
+    pub(super) fn input(mut self, records: &[impl AsRef<OsStr>], terminator: u8) -> Self {
+        self.command.stdin(Stdio::piped());
+        for record in records {
+            self.input.extend_from_slice(record.as_ref().as_bytes());
+            self.input.push(terminator);
+        }
+        self
+    }
+
+    /// Adds the remote as the next argument. Its token is in no argument, where every user could read it, and follows
+    /// no redirect.
+    pub(super) fn remote(mut self, Remote { address, authorization }: &Remote) -> Self {
+        let (url, mut settings) = (address.url(), Vec::new());
+        if let Some(SecretValue(header)) = authorization {
+            settings.push(("http.extraHeader", format!("Authorization: {header}")));
+            settings.push(("http.followRedirects", "false".to_owned()));
+        }
+        if Url::parse(&url).is_ok_and(|url| is_loopback(&url)) {
+            settings.push(("http.proxy", String::new()));
+        }
+        self.command.env("GIT_CONFIG_COUNT", settings.len().to_string()).args(["--", &url]);
+        for (n, (key, value)) in settings.into_iter().enumerate() {
+            self.command.env(format!("GIT_CONFIG_KEY_{n}"), key).env(format!("GIT_CONFIG_VALUE_{n}"), value);
+        }
+        let may_redirect = authorization.is_none();
+        Self {
+            peer: Peer::Remote { has_tls: url.starts_with("https://") || (url.starts_with("http://") && may_redirect) },
+            ..self
+        }
+    }
+
+    /// For a call that gathers all before it prints. Beyond a gigabyte it fails.
+    pub(super) fn in_bounded_memory(self) -> Self {
+        self.with_extra_memory(0)
+    }
+
+    /// The call fails beyond a gigabyte and these bytes.
+    pub(super) fn with_extra_memory(self, bytes: u64) -> Self {
+        self.env("MEMORY_KIB", ((1 << 20) + bytes / 1024).to_string())
+    }
+
+    /// Writing a larger file is [`GitError::TooLarge`].
+    pub(super) fn with_files_of_at_most(self, bytes: u64) -> Self {
+        self.env("FILE_BLOCKS", bytes.div_ceil(512).to_string())
+    }
+
+    /// More output than this is [`GitError::TooLarge`].
+    pub(super) fn at_most(self, bytes_max: u64) -> Self {
+        Self { bytes_max, ..self }
+    }
+
+    pub(super) async fn text(self) -> Result<String, GitError> {
+        Ok(String::from_utf8_lossy(&self.output().await?).into_owned())
+    }
+
+    /// `None` if it has failed for good, as git does for "no".
+    pub(super) async fn answer(mut self) -> Result<Option<String>, GitError> {
+        let mirror = self.mirror.take();
+        match self.text().await {
+            // A plain "no" is frequent, and has neither of these words.
+            Err(GitError::Failed(said)) if said.contains("error:") || said.contains("corrupt") => {
+                check_for_damage(mirror).await.map(|()| None)
+            }
+            Err(GitError::Failed(_)) => Ok(None),
+            done => done.map(Some),
+        }
+    }
+
+    pub(super) async fn output(mut self) -> Result<Vec<u8>, GitError> {
+        let mirror = self.mirror.take();
+        let done = self.run_in_time().await;
+        if matches!(done, Err(GitError::Failed(_))) {
+            check_for_damage(mirror).await?;
+        }
+        done
+    }
+
+    /// Like [`Git::output`], but never checks a mirror.
+    pub(super) async fn run_in_time(self) -> Result<Vec<u8>, GitError> {
+        let limit = if matches!(self.peer, Peer::Remote { .. }) { REMOTE_MAX } else { LOCAL_MAX };
+        let failed = if self.peer == Peer::Nobody { GitError::TooLarge } else { GitError::Unavailable };
+        let done = tokio::time::timeout(limit, Box::pin(self.run())).await;
+        done.map_err(|_| failed(format!("git has not ended within {} minutes", limit.as_secs() / 60)))?
+    }
+
+    async fn run(mut self) -> Result<Vec<u8>, GitError> {
+        let missing = || GitError::Unavailable("the coordinator cannot start `git`; it needs 2.31 or newer".to_owned());
+        let has_tls = self.peer == Peer::Remote { has_tls: true };
+        let bundle = if has_tls { Some(blocking(certificates::bundle).await?) } else { None };
+        self.command.envs(bundle.as_ref().map(|file| ("GIT_SSL_CAINFO", file.path())));
+        let mut child = self.command.spawn().map_err(|_| missing())?;
+        let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+        let (stdout, stderr) = (child.stdout.take().ok_or_else(missing)?, child.stderr.take().ok_or_else(missing)?);
+        let stdin = child.stdin.take();
+        let send = async {
+            if let Some(mut stdin) = stdin {
+                // If git stops reading, its exit status says why.
+                stdin.write_all(&self.input).await.ok();
+            }
+            Ok(())
+        };
+        let (output, said, ()) = tokio::try_join!(at_most(stdout, self.bytes_max), beginning(stderr), send)?;
+        let status = child.wait().await?;
+        group.0 = None;
+        let is_remote = match self.peer {
+            Peer::Nobody => false,
+            Peer::Remote { .. } => true,
+            Peer::SshCommand => status.code() == Some(SSH_FAILED),
+        };
+        let is_passing = is_remote || status.code().is_none() || DISK_FAULTS.iter().any(|words| said.contains(words));
+        match status.code() {
+            Some(0) => Ok(output),
+            Some(127) => Err(missing()),
+            None if status.signal() == Some(Signal::XFSZ.as_raw()) => {
+                Err(GitError::TooLarge("a file of the commit is too large (--repository-bytes)".to_owned()))
+            }
+            _ if is_remote && REFUSALS.iter().any(|words| said.contains(words)) => Err(GitError::Denied(said)),
+            _ if is_passing => Err(GitError::Unavailable(said)),
+            _ => Err(GitError::Failed(said)),
+        }
+    }
+}
+
+async fn check_for_damage(mirror: Option<PathBuf>) -> Result<(), GitError> {
+    match mirror {
+        Some(dir) if Box::pin(damage::remove_if_damaged(&dir)).await? => Err(GitError::Unavailable(
+            "the coordinator's copy of the repository was damaged, and is fetched again".to_owned(),
+        )),
+        _ => Ok(()),
+    }
+}
+
+async fn at_most(stream: impl AsyncRead + Unpin, bytes_max: u64) -> Result<Vec<u8>, GitError> {
+    let mut all = Vec::new();
+    if stream.take(bytes_max + 1).read_to_end(&mut all).await? as u64 > bytes_max {
+        return Err(GitError::TooLarge(format!("git prints more than {bytes_max} bytes")));
+    }
+    Ok(all)
+}
+
+async fn beginning(mut stream: impl AsyncRead + Unpin) -> Result<String, GitError> {
+    let mut first = Vec::new();
+    (&mut stream).take(STDERR_BYTES_MAX).read_to_end(&mut first).await?;
+    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
+    let text = String::from_utf8_lossy(&first);
+    let words: Vec<_> = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|it| !it.is_empty()).collect();
+    Ok(format!("git says `{}`", words.join(" ")))
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if let Some(group) = self.0 {
+            kill_process_group(group, Signal::KILL).ok();
+        }
+    }
+}

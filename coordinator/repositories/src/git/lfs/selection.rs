@@ -1,0 +1,42 @@
+//! `lfs.fetchinclude` and `lfs.fetchexclude` of `.lfsconfig`: which pointers a clone replaces. No other key is read, so a
+//! commit cannot say where requests go.
+
+use std::path::Path;
+
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
+
+use crate::git::command::GitError;
+
+/// Of one list. Each pattern becomes an automaton.
+const LIST_BYTES_MAX: usize = 16 * 1024;
+
+pub(in crate::git) struct Selection {
+    include: Gitignore,
+    exclude: Gitignore,
+}
+
+impl Selection {
+    pub(in crate::git) fn of(config: &[(String, String)]) -> Result<Self, GitError> {
+        let read = |wanted: &str| {
+            let list = config.iter().rfind(|(key, _)| key == wanted).map_or("", |(_, value)| value);
+            patterns(list).map_err(|reason| GitError::Failed(format!("`{wanted}` of .lfsconfig is invalid: {reason}")))
+        };
+        Ok(Self { include: read("lfs.fetchinclude")?, exclude: read("lfs.fetchexclude")? })
+    }
+
+    pub(in crate::git) fn includes(&self, path: &Path) -> bool {
+        let matches = |list: &Gitignore| list.matched_path_or_any_parents(path, false).is_ignore();
+        (self.include.is_empty() || matches(&self.include)) && !matches(&self.exclude)
+    }
+}
+
+fn patterns(list: &str) -> Result<Gitignore, String> {
+    if list.len() > LIST_BYTES_MAX {
+        return Err(format!("it has more than {LIST_BYTES_MAX} bytes"));
+    }
+    let mut builder = GitignoreBuilder::new(".");
+    for pattern in list.split(',') {
+        builder.add_line(None, pattern.trim().trim_end_matches('/')).map_err(|error| error.to_string())?;
+    }
+    builder.build().map_err(|error| error.to_string())
+}

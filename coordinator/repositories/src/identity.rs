@@ -1,0 +1,99 @@
+//! Keeps each record with the repository that it was made for: through renames, and when an address is added again.
+
+use longshore_documents::repositories::StoredRepository;
+use longshore_service::ServiceError;
+use longshore_storage::store::documents::{Document, DocumentRange, Kind};
+use longshore_wire::repositories::{Identity, Repository, forge_of, id_of};
+
+use crate::Repositories;
+use crate::forges::{Expected, Forge};
+
+/// The record that a repository gets when it is added.
+pub(crate) enum Record {
+    /// The one that it has, or had before it was removed.
+    Own(Box<Repository>),
+    /// A new one, with a label that the runs of no other repository have.
+    New { label: String },
+}
+
+impl Record {
+    pub(crate) fn label(&self) -> &str {
+        match self {
+            Self::Own(repository) => repository.label(),
+            Self::New { label } => label,
+        }
+    }
+}
+
+impl Repositories {
+    /// Saves the address and the identity that the forge has named, unless the record has changed meanwhile.
+    pub async fn save_location(&self, stored: &StoredRepository, forge: &Forge) -> Result<(), ServiceError> {
+        let _alone = self.repository_edits.lock().await;
+        let id = &stored.repository.id;
+        let mut moved = stored.clone();
+        let address = forge.address();
+        moved.repository.move_to(address.name(), address.url());
+        moved.repository.identity = forge.identity();
+        if moved == *stored || self.service.store.read(Kind::Repository, id).await?.as_ref() != Some(stored) {
+            return Ok(());
+        }
+        if moved.repository.name != stored.repository.name {
+            tracing::info!(from = stored.repository.name, to = moved.repository.name, "a repository was renamed");
+        }
+        self.service.save([((Kind::Repository, id.clone()), Some(Document::of(&moved, None)))].into()).await
+    }
+
+    /// Asks where a connected repository is now, without waiting for its next poll. If the forge does not say, the
+    /// record stays as it is.
+    pub(crate) async fn relocate(&self, id: &str) -> Result<(), ServiceError> {
+        let Some(stored) = self.service.store.read(Kind::Repository, id).await? else { return Ok(()) };
+        match self.connection(&stored).ok().and_then(|connection| connection.forge) {
+            Some(forge) if forge.about().await.is_ok() => self.save_location(&stored, &forge).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Finds the record for the repository that an admin has `typed`, and that its forge calls `name`. A plain remote
+    /// has no `identity`. The caller holds `repository_edits`.
+    pub(crate) async fn record_for(
+        &self,
+        typed: &str,
+        name: &str,
+        identity: Option<Identity>,
+        reuse_name: bool,
+    ) -> Result<Record, ServiceError> {
+        let connected = self.service.all_repositories().await?;
+        let mut known = connected.clone();
+        known.extend(
+            self.service.store.read_all::<Repository>(DocumentRange::first(Kind::RemovedRepository, u32::MAX)).await?,
+        );
+        let by_identity = |it: &&Repository| {
+            identity.is_some() && it.identity == identity && forge_of(&it.name).eq_ignore_ascii_case(forge_of(name))
+        };
+        // With `--forge git`, an admin has a connected repository known by its name alone.
+        let by_name = |it: &&Repository| {
+            (it.is_called(typed) || it.is_called(name))
+                && identity
+                    .map_or(it.identity.is_none() || connected.contains(it), |found| Expected::of(it).allows(found))
+        };
+        if let Some(own) = known.iter().find(by_identity).or_else(|| known.iter().find(by_name)) {
+            return Ok(Record::Own(Box::new(own.clone())));
+        }
+        // An admin who only renews a token must not hand the tenant's secrets to whoever has taken the name.
+        if let Some(other) = known.iter().find(|it| !reuse_name && (it.was_called(typed) || it.was_called(name))) {
+            let fate = if other.is_called(typed) { String::new() } else { format!(", which is now {}", other.name) };
+            let verdict = if identity.is_some() { "is not" } else { "without its forge's API may not be" };
+            return Err(ServiceError::UnusableRepository(format!(
+                "{typed} {verdict} the repository that was connected under this name{fate}; \
+                 if you trust its owner, `--reuse-name` adds it as a new one"
+            )));
+        }
+        let mut label = name.to_owned();
+        let mut number = 1;
+        while known.iter().any(|it| it.id == id_of(&label)) {
+            number += 1;
+            label = format!("{name}~{number}");
+        }
+        Ok(Record::New { label })
+    }
+}

@@ -1,0 +1,43 @@
+//! Connected repositories: [`git`] mirrors them, [`forges`] talks to their Git hosts, and [`Repositories`] has the
+//! operations that people and webhooks ask for. The crate `ci` turns the queued events into runs.
+
+mod connect;
+pub mod deliveries;
+mod events;
+pub mod forges;
+pub mod git;
+mod identity;
+mod reruns;
+mod views;
+
+use std::sync::Arc;
+
+use longshore_documents::repositories::{Refusals, RepositoryConfig};
+use longshore_service::Service;
+
+use self::forges::Budgets;
+
+/// Connects repositories and queues their events. The API, the web UI and CI share one instance.
+pub struct Repositories {
+    /// The service layer below.
+    pub service: Arc<Service>,
+    /// `None` if this coordinator serves no repositories.
+    pub config: Option<Arc<RepositoryConfig>>,
+    refusals: Refusals,
+    forge_budgets: Budgets,
+    /// Held from reading the record of a repository until its change is saved.
+    repository_edits: tokio::sync::Mutex<()>,
+}
+
+impl Repositories {
+    /// Without a `config`, stored repositories can be read, but none can be connected.
+    pub fn new(service: Arc<Service>, config: Option<RepositoryConfig>) -> Self {
+        Self {
+            service,
+            config: config.map(Arc::new),
+            refusals: Refusals::default(),
+            forge_budgets: Budgets::default(),
+            repository_edits: tokio::sync::Mutex::default(),
+        }
+    }
+}

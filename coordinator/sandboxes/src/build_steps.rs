@@ -1,0 +1,219 @@
+//! Plans the chain of cached steps that builds a template.
+
+use std::fmt::Write as _;
+use std::path::{Component, Path, PathBuf};
+
+use longshore_pipeline::{CacheRule, Parent, PlannedStep, SnapshotRule, SourceDir};
+use longshore_protocol::features::Egress;
+use longshore_protocol::job::Command;
+use longshore_protocol::policy::{NetworkKind, PoolRules};
+use longshore_supervisor::calls::Settings;
+use longshore_wire::format::shell_quoted;
+
+use crate::Sandboxes;
+use crate::default_user::{self, DefaultUser};
+use crate::recipe::{Action, Recipe};
+
+/// The names of the first and the last step. The other names begin with the number of their instruction, from 1.
+pub(crate) const FIRST_STEP: &str = "base";
+pub(crate) const LAST_STEP: &str = "finalize";
+
+const STEP_MS_MAX: u64 = 60 * 60 * 1000;
+
+/// Half of the time for which a build is remembered.
+const QUEUE_MS_MAX: u64 = 12 * 60 * 60 * 1000;
+
+/// Where a step gets the files to copy.
+const STAGE: &str = "/tmp/.longshore-copy";
+
+const ADD_USER: &str = include_str!("scripts/add-user.sh");
+const COPY: &str = include_str!("scripts/copy.sh");
+const OPEN_DIRECTORIES: &str = include_str!("scripts/open-directories.sh");
+
+/// Starts bash from `sh`, to explain an image without it.
+const FIND_BASH: &str = r#"test -x /bin/bash || { echo "the image has no /bin/bash, which runs every command" >&2; exit 1; }
+exec /bin/bash -p "$@""#;
+
+/// Removes the variables of a step before the shell of a `RUN` starts.
+///
+/// Harbor gives every trial the environment with which such a shell was started. A trial need not have the build's network,
+/// so the script itself sets the proxy's variables, on its first line.
+const CLEAN_ENVIRONMENT: &str = r#"unset CI HOSTNAME "${!LONGSHORE_@}"
+for LONGSHORE_NAME in {http,https,all,no}_proxy {HTTP,HTTPS,ALL,NO}_PROXY NODE_USE_ENV_PROXY; do
+    [ -n "${!LONGSHORE_NAME}" ] || continue
+    printf -v LONGSHORE_PROXY '%sexport %s=%q; ' "$LONGSHORE_PROXY" "$LONGSHORE_NAME" "${!LONGSHORE_NAME}"
+    unset "$LONGSHORE_NAME"
+done
+set -- -c "$LONGSHORE_PROXY$2"
+"#;
+
+/// The steps so far, and what the instructions so far have set.
+struct Chain<'a> {
+    service: &'a Sandboxes,
+    image: &'a str,
+    rules: Option<&'a PoolRules>,
+    steps: Vec<PlannedStep>,
+    settings: Settings,
+    nonce: Option<String>,
+}
+
+impl Sandboxes {
+    /// The steps of a recipe with literal arguments, and the settings of its template.
+    pub(crate) fn steps_of(&self, recipe: &Recipe, rules: Option<&PoolRules>) -> (Vec<PlannedStep>, Settings) {
+        let DefaultUser { needed_at, is_recipes_own } = DefaultUser::of(&recipe.instructions);
+        let add_default_user = add_user(default_user::NAME);
+        let mut chain = Chain::new(self, recipe, rules);
+        chain.add(FIRST_STEP, as_bash(if needed_at == Some(0) { &add_default_user } else { ":" }));
+        for (index, instruction) in recipe.instructions.iter().enumerate() {
+            let name = (index + 1).to_string();
+            chain.nonce = instruction.nonce.clone().or(chain.nonce.take());
+            let adds_it = matches!(&instruction.action, Action::User(user) if user == default_user::NAME);
+            if index > 0 && needed_at == Some(index) && !adds_it {
+                chain.add(&format!("{name}-user"), as_bash(&add_default_user));
+            }
+            chain.follow(&name, &instruction.action);
+        }
+        let mut script = add_default_user;
+        if !is_recipes_own && chain.settings.user.as_ref().is_none_or(|user| user == default_user::NAME) {
+            script += OPEN_DIRECTORIES;
+        }
+        chain.add(LAST_STEP, as_bash(&script)).snapshot = SnapshotRule::Always;
+        (chain.steps, chain.settings)
+    }
+
+    /// The single step that runs the script of an [expansion](crate::expansion).
+    pub(crate) fn expansion_steps(&self, recipe: &Recipe, script: &str) -> Vec<PlannedStep> {
+        let mut chain = Chain::new(self, recipe, None);
+        let features = &mut chain.add(FIRST_STEP, as_bash(script)).spec.features;
+        features.values = true;
+        features.egress = None;
+        chain.steps
+    }
+}
+
+impl<'a> Chain<'a> {
+    fn new(service: &'a Sandboxes, recipe: &'a Recipe, rules: Option<&'a PoolRules>) -> Self {
+        Self { service, image: &recipe.image, rules, steps: Vec::new(), settings: Settings::default(), nonce: None }
+    }
+
+    /// Adds the step of an instruction, if it needs one.
+    fn follow(&mut self, name: &str, action: &Action) {
+        let current_user = self.settings.user.clone().unwrap_or_else(|| "0".to_owned());
+        match action {
+            Action::Run { script, user } => {
+                let has_sudo = script.contains("sudo") && self.rules.is_none_or(|rules| rules.sudo);
+                let step = self.add(name, Command::Script { script: script.clone(), shell: self.shell_of_run() });
+                step.spec.user = Some(user.clone().unwrap_or(current_user));
+                step.spec.features.shape.sudo = has_sudo;
+            }
+            Action::Copy { files, from, to, owner, mode } => {
+                let step = self.add(name, as_bash(COPY));
+                step.sources = vec![SourceDir {
+                    path: ".".to_owned(),
+                    target: STAGE.to_owned(),
+                    blob: Some(files.clone()),
+                    ..SourceDir::default()
+                }];
+                let arguments = [
+                    ("STAGE", STAGE.to_owned()),
+                    ("FROM", staged(from)),
+                    ("TO", to.clone()),
+                    ("OWNER", owner.clone().filter(|owner| !owner.is_empty()).unwrap_or(current_user)),
+                    ("MODE", mode.clone().unwrap_or_default()),
+                ];
+                step.spec.env.extend(arguments.map(|(name, value)| (format!("LONGSHORE_{name}"), value)));
+            }
+            Action::Env(variables) => self.settings.env.extend(variables.iter().cloned()),
+            Action::User(user) => {
+                // E2B creates a user who does not exist. A number needs no account.
+                let is_name = user.starts_with(|first: char| first.is_ascii_alphabetic()) && !user.contains(':');
+                if is_name && user != "root" {
+                    self.add(name, as_bash(&add_user(user)));
+                }
+                self.settings.user = Some(if user.is_empty() { "root".to_owned() } else { user.clone() });
+            }
+            Action::Workdir(path) => {
+                self.settings.workdir = Some(joined(self.settings.workdir.as_deref().unwrap_or("/"), path));
+                // A missing working directory is created for the step's user.
+                self.add(name, as_bash(":")).spec.user = Some(current_user);
+            }
+        }
+    }
+
+    /// Adds a cached step that runs as root.
+    fn add(&mut self, name: &str, command: Command) -> &mut PlannedStep {
+        let parent = match self.steps.last() {
+            Some(last) => Parent::Step(last.name.clone()),
+            None => Parent::Image(self.image.to_owned()),
+        };
+        let mut step = self.service.step(name, parent, command);
+        step.cache = Some(CacheRule::default());
+        step.queue_timeout_ms = Some(QUEUE_MS_MAX);
+        step.spec.timeout_ms = STEP_MS_MAX;
+        step.spec.user = Some("0".to_owned());
+        step.spec.workdir.clone_from(&self.settings.workdir);
+        step.spec.env.extend(self.nonce.clone().map(|nonce| ("LONGSHORE_BUILD".to_owned(), nonce)));
+        // All steps have the same network, so that one container serves the whole chain.
+        let has_internet = self.rules.is_none_or(|rules| rules.networks.contains(&NetworkKind::Internet));
+        step.spec.features.egress = has_internet.then_some(Egress::Internet);
+        let index = self.steps.len();
+        self.steps.push(step);
+        &mut self.steps[index]
+    }
+
+    /// Starts a script's shell with the variables of the image and the recipe, and no others.
+    fn shell_of_run(&self) -> Vec<String> {
+        // Unlike `export`, `env` can set the names that bash reserves, such as UID.
+        let mut launcher = format!("{CLEAN_ENVIRONMENT}exec env");
+        for (name, value) in &self.settings.env {
+            let _ = write!(launcher, " {name}={}", shell_quoted(value));
+        }
+        launcher += r#" /bin/bash "$@""#;
+        // With `-p` the launcher does not read the image's `BASH_ENV`.
+        ["/bin/bash", "-p", "-c", &launcher, "bash"].map(str::to_owned).into()
+    }
+}
+
+/// One of Longshore's own scripts.
+fn as_bash(script: &str) -> Command {
+    Command::Script { script: script.to_owned(), shell: ["/bin/sh", "-c", FIND_BASH, "sh"].map(str::to_owned).into() }
+}
+
+fn add_user(name: &str) -> String {
+    format!("set -e\n{ADD_USER}add_user {}\n", shell_quoted(name))
+}
+
+/// An absolute path without `.` and `..`, as Docker records a working directory.
+fn joined(directory: &str, path: &str) -> String {
+    let mut clean = PathBuf::new();
+    for part in Path::new(directory).join(path).components() {
+        if part == Component::ParentDir {
+            clean.pop();
+        } else {
+            clean.push(part);
+        }
+    }
+    clean.display().to_string()
+}
+
+/// The file or directory that a pattern stands for. The tar has only its matches, so that is the part before any wildcard.
+fn staged(pattern: &str) -> String {
+    let plain = pattern
+        .split('/')
+        .take_while(|part| !part.contains(['*', '?', '[', '{']))
+        .filter(|part| !matches!(*part, "" | "."));
+    plain.fold(STAGE.to_owned(), |path, part| format!("{path}/{part}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_stands_for_the_directory_above_its_first_wildcard() {
+        for (pattern, path) in [(".", ""), ("./a/b.txt", "/a/b.txt"), ("a/*", "/a"), ("a/**/b.py", "/a"), ("*.py", "")]
+        {
+            assert_eq!(staged(pattern), format!("{STAGE}{path}"));
+        }
+    }
+}

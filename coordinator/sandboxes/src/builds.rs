@@ -1,0 +1,327 @@
+//! Builds a template as a run: announced, given its files, started, and named once it has passed.
+
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunOutcome, StepView};
+use longshore_documents::random;
+use longshore_documents::sandboxes::Container;
+use longshore_documents::sandboxes::StartCommand;
+use longshore_documents::sandboxes::read_pages;
+use longshore_pipeline::{Blob, PlannedStep};
+use longshore_protocol::process::wall_ms;
+use longshore_protocol::{Outcome, RunId};
+use longshore_service::ServiceError;
+use longshore_service::blobs::Incoming;
+use longshore_service::caller::Caller;
+use longshore_storage::blobs::BlobKind;
+use longshore_storage::logs::reader::LogReader;
+use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::log_rows::Selection;
+use longshore_supervisor::calls::Settings;
+use longshore_wire::logs::event::{LogEvent, LogLine};
+use serde::{Deserialize, Serialize};
+
+use crate::build_steps::{FIRST_STEP, LAST_STEP};
+use crate::launch::pipeline;
+use crate::recipe::Recipe;
+use crate::table::id_part;
+use crate::templates::{Source, Template, TemplateName, is_base, not_found};
+use crate::{SandboxError, Sandboxes, expansion};
+
+/// The label of a build's run. Its value is the template.
+const LABEL: &str = "longshore.template";
+
+/// How long a build can be asked about, and its files are known. A blob that no run has stays for a day.
+const KEEP_MS: Millis = 24 * 60 * 60 * 1000;
+
+/// How long the address for an upload works.
+const UPLOAD_MS: Millis = 60 * 60 * 1000;
+
+/// Of one answer.
+const LINES_MAX: usize = 1000;
+
+/// What a template is to be, before its recipe is known.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct BuildOrder {
+    /// One name with its tags.
+    pub names: Vec<TemplateName>,
+    pub memory_bytes: Option<u64>,
+    pub cpus: Option<f64>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Build {
+    run: RunId,
+    tenant: String,
+    order: BuildOrder,
+    /// From its start until the template is stored.
+    open: Option<Started>,
+    /// Why the build has failed before its run was submitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    refusal: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Started {
+    recipe: Recipe,
+    settings: Settings,
+    service: Option<StartCommand>,
+    /// The run that [expands](expansion) the recipe's variables. INVARIANT: `settings` are valid once this is `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expansion: Option<RunId>,
+}
+
+/// The document that allows an upload.
+#[derive(Serialize, Deserialize)]
+struct Upload {
+    tenant: String,
+    name: String,
+    until_ms: Millis,
+}
+
+pub enum BuildState {
+    /// For its recipe.
+    Waiting,
+    Building,
+    Ready,
+    /// The step is `base`, `finalize`, or the number of an instruction.
+    Failed {
+        step: String,
+        reason: String,
+    },
+}
+
+impl Sandboxes {
+    /// Returns the build's id.
+    pub async fn announce_build(&self, tenant: String, order: BuildOrder) -> Result<RunId, SandboxError> {
+        let build = Build { run: RunId::new(), tenant, order, open: None, refusal: None };
+        Ok(self.service.save(document(&build)).await.map(|()| build.run)?)
+    }
+
+    /// The files that a tenant has uploaded under a name.
+    pub async fn build_files(&self, tenant: &str, name: &str) -> Result<Option<Blob>, SandboxError> {
+        let Some((hash, _)) = self.service.store.read::<Blob>(Kind::BuildFiles, &files_id(tenant, name)).await? else {
+            return Ok(None);
+        };
+        Ok(self.service.renew_blob(tenant, &hash).await?.map(|bytes| (hash, bytes)))
+    }
+
+    /// Returns the secret with which such files are uploaded.
+    pub async fn allow_upload(&self, tenant: String, name: String) -> Result<String, SandboxError> {
+        let (secret, upload) = (random::hex::<32>(), Upload { tenant, name, until_ms: wall_ms() + UPLOAD_MS });
+        let document = Document::of(&upload, Some(upload.until_ms));
+        Ok(self
+            .service
+            .save([((Kind::BuildUpload, id_part(&secret)), Some(document))].into())
+            .await
+            .map(|()| secret)?)
+    }
+
+    /// Stores a tar, within its tenant's limit.
+    pub async fn upload(&self, secret: &str, tar: Incoming) -> Result<(), SandboxError> {
+        let upload = self.service.store.read::<Upload>(Kind::BuildUpload, &id_part(secret)).await?;
+        let Upload { tenant, name, .. } =
+            upload.filter(|it| wall_ms() < it.until_ms).ok_or(ServiceError::NotFound("upload"))?;
+        let hash = self
+            .service
+            .receive(self.service.limit_of(&Caller::acting_for(&tenant)).await, None, BlobKind::Source, tar)
+            .await?;
+        self.service.give_blob(&tenant, &hash).await?;
+        let files = Document::of(&(hash, 0), Some(wall_ms() + KEEP_MS));
+        let changes =
+            [((Kind::BuildFiles, files_id(&tenant, &name)), Some(files)), ((Kind::BuildUpload, id_part(secret)), None)];
+        Ok(self.service.save(changes.into()).await?)
+    }
+
+    /// The recipe that a build from another template continues.
+    pub async fn recipe_of(&self, tenant: &str, name: &str) -> Result<Recipe, SandboxError> {
+        match self.stored_template(tenant, name).await?.map(|template| template.source) {
+            Some(Source::Build(_, recipe)) => Ok(recipe),
+            Some(_) => {
+                Err(SandboxError::Invalid(format!("'{name}' is a snapshot, and a build starts from no snapshot")))
+            }
+            None if is_base(name) => Ok(Recipe { image: self.config.image.clone(), instructions: Vec::new() }),
+            None => Err(not_found(name)),
+        }
+    }
+
+    /// `service` has the template's background command, and the one that says when that is ready.
+    pub async fn start_build(
+        &self,
+        by: &Caller,
+        run: RunId,
+        recipe: Recipe,
+        service: Option<(String, Option<String>)>,
+    ) -> Result<(), SandboxError> {
+        let mut build = self.build(&by.own_tenant()?, run).await?;
+        let first_run = build.open.as_ref().and_then(|started| started.expansion).unwrap_or(run);
+        if build.refusal.is_some() || self.service.store.summary(first_run).await?.is_some() {
+            return Err(SandboxError::Invalid(format!("build {run} was started before")));
+        }
+        recipe.check().map_err(SandboxError::Invalid)?;
+        let script = expansion::script(&recipe);
+        let (steps, settings) = match &script {
+            Some(script) => (self.expansion_steps(&recipe, script), Settings::default()),
+            None => self.steps_of(&recipe, self.service.policy().await?.of(&self.config.pool)),
+        };
+        let expansion = script.map(|_| RunId::new());
+        let service = service.map(|(start, ready)| StartCommand { start, ready });
+        build.open = Some(Started { recipe, settings, service, expansion });
+        self.service.save(document(&build)).await?;
+        self.submit_steps(by, expansion.unwrap_or(run), &build.order, steps).await
+    }
+
+    async fn submit_steps(
+        &self,
+        by: &Caller,
+        run: RunId,
+        order: &BuildOrder,
+        steps: Vec<PlannedStep>,
+    ) -> Result<(), SandboxError> {
+        let name = order.names.first().map(ToString::to_string).unwrap_or_default();
+        self.submit(by, run, pipeline("template", (LABEL, &name), steps)).await.map(drop)
+    }
+
+    /// Submits the build's own run once the run that expands its variables has passed. This is idempotent.
+    async fn advance_expansion(&self, mut build: Build, run: RunId) -> Result<BuildState, SandboxError> {
+        let Some((state, started)) = self.service.store.run(run).await?.zip(build.open.take()) else {
+            return Ok(BuildState::Waiting);
+        };
+        match state.view.summary.outcome {
+            None => return Ok(BuildState::Building),
+            Some(RunOutcome::Passed) => {}
+            Some(_) => return Ok(failure(run, &state.view.steps)),
+        }
+        let outputs = state.view.steps.first().and_then(|step| step.outputs.as_ref());
+        let literal = expansion::apply(&started.recipe, |name| outputs?.values.get(name));
+        let submitted = async {
+            let literal = literal.map_err(SandboxError::Invalid)?;
+            let (steps, settings) = self.steps_of(&literal, self.service.policy().await?.of(&self.config.pool));
+            self.submit_steps(&Caller::acting_for(&build.tenant), build.run, &build.order, steps)
+                .await
+                .map(|()| settings)
+        };
+        match submitted.await {
+            Ok(settings) => build.open = Some(Started { settings, expansion: None, ..started }),
+            // The tenant is at its limit of runs. The next look at the build tries again.
+            Err(SandboxError::NoRoom(_)) => return Ok(BuildState::Building),
+            Err(SandboxError::Service(error)) if error.is_temporary() => return Err(error.into()),
+            Err(error) => build.refusal = Some(error.to_string()),
+        }
+        self.service.save(document(&build)).await?;
+        Ok(BuildState::Building)
+    }
+
+    pub async fn build_state(&self, tenant: &str, run: RunId) -> Result<BuildState, SandboxError> {
+        self.advance_build(self.build(tenant, run).await?).await
+    }
+
+    /// Some lines of all its steps, after the first `skipped`.
+    pub async fn build_log(&self, run: RunId, skipped: usize) -> Result<Vec<LogLine>, SandboxError> {
+        let selection = Selection { run, execution: None, attempt: None };
+        let (mut reader, mut lines, mut seen) =
+            (LogReader::new(self.service.store.clone(), self.service.chunks.clone(), selection), Vec::new(), 0);
+        while lines.len() < LINES_MAX {
+            let page = reader.next_lines().await.map_err(ServiceError::from)?;
+            if page.is_empty() {
+                break;
+            }
+            for line in page
+                .into_iter()
+                .filter_map(|(_, event)| if let LogEvent::Line(line) = event { Some(line) } else { None })
+            {
+                seen += 1;
+                lines.extend((seen > skipped).then_some(line));
+            }
+        }
+        Ok(lines)
+    }
+
+    /// Stores the templates of those that have passed while nobody asked.
+    pub(crate) async fn finish_builds(&self) -> Result<(), SandboxError> {
+        let all = read_pages(&*self.service.store, (Kind::TemplateBuild, ""), |it: &Build| build_id(it.run)).await?;
+        for build in all.into_iter().filter(|build| build.open.is_some()) {
+            self.advance_build(build).await?;
+        }
+        Ok(())
+    }
+
+    async fn build(&self, tenant: &str, run: RunId) -> Result<Build, SandboxError> {
+        let found = self.service.store.read::<Build>(Kind::TemplateBuild, &build_id(run)).await?;
+        found
+            .filter(|build| build.tenant == tenant)
+            .ok_or_else(|| SandboxError::NotFound(format!("build {run} not found")))
+    }
+
+    async fn advance_build(&self, mut build: Build) -> Result<BuildState, SandboxError> {
+        if let Some(reason) = build.refusal {
+            return Ok(BuildState::Failed { step: FIRST_STEP.to_owned(), reason });
+        }
+        if let Some(run) = build.open.as_ref().and_then(|started| started.expansion) {
+            return self.advance_expansion(build, run).await;
+        }
+        let Some(state) = self.service.store.run(build.run).await? else { return Ok(BuildState::Waiting) };
+        let view = state.view;
+        match view.summary.outcome {
+            // Until then its log may grow.
+            Some(_) if !self.service.store.summary(build.run).await?.is_some_and(|(_, is_done)| is_done) => {
+                Ok(BuildState::Building)
+            }
+            None => Ok(BuildState::Building),
+            Some(RunOutcome::Passed) => {
+                let Some(Started { recipe, mut settings, service, .. }) = build.open.take() else {
+                    return Ok(BuildState::Ready);
+                };
+                // A build that an older coordinator has started expands its variables in its last step.
+                let values = view.steps.last().and_then(|step| step.outputs.as_ref()).map(|outputs| &outputs.values);
+                for (name, value) in &mut settings.env {
+                    values
+                        .and_then(|values| values.get(&format!("env_{name}")))
+                        .inspect(|expanded| value.clone_from(expanded));
+                }
+                let (image, files) =
+                    self.files_of_step(&Caller::acting_for(&build.tenant), build.run, LAST_STEP.into()).await?;
+                let BuildOrder { names, memory_bytes, cpus } = build.order.clone();
+                let container = Container {
+                    image,
+                    files: Some(files),
+                    memory_bytes: memory_bytes.unwrap_or(self.config.memory_bytes),
+                    cpus,
+                };
+                let template = |name| Template {
+                    tenant: build.tenant.clone(),
+                    name,
+                    created_at_ms: wall_ms(),
+                    container: container.clone(),
+                    settings: settings.clone(),
+                    service: service.clone(),
+                    source: Source::Build(build.run, recipe.clone()),
+                };
+                self.pin(build.run, true).await?;
+                self.set_templates(&names.into_iter().map(template).collect::<Vec<_>>(), document(&build)).await?;
+                Ok(BuildState::Ready)
+            }
+            Some(_) => Ok(failure(build.run, &view.steps)),
+        }
+    }
+}
+
+fn failure(run: RunId, steps: &[StepView]) -> BuildState {
+    let failed = steps.iter().find(|step| step.outcome.as_ref().is_some_and(|it| !it.is_passed()));
+    let outcome = failed.and_then(|step| step.outcome.as_ref()).map(Outcome::to_string).unwrap_or_default();
+    // The SDKs read the number of the instruction, without a suffix.
+    let step = failed.and_then(|step| step.step.as_str().split('-').next()).unwrap_or(LAST_STEP).to_owned();
+    let reason = format!("step {step} of the build: {outcome}; `longshore logs {run}` prints its log");
+    BuildState::Failed { step, reason }
+}
+
+fn document(build: &Build) -> DocumentChanges {
+    [((Kind::TemplateBuild, build_id(build.run)), Some(Document::of(build, Some(wall_ms() + KEEP_MS))))].into()
+}
+
+fn build_id(run: RunId) -> String {
+    run.0.simple().to_string()
+}
+
+fn files_id(tenant: &str, name: &str) -> String {
+    format!("{}/{}", id_part(tenant), id_part(name))
+}

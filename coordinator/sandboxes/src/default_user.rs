@@ -1,0 +1,97 @@
+//! Decides when a build creates the account `user`.
+//!
+//! E2B's clients expect that account in every template. A Dockerfile that was written for Docker expects its name and the
+//! id 1000 to be free. For a recipe that may need either, the account is created as late as possible.
+
+use crate::recipe::{Action, Instruction};
+
+pub(crate) const NAME: &str = "user";
+
+const ACCOUNT_TOOLS: [&str; 4] = ["useradd", "adduser", "groupadd", "addgroup"];
+
+pub(crate) struct DefaultUser {
+    /// The index of the first instruction that needs the account. `None` if only the finished template needs it.
+    pub(crate) needed_at: Option<usize>,
+    /// Whether the recipe creates an account of this name. That account gets no rights that Docker would not give it.
+    pub(crate) is_recipes_own: bool,
+}
+
+impl DefaultUser {
+    /// The instructions have literal arguments.
+    pub(crate) fn of(instructions: &[Instruction]) -> Self {
+        let actions: Vec<&Action> = instructions.iter().map(|instruction| &instruction.action).collect();
+        // The SDKs begin every Dockerfile with Docker's defaults.
+        let is_dockerfile =
+            matches!(actions[..], [Action::User(user), Action::Workdir(path), ..] if user == "root" && path == "/");
+        // The words by which a script can name the account.
+        let mut names = vec![NAME.to_owned()];
+        let mut creates_accounts = false;
+        let mut is_recipes_own = false;
+        let mut needed_at = None;
+        for (index, action) in actions.into_iter().enumerate() {
+            let is_named = |word: &str| names.iter().any(|name| name == word);
+            let needs_it = match action {
+                Action::Run { script, user } => {
+                    let script = script.replace("\\\n", " ");
+                    for command in script.split([';', '&', '|', '\n']).filter(|command| creates_account(command)) {
+                        creates_accounts = true;
+                        is_recipes_own |= words(command).any(is_named);
+                    }
+                    user.as_deref() == Some(NAME) || words(&script).any(|word| is_named(word) || is_at_home(word))
+                }
+                Action::Copy { owner, .. } => owner.as_deref().is_some_and(|owner| words(owner).any(is_named)),
+                Action::User(user) => words(user).any(is_named),
+                Action::Workdir(_) => false,
+                Action::Env(variables) => {
+                    for (variable, _) in variables.iter().filter(|(_, value)| value == NAME) {
+                        names.extend([format!("${variable}"), format!("${{{variable}}}")]);
+                    }
+                    false
+                }
+            };
+            needed_at = needed_at.or(needs_it.then_some(index));
+        }
+        if is_recipes_own {
+            needed_at = None;
+        } else if !is_dockerfile && !creates_accounts {
+            needed_at = Some(0);
+        }
+        Self { needed_at, is_recipes_own }
+    }
+}
+
+fn creates_account(command: &str) -> bool {
+    let is_tool = |word: &str| word.rsplit('/').next().is_some_and(|program| ACCOUNT_TOOLS.contains(&program));
+    let call: Vec<&str> = words(command).skip_while(|word| !is_tool(word)).collect();
+    // `adduser USER GROUP` adds an existing user to a group.
+    let joins_group = call.len() == 3 && call.iter().all(|word| !word.starts_with('-'));
+    !call.is_empty() && !joins_group
+}
+
+fn is_at_home(path: &str) -> bool {
+    std::path::Path::new(path).starts_with("/home/user")
+}
+
+fn words(script: &str) -> impl Iterator<Item = &str> {
+    script.split(|it: char| it.is_whitespace() || "\"';&|()<>:=~".contains(it)).filter(|word| !word.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_account_is_created_after_those_of_the_recipe_unless_it_is_needed_before() {
+        for (scripts, needed_at) in [
+            (["true", "./setup.sh"], Some(0)),
+            (["pip install --user x", "useradd -u 1000 app"], None),
+            (["useradd app", "chown user:user /srv"], Some(1)),
+            (["mkdir /home/user", "/usr/sbin/useradd -u 1000 user"], None),
+            (["groupadd docker", "adduser user docker"], Some(1)),
+        ] {
+            let run = |script: &str| Action::Run { script: script.to_owned(), user: None };
+            let instructions = scripts.map(|script| Instruction { action: run(script), nonce: None });
+            assert_eq!(DefaultUser::of(&instructions).needed_at, needed_at, "{scripts:?}");
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! The run of a sandbox: submits it, waits until it has started, and learns how it has ended.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use longshore_core::view::StepView;
+use longshore_documents::sandboxes::{Container, Ending, Place};
+use longshore_driver::request::Request;
+use longshore_pipeline::{Parent, Pipeline, PlannedStep, Retry, SnapshotRule, TIMEOUT_MS_MAX, When};
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::features::{Egress, Features, Sandbox as Feature, Shape};
+use longshore_protocol::job::{Command, Network, Resources, StepSpec};
+use longshore_protocol::outcome::{CancelledBy, InfraCause};
+use longshore_protocol::{InfraStage, Outcome, RunId, StepName};
+use longshore_service::ServiceError;
+use longshore_service::caller::Caller;
+use longshore_service::submit::{Ticket, hash};
+use longshore_storage::store::runs::{RunFilter, RunPhase};
+use longshore_wire::runs::SANDBOX_LABEL;
+use tokio::time::timeout;
+
+use crate::{Sandbox, SandboxError, Sandboxes};
+
+/// Of the run of each sandbox.
+const NAME: &str = "sandbox";
+
+/// Clients wait for a minute.
+const QUEUE_MS_MAX: u64 = 45_000;
+
+/// From a cancel until nothing runs: milliseconds, unless the worker is away.
+const CANCEL_WAIT: Duration = Duration::from_secs(3);
+
+/// All that the run of a sandbox depends on.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Launch {
+    pub(crate) tenant: String,
+    /// For people.
+    pub(crate) template: String,
+    pub(crate) container: Container,
+    pub(crate) egress: Option<Egress>,
+}
+
+impl Sandboxes {
+    /// Refused like any other run: by the policy, or the tenant's limits.
+    pub(crate) async fn submit_launch(
+        &self,
+        by: &Caller,
+        launch: &Launch,
+        priority: i32,
+    ) -> Result<RunId, SandboxError> {
+        let pipeline = self.pipeline_of(launch, priority).await?;
+        self.submit(by, RunId::new(), pipeline).await
+    }
+
+    pub(crate) async fn submit(&self, by: &Caller, run: RunId, pipeline: Pipeline) -> Result<RunId, SandboxError> {
+        let (ticket, hash) = (Ticket { by: by.clone(), tenant: by.own_tenant()?, run, key: None }, hash(&pipeline)?);
+        match self.service.submit(ticket, pipeline, hash).await {
+            Ok(_) => Ok(run),
+            Err(ServiceError::OverLimit(reason)) => Err(SandboxError::NoRoom(reason)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(crate) async fn pipeline_of(&self, launch: &Launch, priority: i32) -> Result<Pipeline, SandboxError> {
+        let Container { image, files, memory_bytes, cpus } = launch.container.clone();
+        let mut step = self.step("sandbox", Parent::Image(image), Command::Argv(vec!["sandbox".to_owned()]));
+        let sandbox = Feature { reserved_bytes: self.reserved_bytes(&launch.container), files };
+        let sudo = self.service.policy().await?.of(&self.config.pool).is_none_or(|rules| rules.sudo);
+        (step.priority, step.queue_timeout_ms) = (priority, Some(QUEUE_MS_MAX));
+        step.spec.resources = Resources { memory_bytes: Some(memory_bytes), cpus, pids: None };
+        step.spec.features = Features {
+            sandbox: Some(Box::new(sandbox)),
+            egress: launch.egress.clone(),
+            shape: Shape { sudo, ..Shape::default() },
+            ..Features::default()
+        };
+        Ok(pipeline(NAME, (SANDBOX_LABEL, &launch.template), vec![step]))
+    }
+
+    /// A step in the pool of sandboxes that has nothing but its command.
+    pub(crate) fn step(&self, name: &str, parent: Parent, command: Command) -> PlannedStep {
+        let spec = StepSpec {
+            command,
+            env: indexmap::IndexMap::new(),
+            workdir: None,
+            user: None,
+            sources: Vec::new(),
+            timeout_ms: TIMEOUT_MS_MAX, // a sandbox's own time is its supervisor's business
+            grace_ms: 1000,
+            output_max: None,
+            exclusive: false,
+            resources: Resources::default(),
+            network: Network::None,
+            pool: self.config.pool.clone(),
+            features: Features::default(),
+        };
+        PlannedStep {
+            name: StepName::from(name),
+            parent,
+            needs: Vec::new(),
+            spec,
+            sources: Vec::new(),
+            retry: Retry::default(),
+            cache_key: None,
+            cache: None,
+            snapshot: SnapshotRule::Auto,
+            allow_failure: false,
+            approval: None,
+            keep_going: false,
+            priority: 0,
+            queue_timeout_ms: None,
+            concurrency: None,
+            when: When::Passed,
+            inputs: Vec::new(),
+            deferred: None,
+            for_each: None,
+        }
+    }
+
+    /// Waits until a sandbox takes calls.
+    pub(crate) async fn wait_for_start(&self, run: RunId, template: &str) -> Result<Place, SandboxError> {
+        let started = |step: &StepView| {
+            if let Some(outcome) = &step.outcome {
+                return Some(Err(not_started(outcome, template)));
+            }
+            let attempt = step.attempts.last().filter(|it| it.started_at_ms.is_some() && it.outcome.is_none())?;
+            let claim = AttemptId { run, execution: step.execution, attempt: attempt.attempt };
+            Some(Ok(Place { claim, worker: attempt.worker.clone()? }))
+        };
+        self.wait_for(run, started).await?
+    }
+
+    pub(crate) async fn wait_for_end(&self, place: &Place) -> Result<Ending, SandboxError> {
+        self.wait_for(place.claim.run, |step| step.outcome.as_ref().map(ending_of)).await
+    }
+
+    /// `None` while it has not ended.
+    pub(crate) async fn ending(&self, sandbox: &Sandbox, run: RunId) -> Result<Option<Ending>, SandboxError> {
+        let saved = self.service.live.as_ref().ok_or(ServiceError::ReadOnly)?.feed.subscribe(run);
+        let Some(state) = self.service.store.run(run).await? else {
+            return Ok(Some(Ending::Lost("its run is no longer known".to_owned())));
+        };
+        let ending = state.view.steps.first().and_then(|step| step.outcome.as_ref()).map(ending_of);
+        *sandbox.watched.lock() = ending.is_none().then_some((run, saved));
+        Ok(ending)
+    }
+
+    async fn wait_for<T>(&self, run: RunId, find: impl Fn(&StepView) -> Option<T>) -> Result<T, SandboxError> {
+        let term = self.table.term().ok_or(ServiceError::NotLeading)?;
+        let mut saved = self.service.live.as_ref().ok_or(ServiceError::ReadOnly)?.feed.subscribe(run);
+        loop {
+            let state = self.service.store.run(run).await?.ok_or(ServiceError::NotFound("run"))?;
+            if let Some(found) = state.view.steps.first().and_then(&find) {
+                return Ok(found);
+            }
+            term.clone().within(saved.changed()).await.ok_or(ServiceError::NotLeading).map(drop)?;
+        }
+    }
+
+    /// Those of spares too.
+    pub(crate) async fn open_runs(&self) -> Result<BTreeSet<RunId>, SandboxError> {
+        let filter = RunFilter { name: Some(NAME.to_owned()), state: Some(RunPhase::Open), ..RunFilter::default() };
+        let runs = self.service.store.list_runs(&filter, u32::MAX).await?;
+        Ok(runs.into_iter().filter(|run| run.labels.contains_key(SANDBOX_LABEL)).map(|run| run.run).collect())
+    }
+
+    /// Ends a sandbox's run. Unless its worker is away, nothing of it runs when this returns, and its quota is free.
+    pub(crate) async fn cancel(&self, run: RunId) -> Result<(), SandboxError> {
+        self.service.command(|reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
+        drop(timeout(CANCEL_WAIT, self.wait_for(run, |step| step.outcome.as_ref().map(drop))).await);
+        Ok(())
+    }
+}
+
+pub(crate) fn pipeline(name: &str, (label, value): (&str, &str), steps: Vec<PlannedStep>) -> Pipeline {
+    let labels = [(label.to_owned(), value.chars().take(60).collect())].into();
+    Pipeline { name: name.to_owned(), labels, timeout_ms: None, no_cache: false, concurrency: None, steps }
+}
+
+fn not_started(outcome: &Outcome, template: &str) -> SandboxError {
+    match (outcome.cause(), outcome) {
+        (Some(InfraCause::ImageMissing), Outcome::Infra { reason, .. }) => SandboxError::NotFound(format!(
+            "template '{template}' not found, and no image of that name either: {reason}"
+        )),
+        (Some(InfraCause::SnapshotLost), _) => SandboxError::FilesLost(template.to_owned()),
+        (_, Outcome::Infra { stage: InfraStage::Queue, reason, .. }) => SandboxError::NoRoom(reason.clone()),
+        (_, Outcome::Error { reason }) => SandboxError::Invalid(reason.clone()),
+        (_, other) => SandboxError::NotStarted(other.to_string()),
+    }
+}
+
+fn ending_of(outcome: &Outcome) -> Ending {
+    match outcome {
+        Outcome::Passed | Outcome::TimedOut => Ending::TimedOut,
+        Outcome::Cancelled { .. } => Ending::Killed,
+        Outcome::Infra { reason, .. } => Ending::Lost(reason.clone()),
+        Outcome::Error { reason } => Ending::Failed(reason.clone()),
+        other => Ending::Failed(other.to_string()),
+    }
+}

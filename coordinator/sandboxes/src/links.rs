@@ -1,0 +1,83 @@
+//! The [links](longshore_protocol::link) that workers have opened to this leader.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures_util::future::join_all;
+use longshore_documents::sandboxes::State;
+use longshore_protocol::WorkerId;
+use longshore_protocol::link::Opener;
+use longshore_protocol::process::watch;
+use longshore_supervisor::calls::Call;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::term::Term;
+use crate::{Sandbox, Sandboxes};
+
+#[derive(Default)]
+pub(crate) struct Links {
+    /// Oldest first, each with its number: a worker may open a new one before the end of the last shows here.
+    all: Mutex<BTreeMap<WorkerId, Vec<(u64, Opener)>>>,
+    last: AtomicU64,
+    opened: watch::Sender<()>,
+}
+
+impl Links {
+    pub(crate) fn has(&self, worker: &WorkerId) -> bool {
+        self.all.lock().contains_key(worker)
+    }
+
+    /// Waits until a worker has one.
+    pub(crate) async fn of(&self, worker: &WorkerId) -> Opener {
+        let mut opened = self.opened.subscribe();
+        loop {
+            let found = self.all.lock().get(worker).and_then(|own| own.last()).map(|(_, opener)| opener.clone());
+            match found {
+                Some(opener) => return opener,
+                // Cannot fail: `self` holds the sender.
+                None => drop(opened.changed().await),
+            }
+        }
+    }
+}
+
+impl Sandboxes {
+    /// Carries a worker's link until it breaks, or the term ends. The worker then finds the next leader.
+    pub async fn carry_link(&self, term: Term, worker: WorkerId, io: impl AsyncRead + AsyncWrite + Unpin) {
+        let Ok((opener, carried)) = Opener::new(io).await else { return };
+        let (links, number) = (&self.links, self.links.last.fetch_add(1, Ordering::Relaxed));
+        links.all.lock().entry(worker.clone()).or_default().push((number, opener));
+        links.opened.send_replace(());
+        let greeted = term.within(async {
+            self.greet(&worker).await;
+            std::future::pending::<()>().await;
+        });
+        tokio::select! {
+            biased;
+            error = carried => tracing::debug!(%worker, %error, "the link of a worker has ended"),
+            _ = greeted => {}
+        }
+        links.all.lock().retain(|_, own| {
+            own.retain(|(its, _)| *its != number);
+            !own.is_empty()
+        });
+    }
+
+    /// Any call tells a restarted worker what a sandbox may reach. A pause may have been lost with the link before.
+    async fn greet(&self, worker: &WorkerId) {
+        let mut here = self.table.all();
+        here.retain(|sandbox| sandbox.record().place().is_some_and(|place| place.worker == *worker));
+        join_all(here.into_iter().map(|sandbox| self.remind(sandbox))).await;
+    }
+
+    async fn remind(&self, sandbox: Arc<Sandbox>) {
+        let is_stopped = || matches!(sandbox.record().state, State::Stopped(_));
+        let turn = if is_stopped() { Some(sandbox.turn.lock().await) } else { None };
+        let (record, call) = (sandbox.record(), if turn.is_some() && is_stopped() { Call::Pause } else { Call::Ping });
+        if let Some(place) = record.place() {
+            drop(self.ask_at(place, &record.reach, &call).await);
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Commits the files of a sandbox: as a template, for forks, or for a pause without processes.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use longshore_core::journal::Millis;
+use longshore_documents::sandboxes::{Container, Ending, Phase, Record, Sizes, State};
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::features::KeptFiles;
+use longshore_protocol::link::Order;
+use longshore_protocol::process::{ordered_id, wall_ms};
+use longshore_protocol::{Attempt, EngineId, ExecutionId, Fence, SnapshotId};
+use longshore_service::caller::Caller;
+use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_supervisor::calls::{Call, Reply};
+use serde::{Deserialize, Serialize};
+
+use crate::call::CallError;
+use crate::life::Wanted;
+use crate::patience::Patience;
+use crate::table::id_part;
+use crate::templates::{Source, Template, TemplateName};
+use crate::{Sandbox, SandboxError, Sandboxes};
+
+/// A snapshot that nothing has claimed by then was left by a crash. Longer than a commit and the start of its forks.
+const CLAIM_MS: Millis = 60 * 60 * 1000;
+
+/// The document of a snapshot that is to be removed from all hosts.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Unwanted {
+    pub(crate) snapshot: SnapshotId,
+    pub(crate) engine: EngineId,
+    pub(crate) from_ms: Millis,
+}
+
+impl Sandboxes {
+    /// Makes a template of a sandbox's files. Without a name it gets a random one.
+    pub async fn snapshot(&self, sandbox: &Sandbox, name: Option<TemplateName>) -> Result<Template, SandboxError> {
+        let (record, files) = self.commit_in_turn(sandbox).await?;
+        let name = name.unwrap_or_else(TemplateName::random);
+        let template = template_of(&record, name, files.clone());
+        self.set_templates(std::slice::from_ref(&template), wanted(&files.snapshot)).await.map(|()| template)
+    }
+
+    /// New sandboxes with a sandbox's files and settings. Each starts or fails by itself.
+    pub async fn fork(
+        self: &Arc<Self>,
+        by: &Caller,
+        sandbox: &Sandbox,
+        (count, timeout_ms): (usize, Millis),
+        patience: Patience,
+    ) -> Result<Vec<Result<Arc<Sandbox>, SandboxError>>, SandboxError> {
+        let (record, files) = self.commit_in_turn(sandbox).await?;
+        let template = template_of(&record, TemplateName::random(), files.clone());
+        let Record { on_timeout, metadata, reach, ports, retention_ms, .. } = Record::clone(&record);
+        let like_it = Wanted {
+            timeout_ms,
+            on_timeout,
+            env: [].into(),
+            metadata,
+            egress: reach.egress,
+            ports,
+            sizes: Sizes::default(),
+            retention_ms,
+            patience,
+        };
+        let forks = (0..count).map(|_| self.create_from(by, (&record.template, &template), like_it.clone(), false));
+        let forks = join_all(forks).await;
+        if like_it.patience.has_left() {
+            // Some forks may have started while the client was still waiting for the others.
+            join_all(forks.iter().flatten().map(|fork| self.end(fork, Ending::Killed))).await;
+        }
+        // Their containers keep the files. If this fails, the snapshot goes later.
+        drop(self.service.save(unwanted(&files, 0)).await);
+        Ok(forks)
+    }
+
+    /// Keeps only the files of a sandbox that is paused. The caller has its turn.
+    pub(crate) async fn store(&self, sandbox: &Sandbox) -> Result<(), SandboxError> {
+        let record = sandbox.record();
+        let Some(run) = record.place().map(|place| place.claim.run) else { return Ok(()) };
+        let files = self.commit(sandbox).await?;
+        let keep = wanted(&files.snapshot);
+        self.update(
+            sandbox,
+            Record { state: State::Stored(files), lost_processes: true, ..Record::clone(&record) },
+            keep,
+        )
+        .await?;
+        self.cancel(run).await
+    }
+
+    async fn commit_in_turn(&self, sandbox: &Sandbox) -> Result<(Arc<Record>, KeptFiles), SandboxError> {
+        let _turn = sandbox.turn.lock().await;
+        Ok((sandbox.record(), self.commit(sandbox).await?))
+    }
+
+    /// Holds a sandbox's processes while its worker commits. The snapshot is removed later, unless it is [`wanted`].
+    async fn commit(&self, sandbox: &Sandbox) -> Result<KeptFiles, SandboxError> {
+        let record = sandbox.record();
+        let place = record
+            .place()
+            .filter(|_| record.phase(wall_ms()) != Phase::Ended)
+            .ok_or_else(|| SandboxError::unusable(&record))?;
+        let worker = self.service.workers().into_iter().find(|view| view.worker == place.worker);
+        let unknown =
+            || SandboxError::Unreachable(record.id.clone(), format!("worker {} is not known yet", place.worker));
+        let made_by = AttemptId { run: place.claim.run, execution: ExecutionId(ordered_id()), attempt: Attempt(1) };
+        let fence = Fence { execution: made_by.execution, attempt: made_by.attempt, owner: place.worker.clone() };
+        let (snapshot, engine) = (SnapshotId::ephemeral(&fence), worker.ok_or_else(unknown)?.engine);
+        let (image, below) = record.container.files.as_ref().map_or((None, 0), |files| (files.image, files.bytes));
+        let mut files = KeptFiles { snapshot, made_by, engine, image, bytes: below };
+        self.service.save(unwanted(&files, wall_ms() + CLAIM_MS)).await?;
+
+        let order =
+            Order { claim: place.claim.clone(), reach: record.reach.clone(), commit: Some(files.snapshot.clone()) };
+        let committed = async {
+            let (_, mut held) = self.ask_at(place, &record.reach, &Call::Hold).await?;
+            tokio::select! {
+                biased;
+                // Its processes may run again, so the files may be of no one moment.
+                released = held.reply() => released.and(Err(CallError::BrokeOff(std::io::ErrorKind::InvalidData.into()))),
+                reply = async { self.open_at(place, &order, None).await?.reply().await } => reply,
+            }
+        };
+        match committed.await {
+            Ok(Reply::Committed(bytes)) => files.bytes = below.saturating_add(bytes),
+            Ok(_) => return Err(SandboxError::unexpected()),
+            Err(error) => return Err(self.explain(sandbox, error).await),
+        }
+        Ok(files)
+    }
+}
+
+fn template_of(record: &Record, name: TemplateName, files: KeptFiles) -> Template {
+    Template {
+        tenant: record.tenant.clone(),
+        name,
+        created_at_ms: wall_ms(),
+        container: Container { files: Some(files), ..record.container.clone() },
+        settings: record.settings.clone(),
+        service: record.service.clone(),
+        source: Source::Sandbox(record.id.clone()),
+    }
+}
+
+/// Has a snapshot removed from then on, once no sandbox waits for it.
+pub(crate) fn unwanted(files: &KeptFiles, from_ms: Millis) -> DocumentChanges {
+    let unwanted = Unwanted { snapshot: files.snapshot.clone(), engine: files.engine.clone(), from_ms };
+    [((Kind::UnwantedSnapshot, id_part(files.snapshot.as_str())), Some(Document::of(&unwanted, None)))].into()
+}
+
+/// Takes that back.
+pub(crate) fn wanted(snapshot: &SnapshotId) -> DocumentChanges {
+    [((Kind::UnwantedSnapshot, id_part(snapshot.as_str())), None)].into()
+}

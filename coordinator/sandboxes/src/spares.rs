@@ -1,0 +1,127 @@
+//! Containers that are started in advance for the templates in use. Each is a sandbox's run that nobody has claimed; its
+//! supervisor ends it if nobody does.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use longshore_protocol::RunId;
+use longshore_protocol::process::spawn;
+use longshore_service::caller::Caller;
+use longshore_supervisor::calls::UNCLAIMED_MS;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::Sandboxes;
+use crate::launch::Launch;
+
+/// A template is in use if it was asked for within this, and a spare is as old at most.
+const FRESH: Duration = Duration::from_millis(UNCLAIMED_MS / 4 * 3);
+
+/// Of all tenants. The one that was used longest ago makes room.
+const TEMPLATES_MAX: usize = 32;
+
+/// Below any sandbox that somebody waits for.
+const PRIORITY: i32 = -1;
+
+#[derive(Default)]
+pub(crate) struct Spares(Mutex<Vec<Stock>>);
+
+struct Stock {
+    launch: Launch,
+    used_at: Instant,
+    /// Whether it was asked for twice.
+    is_in_use: bool,
+    /// Oldest first, each with the time of its submission. Not all have started.
+    runs: VecDeque<(Instant, RunId)>,
+    /// Being submitted.
+    coming: usize,
+}
+
+impl Spares {
+    /// Notes a use, and takes the oldest spare. Also returns those that are no longer wanted.
+    fn take(&self, launch: &Launch) -> (Option<RunId>, Vec<RunId>) {
+        let (mut all, now) = (self.0.lock(), Instant::now());
+        let mut unused: Vec<_> = all.extract_if(.., |stock| stock.used_at + FRESH <= now).collect();
+        let known = all.iter().position(|stock| stock.launch == *launch).map(|at| all.remove(at));
+        let new = || Stock { launch: launch.clone(), used_at: now, is_in_use: false, runs: VecDeque::new(), coming: 0 };
+        let mut stock = known.map_or_else(new, |known| Stock { used_at: now, is_in_use: true, ..known });
+        let (fresh, stale) = stock.runs.drain(..).partition(|(since, _)| *since + FRESH > now);
+        stock.runs = fresh;
+        let taken = stock.runs.pop_front();
+        all.insert(0, stock);
+        let kept = all.len().min(TEMPLATES_MAX);
+        unused.extend(all.drain(kept..));
+        let unwanted = unused.into_iter().flat_map(|stock| stock.runs).chain(stale);
+        (taken.map(|(_, run)| run), unwanted.map(|(_, run)| run).collect())
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().iter().flat_map(|stock| &stock.runs).filter(|(since, _)| since.elapsed() < FRESH).count()
+    }
+
+    /// The term has ended.
+    pub(crate) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
+    /// Forgets some, and returns them.
+    fn remove(&self, is_meant: impl Fn(&Launch) -> bool) -> Vec<RunId> {
+        let mut all = self.0.lock();
+        all.iter_mut()
+            .filter(|stock| is_meant(&stock.launch))
+            .flat_map(|stock| stock.runs.drain(..))
+            .map(|(_, run)| run)
+            .collect()
+    }
+
+    fn of<T>(&self, launch: &Launch, change: impl FnOnce(&mut Stock) -> T) -> Option<T> {
+        self.0.lock().iter_mut().find(|stock| stock.launch == *launch).map(change)
+    }
+}
+
+impl Sandboxes {
+    pub(crate) fn take_spare(self: &Arc<Self>, launch: &Launch) -> Option<RunId> {
+        let (taken, unwanted) = self.spares.take(launch);
+        self.cancel_in_background(unwanted);
+        taken
+    }
+
+    /// If that fails, the term has ended, and the next leader does it.
+    pub(crate) fn cancel_in_background(self: &Arc<Self>, runs: Vec<RunId>) {
+        for run in runs {
+            let service = Arc::clone(self);
+            spawn(async move { drop(service.cancel(run).await) });
+        }
+    }
+
+    /// Starts what a template lacks, in the background. Not for a tenant whose limits they would use up.
+    pub(crate) fn restock(self: &Arc<Self>, launch: &Launch) {
+        let Some(term) = self.table.term() else { return };
+        let limits = self.service.limits.of(&launch.tenant);
+        let wanted = if limits.runs.is_some() || limits.steps.is_some() { 0 } else { self.config.spares as usize };
+        let lacking = self.spares.of(launch, |stock| {
+            let lacking = if stock.is_in_use { wanted.saturating_sub(stock.runs.len() + stock.coming) } else { 0 };
+            stock.coming += lacking;
+            lacking
+        });
+        for _ in 0..lacking.unwrap_or(0) {
+            let (service, launch) = (Arc::clone(self), launch.clone());
+            term.clone().in_background(async move {
+                let since = Instant::now();
+                let run = service.submit_launch(&Caller::acting_for(&launch.tenant), &launch, PRIORITY).await;
+                service.spares.of(&launch, |stock| {
+                    stock.coming = stock.coming.saturating_sub(1);
+                    stock.runs.extend(run.map(|run| (since, run)));
+                });
+            });
+        }
+    }
+
+    /// Gives the memory of some back. Returns whether there were any.
+    pub(crate) async fn drop_spares(&self, is_meant: impl Fn(&Launch) -> bool) -> bool {
+        // If that fails, they end by themselves.
+        !join_all(self.spares.remove(is_meant).into_iter().map(|run| self.cancel(run))).await.is_empty()
+    }
+}

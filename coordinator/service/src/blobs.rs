@@ -1,0 +1,101 @@
+//! Uploads of blobs, and which tenant may use which blob.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt as _};
+use longshore_core::view::WorkerView;
+use longshore_documents::accounts::Upload;
+use longshore_protocol::BlobHash;
+use longshore_protocol::capabilities::Capability;
+use longshore_protocol::process::{spawn, wall_ms};
+use longshore_storage::blobs::BlobKind;
+use longshore_wire::tokens::Scope;
+use tokio::time::timeout;
+
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::service::Service;
+
+/// Long enough for a client to read its answer.
+const LINGER: Duration = Duration::from_secs(2);
+/// The content of a blob that a client is uploading.
+pub struct Incoming {
+    /// The size that the client has announced, or 0.
+    pub declared_bytes: u64,
+    /// The content. An error says why the upload broke off.
+    pub pieces: BoxStream<'static, Result<Bytes, String>>,
+}
+
+impl Service {
+    /// Renews a blob, if the tenant has it, and returns its size. Without tokens there is one tenant, which has all.
+    pub async fn renew_blob(&self, tenant: &str, hash: &BlobHash) -> Result<Option<u64>, ServiceError> {
+        Ok(if self.tokens.is_empty() {
+            self.blobs.renew(hash).await?
+        } else {
+            self.blobs.renew_for(tenant, hash).await?
+        })
+    }
+
+    pub async fn give_blob(&self, tenant: &str, hash: &BlobHash) -> Result<(), ServiceError> {
+        if self.tokens.is_empty() { Ok(()) } else { Ok(self.blobs.add_tenant(tenant, hash).await?) }
+    }
+
+    /// The outputs of released workers look like their token's own uploads. So a token that may be theirs is limited only
+    /// if the fleet is known to have none.
+    pub async fn limit_of(&self, caller: &Caller) -> Option<Upload> {
+        let tenant = &caller.grant.tenant;
+        let limit = self.limits.of(tenant).bytes?;
+        if !self.strict_workers && caller.grant.allows(Scope::Worker) {
+            let is_released = |worker: &WorkerView| !worker.capabilities.has(Capability::Guards);
+            if self.other_leader().await.is_some() || self.workers().iter().any(is_released) {
+                return None;
+            }
+        }
+        Some(self.uploads.begin(tenant, limit, wall_ms()))
+    }
+
+    /// Stores a body, which must have this hash if one is given. Beyond the limit nothing more is written.
+    pub async fn receive(
+        &self,
+        mut limit: Option<Upload>,
+        hash: Option<&BlobHash>,
+        kind: BlobKind,
+        content: Incoming,
+    ) -> Result<BlobHash, ServiceError> {
+        let Incoming { declared_bytes: declared, mut pieces } = content;
+        let (mut bytes, mut refusal) = (0, None);
+        let mut grow_to = |bytes| limit.as_mut().map_or(Ok(()), |limit| limit.grow_to(bytes));
+        let stored = async {
+            self.blobs.check_size(declared)?;
+            grow_to(declared).map_err(ServiceError::TooLarge)?;
+            let counted = pieces.by_ref().map(|piece| {
+                let piece = piece?;
+                bytes += piece.len() as u64;
+                grow_to(bytes).map(|()| piece).inspect_err(|reason| refusal = Some(reason.clone()))
+            });
+            Ok(match hash {
+                Some(hash) => self.blobs.put_shown(hash, kind, counted).await.map(|()| hash.clone())?,
+                None => self.blobs.add(kind, counted).await?,
+            })
+        };
+        match stored.await {
+            Ok(hash) => {
+                if let Some(limit) = limit {
+                    limit.keep(hash.clone(), wall_ms());
+                }
+                Ok(hash)
+            }
+            Err(error) => {
+                discard(pieces);
+                Err(refusal.map_or(error, ServiceError::TooLarge))
+            }
+        }
+    }
+}
+
+/// Reads a refused body for a while. Closing the connection at once would lose the answer, which says why.
+pub fn discard<E: Send>(mut pieces: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static) {
+    spawn(timeout(LINGER, async move { while let Some(Ok(_)) = pieces.next().await {} }));
+}

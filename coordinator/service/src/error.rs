@@ -1,0 +1,278 @@
+//! Errors of the service layer, each with a stable code, a message and a hint.
+
+use longshore_driver::retention::CleanupError;
+use longshore_inputs::sources::NotPacked;
+use longshore_pipeline::StepBreach;
+use longshore_protocol::{BlobHash, PoolName, RunId};
+use longshore_storage::blobs::BlobError;
+use longshore_storage::logs::chunks::ChunkError;
+use longshore_storage::store::StoreError;
+use longshore_wire::tokens::Scope;
+
+use crate::results::ResultsError;
+
+/// How many missing blobs a message names: enough to see what is wrong.
+const MISSING_NAMED: usize = 20;
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ServiceError {
+    /// `bad_request`: the request cannot be read.
+    #[error("{0}")]
+    BadRequest(String),
+    /// `unauthorized`.
+    #[error("the request has no valid bearer token")]
+    Unauthorized,
+    /// `unauthorized`.
+    #[error("the token has expired")]
+    Expired,
+    /// `too_many_guesses`.
+    #[error("too many wrong tokens have come from this address")]
+    TooManyGuesses,
+    /// `no_pass`.
+    #[error("this coordinator has --strict-workers, and the request has no valid pass of a worker")]
+    NoPass,
+    /// `policy_breach`, with the text of the message.
+    #[error("{0}")]
+    Breaches(String, Vec<StepBreach>),
+    /// `invalid_policy`: the errors of a file, each with its lines.
+    #[error("{0}")]
+    InvalidPolicy(String),
+    /// `forbidden`.
+    #[error("the token lacks the scope `{0}`")]
+    Forbidden(Scope),
+    /// `key_reused`.
+    #[error("the idempotency key was used for run {0}, with another pipeline")]
+    KeyReused(RunId),
+    /// `no_tokens`.
+    #[error("this coordinator asks for no token, so another one would restrict nobody")]
+    NoTokens,
+    /// `cannot_drain`.
+    #[error("the worker is lost, or of a version that cannot be drained from here")]
+    CannotDrain,
+    /// `no_worker`.
+    #[error("no worker of the pool `{0}` can serve a debug session")]
+    NoWorker(PoolName),
+    /// `busy`: nothing was changed, so send the request again.
+    #[error("{0}")]
+    Busy(&'static str),
+    /// `over_limit`.
+    #[error("{0}")]
+    OverLimit(String),
+    /// `not_found`.
+    #[error("there is no such {0}")]
+    NotFound(&'static str),
+    /// `run_exists`: the id belongs to another run.
+    #[error("run {0} exists already, with another pipeline")]
+    RunExists(RunId),
+    /// `other_process`: `longshore up` shows the run, but does not write it.
+    #[error("run {0} is one of `longshore run`")]
+    OtherProcess(RunId),
+    /// `run_open`: the run is not settled.
+    #[error("the run has not ended yet")]
+    RunOpen,
+    /// `nothing_to_retry`.
+    #[error("there is nothing to retry: {0}")]
+    NothingToRetry(&'static str),
+    /// `nothing_to_approve`.
+    #[error("the step does not wait for an approval now")]
+    NothingToApprove,
+    /// `no_pool_for_forks`.
+    #[error("no pool allows pull requests from forks, so this commit cannot run yet")]
+    NoPoolForForks,
+    /// `superseded`.
+    #[error("`{step}` was already approved for the newer commit {commit}, which this run would replace")]
+    Superseded {
+        /// The step that was to be approved.
+        step: longshore_protocol::StepName,
+        /// The commit of the later run.
+        commit: String,
+    },
+    /// `no_secrets_key`.
+    #[error("this coordinator keeps no secrets")]
+    NoSecretsKey,
+    /// `blobs_missing`: upload them and submit again.
+    #[error("{} blobs of the pipeline are missing: {}", .0.len(), named(.0))]
+    BlobsMissing(Vec<BlobHash>),
+    /// `too_large`.
+    #[error("{0}")]
+    TooLarge(String),
+    /// `disk_full`.
+    #[error("{0}")]
+    DiskFull(String),
+    /// `invalid_pipeline`.
+    #[error("the pipeline is invalid: {0}")]
+    InvalidPipeline(String),
+    /// `invalid_pipeline`: the errors of a file, each with its lines.
+    #[error("{0}")]
+    InvalidFile(String),
+    /// `invalid_archive`.
+    #[error("{0}")]
+    InvalidArchive(String),
+    /// `unusable_repository`: git or the forge does not do what a repository needs.
+    #[error("{0}")]
+    UnusableRepository(String),
+    /// `wrong_signature`.
+    #[error("the delivery is not signed with this webhook's secret")]
+    WrongSignature,
+    /// `hash_mismatch`.
+    #[error("{0}")]
+    HashMismatch(String),
+    /// `read_only`: the API of a past run's file.
+    #[error("this is the file of a past run, which can only be read")]
+    ReadOnly,
+    /// `not_leading`: another coordinator leads, or this one has just stopped leading.
+    #[error("this coordinator is not the leader at the moment")]
+    NotLeading,
+    /// `not_needed`: also while the leader has not heard of the attempt or the fetch that needs it.
+    #[error("no attempt of this worker is known to need this blob")]
+    NotNeeded,
+    /// `internal`. The coordinator logs it.
+    #[error("{0}")]
+    Internal(String),
+}
+
+fn named(hashes: &[BlobHash]) -> String {
+    let names: Vec<&str> = hashes.iter().take(MISSING_NAMED).map(BlobHash::as_str).collect();
+    let more = if hashes.len() > MISSING_NAMED { ", …" } else { "" };
+    names.join(", ") + more
+}
+
+impl ServiceError {
+    /// Whether the coordinator is at fault and not the request, so that a retry may succeed.
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::DiskFull(_) | Self::NotLeading | Self::NotNeeded | Self::Internal(_))
+    }
+
+    /// For programs. Codes do not change.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::BadRequest(_) => "bad_request",
+            Self::Unauthorized | Self::Expired => "unauthorized",
+            Self::TooManyGuesses => "too_many_guesses",
+            Self::NoPass => "no_pass",
+            Self::Breaches(..) => "policy_breach",
+            Self::InvalidPolicy(_) => "invalid_policy",
+            Self::Forbidden(_) => "forbidden",
+            Self::KeyReused(_) => "key_reused",
+            Self::NoTokens => "no_tokens",
+            Self::CannotDrain => "cannot_drain",
+            Self::NoWorker(_) => "no_worker",
+            Self::Busy(_) => "busy",
+            Self::OverLimit(_) => "over_limit",
+            Self::NotFound(_) => "not_found",
+            Self::RunExists(_) => "run_exists",
+            Self::RunOpen => "run_open",
+            Self::OtherProcess(_) => "other_process",
+            Self::NothingToRetry(_) => "nothing_to_retry",
+            Self::NothingToApprove => "nothing_to_approve",
+            Self::NoPoolForForks => "no_pool_for_forks",
+            Self::Superseded { .. } => "superseded",
+            Self::NoSecretsKey => "no_secrets_key",
+            Self::BlobsMissing(_) => "blobs_missing",
+            Self::TooLarge(_) => "too_large",
+            Self::DiskFull(_) => "disk_full",
+            Self::InvalidPipeline(_) | Self::InvalidFile(_) => "invalid_pipeline",
+            Self::InvalidArchive(_) => "invalid_archive",
+            Self::HashMismatch(_) => "hash_mismatch",
+            Self::UnusableRepository(_) => "unusable_repository",
+            Self::WrongSignature => "wrong_signature",
+            Self::ReadOnly => "read_only",
+            Self::NotLeading => "not_leading",
+            Self::NotNeeded => "not_needed",
+            Self::Internal(_) => "internal",
+        }
+    }
+
+    pub fn hint(&self) -> Option<&'static str> {
+        match self {
+            Self::Unauthorized => Some("send the header `Authorization: Bearer TOKEN`"),
+            Self::Expired => Some("an admin adds a new one with `longshore token add`"),
+            Self::TooManyGuesses => Some("try again in a minute; tokens of `longshore token add` are never held back"),
+            Self::NoPass => Some("workers of 0.3.0 and later get one with their token"),
+            Self::RunExists(_) => Some("choose a new id, or repeat the submit with the same pipeline"),
+            Self::Forbidden(_) => Some("an admin adds one that has it with `longshore token add`"),
+            Self::KeyReused(_) => Some("choose a new key, or repeat the submit with the same pipeline"),
+            Self::NoTokens => Some("start it with --token or LONGSHORE_TOKEN: that token is the first admin's"),
+            Self::CannotDrain => Some("send SIGTERM to its process"),
+            Self::NoWorker(_) => Some("it needs one that is alive, not drained and newer than 0.1.0"),
+            Self::OverLimit(_) => Some("wait until runs of the tenant have ended, or cancel some"),
+            Self::OtherProcess(_) => {
+                Some("Ctrl-C cancels it in its terminal; `longshore retry` and `debug` work on it")
+            }
+            Self::RunOpen => Some("wait until it ends or cancel it, then ask again"),
+            Self::NothingToRetry(_) => {
+                Some("`longshore show` says how each step ended; without --only, all that did not pass are retried")
+            }
+            Self::NothingToApprove => Some("it asks once all that it waits for has passed; `longshore why` says more"),
+            Self::NoPoolForForks => {
+                Some("give a pool `forks: true` with `longshore policy set`, then approve it again")
+            }
+            Self::Superseded { .. } => {
+                Some("to go back to this commit, cancel the run, repeat it, and approve the repeat")
+            }
+            Self::NoSecretsKey => Some("start every coordinator with the same --secrets-key FILE"),
+            Self::BlobsMissing(_) => Some("PUT each blob to /v1/blobs/HASH, then submit again with the same id"),
+            Self::HashMismatch(_) => Some("the source changed during the upload: pack it again"),
+            Self::ReadOnly => Some("send the request to a running coordinator"),
+            Self::NotLeading => Some("try again in a moment; repeating a submit with the same id is safe"),
+            _ => None,
+        }
+    }
+}
+
+impl From<StoreError> for ServiceError {
+    fn from(error: StoreError) -> Self {
+        Self::Internal(error.to_string())
+    }
+}
+
+impl From<ResultsError> for ServiceError {
+    fn from(error: ResultsError) -> Self {
+        match error {
+            ResultsError::Store(_) | ResultsError::Blob(_) => Self::Internal(error.to_string()),
+            ResultsError::UnknownField { .. } | ResultsError::NoKey { .. } | ResultsError::NoCommonRow(_) => {
+                Self::BadRequest(error.to_string())
+            }
+        }
+    }
+}
+
+impl From<NotPacked> for ServiceError {
+    fn from(error: NotPacked) -> Self {
+        match error {
+            NotPacked::Pipeline(reason) => Self::InvalidPipeline(reason),
+            NotPacked::Disk(_) => Self::DiskFull(error.to_string()),
+        }
+    }
+}
+
+impl From<ChunkError> for ServiceError {
+    fn from(error: ChunkError) -> Self {
+        Self::Internal(error.to_string())
+    }
+}
+
+impl From<BlobError> for ServiceError {
+    fn from(error: BlobError) -> Self {
+        match error {
+            BlobError::Mismatch { .. } => Self::HashMismatch(error.to_string()),
+            BlobError::NoRoom => Self::DiskFull(error.to_string()),
+            BlobError::Io(ref io) if io.kind() == std::io::ErrorKind::StorageFull => Self::DiskFull(error.to_string()),
+            BlobError::TooLarge { .. } => Self::TooLarge(error.to_string()),
+            BlobError::CutOff(_) => Self::BadRequest(error.to_string()),
+            BlobError::Io(_) => Self::Internal(error.to_string()),
+        }
+    }
+}
+
+impl From<CleanupError> for ServiceError {
+    fn from(error: CleanupError) -> Self {
+        match error {
+            CleanupError::NotLeading => Self::NotLeading,
+            CleanupError::Store(error) => error.into(),
+            CleanupError::Blobs(error) => error.into(),
+            CleanupError::Machine(reason) => Self::Internal(reason),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Compares the rows of two steps, usually the same step of two runs, by key and repeat.
+//!
+//! A row that changed has failed on one side. So only failures are read in order, and looked up on the other side.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use longshore_core::view::{RowView, Verdict};
+use longshore_pipeline::RowId;
+use longshore_storage::store::StoreError;
+use longshore_storage::store::results::{RowCursor, RowState, Rows};
+use longshore_wire::results::record::Record;
+use longshore_wire::results::{Change, ChangeList, ChangedRow};
+
+use super::Member;
+use super::list::cut;
+
+/// The failures of each side that a page looks at. It bounds the cost of a page where nothing has changed.
+pub(super) const EXAMINED_MAX: u32 = 500;
+
+/// A place in a list of changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChangeCursor {
+    /// The part of the list.
+    pub change: Change,
+    /// The last failure that was looked at.
+    pub after: RowId,
+}
+
+impl ChangeCursor {
+    /// Where a part of the list begins.
+    pub fn first(change: Change) -> Self {
+        Self { change, after: RowId::default() }
+    }
+}
+
+impl fmt::Display for ChangeCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}", self.change, self.after.number, self.after.repeat)
+    }
+}
+
+impl FromStr for ChangeCursor {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let read = || {
+            let mut parts = text.splitn(3, '.');
+            let change = parts.next()?.parse().ok()?;
+            let after = RowId { number: parts.next()?.parse().ok()?, repeat: parts.next()?.parse().ok()? };
+            Some(Self { change, after })
+        };
+        read().ok_or_else(|| "`cursor` is not the `next_cursor` of a list of changes".to_owned())
+    }
+}
+
+/// At most `limit` changes from a place on.
+pub async fn changes(now: &Member, before: &Member, from: ChangeCursor, limit: u32) -> Result<ChangeList, StoreError> {
+    let mut list = ChangeList::default();
+    let mut next = add_changes(now, before, from, limit, &mut list).await?;
+    if next.is_none() && from.change == Change::NewlyFails {
+        next = add_changes(now, before, ChangeCursor::first(Change::NewlyPasses), limit, &mut list).await?;
+    }
+    Ok(ChangeList { next_cursor: next.map(|next| next.to_string()), ..list })
+}
+
+/// The same, but it ends with the part of the list that it begins in.
+pub async fn changes_of_one_kind(
+    now: &Member,
+    before: &Member,
+    from: ChangeCursor,
+    limit: u32,
+) -> Result<ChangeList, StoreError> {
+    let mut list = ChangeList::default();
+    let next = add_changes(now, before, from, limit, &mut list).await?;
+    Ok(ChangeList { next_cursor: next.map(|next| next.to_string()), ..list })
+}
+
+/// Adds changes of one kind. Returns the place after which more may follow.
+async fn add_changes(
+    now: &Member,
+    before: &Member,
+    ChangeCursor { change, mut after }: ChangeCursor,
+    limit: u32,
+    list: &mut ChangeList,
+) -> Result<Option<ChangeCursor>, StoreError> {
+    let (failing, other) = if change == Change::NewlyFails { (now, before) } else { (before, now) };
+    let failed = Rows::ByNumber(Some(RowState::Failed));
+    let mut failures = failing.read(failed, Some(&RowCursor::at_id(after)), EXAMINED_MAX + 1).await?;
+    let has_more = cut(&mut failures, EXAMINED_MAX).is_some();
+    let mut twins = twins(&failures, other).await?;
+    for failure in failures {
+        let id = failure.id;
+        match twins.remove(&(failure.key.clone(), id.repeat)) {
+            Some(twin) if twin.verdict == Some(Verdict::Passed) => {
+                if list.changes.len() >= limit as usize {
+                    return Ok(Some(ChangeCursor { change, after }));
+                }
+                let (now, before) = if change == Change::NewlyFails { (failure, twin) } else { (twin, failure) };
+                list.changes.push(ChangedRow { change, now: Record::of(now), before: Record::of(before) });
+            }
+            Some(twin) if twin.verdict == Some(Verdict::Failed) => {
+                list.still_fail += u64::from(change == Change::NewlyFails);
+            }
+            _ => list.not_compared += 1,
+        }
+        after = id;
+    }
+    Ok(has_more.then_some(ChangeCursor { change, after }))
+}
+
+/// The rows of the other side with the same key and repeat.
+pub(super) async fn twins(rows: &[RowView], other: &Member) -> Result<BTreeMap<(String, u32), RowView>, StoreError> {
+    let mut by_repeat: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
+    for row in rows {
+        by_repeat.entry(row.id.repeat).or_default().push(&row.key);
+    }
+    let mut twins = BTreeMap::new();
+    for (repeat, keys) in by_repeat {
+        let found = other.read(Rows::WithKeys(&keys, Some(repeat)), None, EXAMINED_MAX).await?;
+        twins.extend(found.into_iter().map(|twin| ((twin.key.clone(), repeat), twin)));
+    }
+    Ok(twins)
+}

@@ -1,0 +1,177 @@
+//! Records as CSV (RFC 4180), for spreadsheets and for pandas.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use longshore_pipeline::NonFinite;
+use longshore_storage::blobs::Blobs;
+use longshore_wire::results::record::Record;
+use serde_json::json;
+
+use super::records::Records;
+use super::{Member, ResultsError};
+
+/// The records that decide the columns. The first line does not wait for a pass over millions.
+const SAMPLE: usize = 10_000;
+
+/// Columns of values, and as many of fields. Rows that each invent a name would make a square file.
+const COLUMNS_MAX: usize = 256;
+
+const HEADER: &str = "step,key,repeat,number,name,outcome,verdict,exit,reason,last_line,attempts,seconds,\
+                      peak_memory_bytes,cpu_seconds,host,cached,flaky";
+
+/// The values and fields that have a column. All others are in `other`, as JSON.
+#[derive(Default)]
+pub(super) struct Columns {
+    values: BTreeSet<String>,
+    fields: BTreeSet<String>,
+}
+
+impl Columns {
+    pub(super) async fn of(members: &VecDeque<Member>, blobs: &Blobs) -> Result<Self, ResultsError> {
+        let mut columns = Self::default();
+        for member in members {
+            let (mut records, mut seen) = (Records::new(member.clone(), blobs.clone()).with_whole_rows(), 0);
+            while let Some(page) = records.next_page().await? {
+                for record in &page {
+                    columns.add(record);
+                }
+                seen += page.len();
+                if seen >= SAMPLE / members.len() {
+                    break;
+                }
+            }
+        }
+        Ok(columns)
+    }
+
+    fn add(&mut self, record: &Record) {
+        let add = |columns: &mut BTreeSet<String>, name: String| {
+            if columns.len() < COLUMNS_MAX {
+                columns.insert(name);
+            }
+        };
+        record.values.keys().for_each(|name| add(&mut self.values, name.clone()));
+        record.whole_fields().for_each(|(name, _)| add(&mut self.fields, name));
+    }
+
+    /// The names are those that `pandas.json_normalize` gives the JSON lines.
+    pub(super) fn header(&self, out: &mut String) {
+        out.extend([HEADER, ","]);
+        self.values.iter().for_each(|name| cell(&format!("values.{name}"), out));
+        self.fields.iter().for_each(|name| cell(&format!("fields.{name}"), out));
+        out.push_str("other,tried_again,out_of_memory\r\n");
+    }
+
+    pub(super) fn line(&self, record: &Record, out: &mut String) {
+        fn text(value: Option<impl ToString>) -> String {
+            value.map(|value| value.to_string()).unwrap_or_default()
+        }
+        let cells: [&str; 17] = [
+            record.step.as_str(),
+            &record.key,
+            &record.repeat.to_string(),
+            &record.number.to_string(),
+            record.name.as_str(),
+            record.outcome.as_deref().unwrap_or_default(),
+            record.verdict.map_or("", |verdict| verdict.word()),
+            &text(record.exit),
+            record.reason.as_deref().unwrap_or_default(),
+            record.last_line.as_deref().unwrap_or_default(),
+            &record.attempts.to_string(),
+            &text(record.seconds),
+            &text(record.peak_memory_bytes),
+            &text(record.cpu_seconds),
+            record.host.as_deref().unwrap_or_default(),
+            &record.cached.to_string(),
+            &record.flaky.to_string(),
+        ];
+        for text in cells {
+            cell(text, out);
+        }
+        for name in &self.values {
+            cell(&record.written(name).unwrap_or_default(), out);
+        }
+        let mut with_column = BTreeMap::new();
+        let mut fields = String::new();
+        for (name, json) in record.whole_fields() {
+            if self.fields.contains(&name) {
+                with_column.insert(name, json);
+            } else {
+                let comma = if fields.is_empty() { "" } else { "," };
+                fields.extend([comma, &json!(name).to_string(), ":", &NonFinite::restore(json)]);
+            }
+        }
+        for name in &self.fields {
+            let json = with_column.get(name).copied().filter(|json| *json != "null").unwrap_or_default();
+            cell(&serde_json::from_str::<String>(json).map_or_else(|_| NonFinite::restore(json), Into::into), out);
+        }
+        let values = record.values.keys().filter(|name| !self.values.contains(*name));
+        let values: BTreeMap<_, _> = values.map(|name| (name, record.written(name))).collect();
+        let has_other = !(values.is_empty() && fields.is_empty());
+        cell(&text(has_other.then(|| format!("{{\"values\":{},\"fields\":{{{fields}}}}}", json!(values)))), out);
+        // New columns come last. Only those of `HEADER` have fixed places: the others depend on the values and fields.
+        cell(&record.tried_again.to_string(), out);
+        cell(&record.out_of_memory.to_string(), out);
+        out.pop();
+        out.push_str("\r\n");
+    }
+}
+
+/// Writes a text and the comma after it. A spreadsheet computes what begins with certain signs, unless it has a `'`
+/// before it. It may also split at `;` or a tab, and then computes what follows.
+fn cell(text: &str, out: &mut String) {
+    let needs_quotes = text.contains([',', '"', '\n', '\r', ';', '\t']) || text.trim() != text;
+    let is_negative_number = text.starts_with('-') && text.parse::<f64>().is_ok();
+    let is_formula =
+        text.starts_with(['\t', '\r']) || (text.trim_start().starts_with(['=', '+', '-', '@']) && !is_negative_number);
+    out.extend(needs_quotes.then_some('"'));
+    out.extend(is_formula.then_some('\''));
+    for c in text.chars() {
+        match c {
+            '"' => out.push_str("\"\""),
+            // pandas ends a cell there.
+            '\0' => out.push(char::REPLACEMENT_CHARACTER),
+            c => out.push(c),
+        }
+    }
+    out.extend(needs_quotes.then_some('"'));
+    out.push(',');
+}
+
+#[cfg(test)]
+mod tests {
+    use longshore_pipeline::RowId;
+
+    use super::*;
+
+    #[test]
+    fn a_cell_is_never_a_formula_and_a_number_stays_one() {
+        for (text, written) in [
+            ("plain", "plain,"),
+            ("-1.5", "-1.5,"),
+            ("-1+1", "'-1+1,"),
+            ("@SUM(A1)", "'@SUM(A1),"),
+            (" =1", "\"' =1\","),
+            ("=A(\"x\",\n1)", "\"'=A(\"\"x\"\",\n1)\","),
+            ("a;b", "\"a;b\","),
+        ] {
+            let mut out = String::new();
+            cell(text, &mut out);
+            assert_eq!(out, written);
+        }
+    }
+
+    #[test]
+    fn a_value_without_a_column_is_in_the_column_other() {
+        let mut record = Record::empty("s".into(), RowId { number: 1, repeat: 1 }, "k".to_owned(), BTreeMap::new());
+        record.values.insert("early".to_owned(), json!(1));
+        let (mut columns, mut out) = (Columns::default(), String::new());
+        columns.add(&record);
+        record.values.insert("late".to_owned(), json!("x"));
+        columns.line(&record, &mut out);
+        assert!(
+            out.ends_with(",false,1,\"{\"\"values\"\":{\"\"late\"\":\"\"x\"\"},\"\"fields\"\":{}}\",false,false\r\n"),
+            "{out}"
+        );
+    }
+}

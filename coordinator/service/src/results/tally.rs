@@ -1,0 +1,94 @@
+//! Adds up the records of a step, or of one group of its rows.
+
+use std::collections::BTreeMap;
+
+use longshore_core::view::Verdict;
+use longshore_inputs::rows::{Digest, digest, task_of};
+use longshore_wire::results::record::Record;
+use longshore_wire::results::summary::{Counts, Mean, PassAtK, Scores};
+
+use super::statistics::{Clusters, pass_at_k};
+
+/// Values that get a mean. Rows that each invent a name must not fill the memory.
+const MEANS_MAX: usize = 256;
+
+pub(super) struct Tally {
+    counts: Counts,
+    clusters: Clusters,
+    /// Until [`finish`](Self::finish), `rate` is a sum.
+    pass_at_k: Vec<PassAtK>,
+    means: BTreeMap<String, Mean>,
+    /// The number of the last row, and its repeats so far.
+    row_number: u64,
+    row: Trials,
+    /// Takes the place of `row` if the rows are samples, which may come in any order.
+    tasks: Option<BTreeMap<Digest, Trials>>,
+}
+
+/// The results of one row or task.
+#[derive(Clone, Copy, Default)]
+struct Trials {
+    scored: u32,
+    passed: u32,
+}
+
+impl Tally {
+    pub(super) fn new(ks: &[u32], has_samples: bool) -> Self {
+        Self {
+            counts: Counts::default(),
+            clusters: Clusters::default(),
+            pass_at_k: ks.iter().map(|k| PassAtK { k: *k, rate: 0.0, rows: 0 }).collect(),
+            means: BTreeMap::new(),
+            row_number: 0,
+            row: Trials::default(),
+            tasks: has_samples.then(BTreeMap::new),
+        }
+    }
+
+    /// INVARIANT: the repeats of a row come one after the other.
+    pub(super) fn add(&mut self, record: &Record) {
+        let Some(verdict) = record.verdict else { return };
+        self.counts.add(verdict, 1);
+        if !matches!(verdict, Verdict::Passed | Verdict::Failed) {
+            return;
+        }
+        if self.row_number != record.number {
+            self.add_trials(self.row);
+            self.row = Trials::default();
+            self.row_number = record.number;
+        }
+        let trials = match &mut self.tasks {
+            Some(tasks) => tasks.entry(digest(task_of(&record.key))).or_default(),
+            None => &mut self.row,
+        };
+        trials.scored += 1;
+        trials.passed += u32::from(verdict == Verdict::Passed);
+        for (name, value) in record.values.iter().filter_map(|(name, value)| Some((name, value.as_f64()?))) {
+            if let Some(Mean { mean, min, max, count }) = self.means.get_mut(name) {
+                *count += 1;
+                // A sum could overflow.
+                *mean += value / *count as f64 - *mean / *count as f64;
+                (*min, *max) = (min.min(value), max.max(value));
+            } else if self.means.len() < MEANS_MAX {
+                self.means.insert(name.clone(), Mean { mean: value, min: value, max: value, count: 1 });
+            }
+        }
+    }
+
+    fn add_trials(&mut self, Trials { scored, passed }: Trials) {
+        self.clusters.add(scored.into(), passed.into());
+        for at in self.pass_at_k.iter_mut().filter(|at| at.k <= scored) {
+            at.rate += pass_at_k(scored, passed, at.k);
+            at.rows += 1;
+        }
+    }
+
+    pub(super) fn finish(mut self) -> Scores {
+        for trials in self.tasks.take().unwrap_or_default().into_values().chain([self.row]) {
+            self.add_trials(trials);
+        }
+        let with_rows = self.pass_at_k.into_iter().filter(|at| at.rows > 0);
+        let pass_at_k = with_rows.map(|at| PassAtK { rate: at.rate / at.rows as f64, ..at }).collect();
+        Scores { counts: self.counts, pass_rate: self.clusters.pass_rate(), pass_at_k, means: self.means }
+    }
+}

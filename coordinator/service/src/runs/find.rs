@@ -1,0 +1,83 @@
+//! Finds runs: in the coordinator's store, or in any store of the machine's [history](longshore_storage::history).
+
+use std::sync::Arc;
+
+use longshore_core::view::{RunSummary, RunView};
+use longshore_protocol::RunId;
+use longshore_storage::store::runs::{RunFilter, RunState};
+use longshore_storage::store::{Store, StoreError};
+
+use super::wake::{OtherProcess, Wake};
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::service::Service;
+
+/// A run, and where to read it.
+pub struct FoundRun {
+    pub summary: RunSummary,
+    /// Whether it is settled and all its logs are closed.
+    pub done: bool,
+    pub store: Arc<dyn Store>,
+    /// `false`: another process writes its store.
+    pub is_own: bool,
+}
+
+impl FoundRun {
+    /// The run with its steps.
+    pub async fn state(&self) -> Result<RunState, ServiceError> {
+        let mut state = self.store.run(self.summary.run).await?.ok_or(ServiceError::NotFound("run"))?;
+        state.view.summary.interrupted = self.summary.interrupted && state.view.summary.outcome.is_none();
+        Ok(state)
+    }
+
+    pub async fn view(&self) -> Result<RunView, ServiceError> {
+        Ok(self.state().await?.view)
+    }
+}
+
+impl Service {
+    /// A run of another tenant does not exist for the caller. Call this before anything of a run is read.
+    pub async fn run_of(&self, caller: &Caller, run: RunId) -> Result<FoundRun, ServiceError> {
+        let found = self.find(run).await?;
+        found.filter(|found| caller.sees_run(&found.summary)).ok_or(ServiceError::NotFound("run"))
+    }
+
+    /// The same before anything of a run is changed.
+    pub async fn own_run_of(&self, caller: &Caller, run: RunId) -> Result<FoundRun, ServiceError> {
+        let found = self.run_of(caller, run).await?;
+        if found.is_own { Ok(found) } else { Err(ServiceError::OtherProcess(run)) }
+    }
+
+    /// Whoever its tenant is.
+    pub async fn find(&self, run: RunId) -> Result<Option<FoundRun>, StoreError> {
+        let other = self.history.as_ref().and_then(|history| history.other_store(run));
+        let is_own = other.is_none();
+        let store = other.map_or_else(|| Arc::clone(&self.store), |other| Arc::new(other));
+        let Some((mut summary, done)) = store.summary(run).await? else { return Ok(None) };
+        if let Some(history) = &self.history {
+            history.mark_interrupted(&mut summary);
+        }
+        Ok(Some(FoundRun { summary, done, store, is_own }))
+    }
+
+    /// At most `limit` runs, newest first.
+    pub async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
+        match &self.history {
+            Some(history) => Ok(history.list(filter, limit).await?.runs),
+            None => self.store.list_runs(filter, limit).await,
+        }
+    }
+
+    /// Call this before the first look at the store ([`Feed::subscribe`](longshore_driver::feed::Feed::subscribe)). `None`
+    /// without a coordinator, or for a run that nobody works on: then a stream ends with what exists.
+    pub fn wake(&self, run: &FoundRun) -> Option<Wake> {
+        let live = self.live.as_ref().filter(|_| !run.summary.interrupted)?;
+        let other = self.history.clone().filter(|_| !run.is_own);
+        Some(Wake {
+            saved: live.feed.subscribe(run.summary.run),
+            other: other.map(|history| OtherProcess { history, run: run.summary.run, has_ended: false }),
+            leading: live.leading.clone(),
+            closing: live.closing.clone(),
+        })
+    }
+}

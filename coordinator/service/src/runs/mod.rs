@@ -1,0 +1,86 @@
+//! Operations on submitted runs. This file lists and cancels them.
+
+pub mod find;
+mod late_approval;
+mod outputs;
+mod retry;
+pub mod rows;
+pub mod steps;
+pub mod wake;
+
+use longshore_core::view::RunSummary;
+use longshore_driver::request::Request;
+use longshore_protocol::RunId;
+use longshore_protocol::outcome::CancelledBy;
+use longshore_storage::store::runs::{Cursor, RunFilter, RunPhase};
+use longshore_wire::audit::Action;
+use longshore_wire::repositories::labels::REPOSITORY;
+use longshore_wire::runs::RunList;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::paging::page;
+use crate::service::Service;
+
+/// Which runs the client wants.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+pub struct Wanted {
+    /// Only runs of this name.
+    pub name: Option<String>,
+    /// Only runs with this text in their name, their id, or their label `branch`, `tag` or `commit`.
+    pub search: Option<String>,
+    /// Only runs in this state.
+    pub state: Option<RunPhase>,
+    /// Only runs with this label, `key=value`.
+    pub label: Option<String>,
+    /// And with this one.
+    pub also: Option<String>,
+    /// How many at most: 50, or up to 1,000.
+    pub limit: Option<u32>,
+    /// The `next_cursor` of the page before.
+    pub cursor: Option<String>,
+    /// Instead of `cursor`: only runs older than this one.
+    pub before: Option<RunId>,
+}
+
+impl Service {
+    /// The caller's runs, newest first.
+    pub async fn runs(&self, caller: &Caller, wanted: Wanted) -> Result<RunList, ServiceError> {
+        let Wanted { name, search, state, label, also, limit, cursor, before } = wanted;
+        let before = match (cursor, before) {
+            (Some(cursor), _) => Some(cursor.parse().map_err(ServiceError::BadRequest)?),
+            (None, Some(run)) => match self.find(run).await? {
+                Some(found) => Some(Cursor::at(&found.summary)),
+                None => return Ok(RunList::default()),
+            },
+            (None, None) => None,
+        };
+        // The runs of a repository are those of two tenants.
+        let of_repository = label.as_deref().and_then(|label| label.strip_prefix(REPOSITORY)?.strip_prefix('='));
+        let repository = match of_repository {
+            Some(name) => self.repository_labelled(caller, name).await?,
+            None => None,
+        };
+        let label = repository.as_ref().map(|it| format!("{REPOSITORY}={}", it.label())).or(label);
+        let tenant = match repository {
+            Some(_) => None,
+            _ if caller.repositories.is_some() => return Ok(RunList::default()),
+            _ => caller.only().map(str::to_owned),
+        };
+        let filter = RunFilter { tenant, name, search, state, labels: label.into_iter().chain(also).collect(), before };
+        let (mut runs, last) = page(limit, |limit| self.list_runs(&filter, limit), Cursor::at).await?;
+        runs.retain(|run| caller.sees_run(run));
+        let (next, next_cursor) = (last.map(|last| last.run), last.map(|last| last.to_string()));
+        Ok(RunList { runs, next, next_cursor, warnings: Vec::new() })
+    }
+
+    /// Claimed attempts end when their workers report it (P11). A settled run stays as it is.
+    pub async fn cancel(&self, caller: &Caller, run: RunId) -> Result<RunSummary, ServiceError> {
+        self.own_run_of(caller, run).await?;
+        let deed = (Action::Cancel, Some(run), String::new());
+        self.audited(caller, deed, |reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
+        Ok(self.run_of(caller, run).await?.summary)
+    }
+}

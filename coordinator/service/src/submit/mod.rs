@@ -1,0 +1,192 @@
+//! Accepts a run, once per id and per idempotency key.
+
+mod checkouts;
+pub mod file;
+mod repeat;
+
+use std::collections::BTreeMap;
+
+use longshore_core::view::RunSummary;
+use longshore_documents::accounts::Usage;
+use longshore_documents::repositories::scope::check_unscoped;
+use longshore_driver::request::{Request, Submit, SubmitReply};
+use longshore_pipeline::{Pipeline, RowData, RowSource, SourceDir, validate};
+use longshore_protocol::features::Build;
+use longshore_protocol::{BlobHash, RunId};
+use longshore_storage::store::documents::Kind;
+use longshore_storage::store::runs::Submitted;
+use longshore_wire::audit::Action;
+use longshore_wire::repositories::labels::REPOSITORY;
+use longshore_wire::runs::SANDBOX_LABEL;
+
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::policy::by_step;
+use crate::service::Service;
+
+/// As other APIs have it.
+const KEY_BYTES_MAX: usize = 255;
+
+/// Whose run it is, and by what a repeat is known.
+pub struct Ticket {
+    pub by: Caller,
+    pub tenant: String,
+    pub run: RunId,
+    /// The id of the document of its `Idempotency-Key`.
+    pub key: Option<String>,
+}
+
+impl Ticket {
+    pub fn of(caller: Caller, run: Option<RunId>, key: Option<&[u8]>) -> Result<Self, ServiceError> {
+        let tenant = caller.own_tenant()?;
+        Self::for_tenant(caller, tenant, run, key)
+    }
+
+    pub(crate) fn for_tenant(
+        caller: Caller,
+        tenant: String,
+        run: Option<RunId>,
+        key: Option<&[u8]>,
+    ) -> Result<Self, ServiceError> {
+        let key = key.map(|key| key_id(&tenant, key)).transpose()?;
+        Ok(Self { by: caller, tenant, run: run.unwrap_or_default(), key })
+    }
+}
+
+/// Others trust the runs that have these labels.
+pub fn check_reserved(pipeline: &Pipeline) -> Result<(), ServiceError> {
+    let reserved = [(SANDBOX_LABEL, "sandboxes"), (REPOSITORY, "repositories")];
+    match reserved.into_iter().find(|(label, _)| pipeline.labels.contains_key(*label)) {
+        Some((label, of)) => Err(ServiceError::InvalidPipeline(format!("the label `{label}` marks the runs of {of}"))),
+        None => check_unscoped(pipeline).map_err(ServiceError::InvalidPipeline),
+    }
+}
+
+impl Service {
+    /// Returns whether the run is new. If the key is known, the run is the one that came with it first.
+    pub async fn submit(
+        &self,
+        ticket: Ticket,
+        pipeline: Pipeline,
+        pipeline_hash: String,
+    ) -> Result<(bool, RunSummary), ServiceError> {
+        let (tenant, run) = (&ticket.tenant, ticket.run);
+        // Clients other than ours may send anything.
+        validate(&pipeline).map_err(ServiceError::InvalidPipeline)?;
+        let (limits, usage) = (self.limits.of(tenant), Usage::of(&pipeline));
+        if self.history.as_ref().is_some_and(|history| history.is_of_another_process(run)) {
+            return Err(ServiceError::RunExists(run));
+        }
+        let mut blobs = Vec::new();
+        // A repeat succeeds even if the run's blobs are gone.
+        if self.repeated(&ticket).await?.is_none() {
+            self.admit(tenant, usage)?;
+            self.check_policy(tenant, &pipeline, by_step).await?;
+            blobs = check_blobs(self, tenant, &pipeline).await?;
+        }
+        let deed = (Action::Submit, Some(run), pipeline.name.clone());
+        let (key, hash) = (ticket.key.clone(), pipeline_hash.clone());
+        let submit =
+            Box::new(Submit { run, key, tenant: tenant.clone(), pipeline, pipeline_hash: hash, usage, limits });
+        let (is_new, taken) = match self.audited(&ticket.by, deed, |reply| Request::Submit { submit, reply }).await? {
+            SubmitReply::New => (true, run),
+            SubmitReply::Known(known) => (false, known),
+            SubmitReply::OverLimit(exceeded) => {
+                return Err(ServiceError::OverLimit(format!("with this run tenant {tenant} would have {exceeded}")));
+            }
+        };
+        self.uploads.release(tenant, &blobs);
+        Ok((is_new, self.summary_if_same(&ticket, taken, pipeline_hash).await?))
+    }
+
+    /// Refuses a run that could never be within its tenant's limits. Waiting would not help, so this is no 429.
+    pub(crate) fn admit(&self, tenant: &str, usage: Usage) -> Result<(), ServiceError> {
+        let alone = |exceeded| ServiceError::TooLarge(format!("this run alone gives tenant {tenant} {exceeded}"));
+        self.limits.of(tenant).check(usage).map_err(alone)
+    }
+
+    /// The run that has this key or id already.
+    pub async fn repeated(&self, ticket: &Ticket) -> Result<Option<RunId>, ServiceError> {
+        let of_key = match &ticket.key {
+            Some(key) => self.store.read(Kind::SubmitKey, key).await?,
+            None => None,
+        };
+        let run = of_key.unwrap_or(ticket.run);
+        Ok(self.store.submitted(run).await?.map(|_| run))
+    }
+
+    pub(crate) async fn summary_if_same(
+        &self,
+        ticket: &Ticket,
+        taken: RunId,
+        pipeline_hash: String,
+    ) -> Result<RunSummary, ServiceError> {
+        if self.store.submitted(taken).await? != Some(Submitted { pipeline_hash, tenant: ticket.tenant.clone() }) {
+            return Err(if taken == ticket.run {
+                ServiceError::RunExists(taken)
+            } else {
+                ServiceError::KeyReused(taken)
+            });
+        }
+        Ok(self.store.summary(taken).await?.ok_or(ServiceError::NotFound("run"))?.0)
+    }
+}
+
+/// The id of a key's document. Each tenant has its own keys.
+pub fn key_id(tenant: &str, key: &[u8]) -> Result<String, ServiceError> {
+    if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+        return Err(ServiceError::BadRequest(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes")));
+    }
+    Ok(blake3::keyed_hash(blake3::hash(tenant.as_bytes()).as_bytes(), key).to_string())
+}
+
+/// The hash of a parsed request: spaces and unknown keys make no difference.
+pub fn hash(request: &impl serde::Serialize) -> Result<String, ServiceError> {
+    let json = serde_json::to_vec(request).map_err(|error| ServiceError::BadRequest(error.to_string()))?;
+    Ok(BlobHash::of(&json).to_string())
+}
+
+/// Rejects a pipeline whose directories or rows the tenant has not uploaded. Otherwise it would fail on a worker, long after the client
+/// has gone. Returns its blobs.
+async fn check_blobs(service: &Service, tenant: &str, pipeline: &Pipeline) -> Result<Vec<BlobHash>, ServiceError> {
+    let mut sizes = BTreeMap::new();
+    for step in &pipeline.steps {
+        if step.cache.as_ref().is_some_and(|cache| !cache.files.is_empty() && cache.files_hash.is_none()) {
+            return Err(ServiceError::InvalidPipeline(format!(
+                "step {}: the files of its cache were not hashed",
+                step.name
+            )));
+        }
+        let builds = step.spec.features.builds().flat_map(Build::with_parents).map(|build| (&build.path, &build.blob));
+        let sources = step.sources.iter().map(|source| (&source.path, &source.blob));
+        let mut blobs: Vec<_> = step.for_each.iter().flat_map(|rows| &rows.data).flat_map(RowData::blobs).collect();
+        if let Some(RowSource::File { path }) = step.for_each.as_ref().map(|rows| &rows.source)
+            && blobs.is_empty()
+        {
+            return Err(ServiceError::InvalidPipeline(format!("step {}: the rows of {path} were not read", step.name)));
+        }
+        for (path, blob) in sources.chain(builds) {
+            let not_packed = || format!("step {}: the source {path} was not packed", step.name);
+            blobs.push(blob.as_ref().ok_or_else(|| ServiceError::InvalidPipeline(not_packed()))?);
+        }
+        blobs.extend(step.sources.iter().flat_map(SourceDir::blobs));
+        for (hash, bytes) in blobs {
+            // Each blob is looked up once, however many steps use it.
+            let found = match sizes.get(hash) {
+                Some(found) => *found,
+                None => *sizes.entry(hash).or_insert(service.renew_blob(tenant, hash).await?),
+            };
+            if let Some(found) = found
+                && found != *bytes
+            {
+                let message = format!("step {}: blob {hash} has {found} bytes, not {bytes}", step.name);
+                return Err(ServiceError::InvalidPipeline(message));
+            }
+        }
+    }
+    for (hash, _) in sizes.iter().filter(|(_, found)| found.is_some()) {
+        service.blobs.hold(hash).await;
+    }
+    let missing: Vec<_> = sizes.iter().filter(|(_, found)| found.is_none()).map(|(hash, _)| (*hash).clone()).collect();
+    if missing.is_empty() { Ok(sizes.into_keys().cloned().collect()) } else { Err(ServiceError::BlobsMissing(missing)) }
+}

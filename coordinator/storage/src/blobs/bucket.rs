@@ -1,0 +1,207 @@
+//! A bucket of S3, or of a server like it, with the same names as the blob directory.
+
+use std::future::ready;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use longshore_protocol::BlobHash;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::buffered::BufWriter;
+use object_store::prefix::PrefixStore;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
+use tokio::io::{AsyncBufRead, AsyncWriteExt as _};
+
+use super::bucket_http::Connector;
+use super::dir::unless_missing;
+use super::listed::{Listed, StoredBlob, name};
+
+/// The time of an object cannot be set. So an empty one with this ending says when a blob was renewed.
+const RENEWED: &str = ".renewed";
+
+/// The ending of a source's second copy. Nothing could rebuild a source that somebody deletes.
+const HELD: &str = ".held";
+
+/// Less than the minute for which workers and clients wait for an answer.
+const RETRY_FOR: Duration = Duration::from_secs(20);
+
+/// Parts of one upload that are in memory, 10 MiB each.
+const PARTS_MAX: usize = 4;
+
+/// Where blobs and sealed logs are kept instead of a directory.
+#[derive(Clone)]
+pub struct Bucket {
+    url: String,
+    store: Arc<dyn ObjectStore>,
+}
+
+impl fmt::Debug for Bucket {
+    /// Without the credentials (promise 8).
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
+impl Bucket {
+    /// The bucket `s3://BUCKET/PREFIX`, with endpoint, region and credentials from the `AWS_*` variables. Sends nothing
+    /// yet. The error is for people.
+    pub fn from_url(url: &str) -> Result<Self, String> {
+        let url = url.trim_end_matches('/');
+        let rest = url.strip_prefix("s3://").filter(|rest| !rest.contains(['@', '?', ':']));
+        let rest = rest.ok_or("use s3://BUCKET or s3://BUCKET/PREFIX; server and keys go into AWS_* variables")?;
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
+        let is_plain = builder
+            .get_config_value(&AmazonS3ConfigKey::Endpoint)
+            .is_some_and(|endpoint| endpoint.starts_with("http://"));
+        let builder = builder
+            .with_allow_http(is_plain)
+            .with_retry(RetryConfig { retry_timeout: RETRY_FOR, ..RetryConfig::default() })
+            .with_http_connector(Connector::new(!is_plain).map_err(|error| error.to_string())?);
+        let store = builder.build().map_err(|error| error.to_string())?;
+        Ok(Self { url: url.to_owned(), store: Arc::new(PrefixStore::new(store, prefix)) })
+    }
+
+    pub fn in_memory() -> Self {
+        Self { url: "memory".to_owned(), store: Arc::new(object_store::memory::InMemory::new()) }
+    }
+
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Fails if it cannot be listed. A missing bucket would otherwise look like missing blobs.
+    pub(super) async fn check(&self) -> io::Result<()> {
+        let listed = self.store.list_with_delimiter(None).await;
+        listed.map(drop).map_err(|error| io::Error::other(format!("{}: {error}", self.url)))
+    }
+
+    /// An object's bytes and size.
+    pub async fn read(&self, name: &str) -> io::Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>> {
+        let Some(found) = unless_missing(self.store.get(&name.into()).await.map_err(io::Error::from))? else {
+            return Ok(None);
+        };
+        let bytes = found.meta.size;
+        Ok(Some((found.into_stream().map_err(io::Error::from).boxed(), bytes)))
+    }
+
+    /// The bytes of a small object.
+    pub(crate) async fn read_whole(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        let Some((pieces, _)) = self.read(name).await? else { return Ok(None) };
+        Ok(Some(pieces.try_collect::<Vec<_>>().await?.concat()))
+    }
+
+    /// Nobody sees the object before it is whole.
+    pub async fn write(&self, name: &str, bytes: &mut (dyn AsyncBufRead + Send + Unpin)) -> io::Result<()> {
+        let mut object = BufWriter::new(Arc::clone(&self.store), name.into()).with_max_concurrency(PARTS_MAX);
+        if let Err(error) = tokio::io::copy_buf(bytes, &mut object).await {
+            drop(object.abort().await);
+            return Err(error);
+        }
+        object.shutdown().await
+    }
+
+    /// The name and size of every object, but for marks and second copies.
+    pub async fn objects(&self) -> io::Result<Vec<(String, u64)>> {
+        let all = self.store.list(None).map_ok(|object| (object.location.to_string(), object.size));
+        let mut all: Vec<_> = all.try_collect().await?;
+        all.retain(|(name, _)| !name.ends_with(RENEWED) && !name.ends_with(HELD));
+        Ok(all)
+    }
+
+    pub(crate) async fn remove_folder(&self, folder: &str) -> io::Result<()> {
+        let names = self.store.list(Some(&folder.into())).map_ok(|object| object.location).boxed();
+        Ok(self.store.delete_stream(names).map_ok(drop).try_collect().await?)
+    }
+
+    pub(super) async fn head(&self, name: &str) -> io::Result<Option<ObjectMeta>> {
+        unless_missing(self.store.head(&name.into()).await.map_err(io::Error::from))
+    }
+
+    /// Marks a blob as uploaded now, and returns its size.
+    pub(super) async fn renew(&self, hash: &BlobHash) -> io::Result<Option<u64>> {
+        let Some(found) = self.head(&name(hash)).await? else { return Ok(None) };
+        self.store.put(&(name(hash) + RENEWED).into(), PutPayload::new()).await?;
+        Ok(Some(found.size))
+    }
+
+    /// Has the server make a second copy of a source, once.
+    pub(super) async fn hold(&self, hash: &BlobHash) -> io::Result<()> {
+        let held = name(hash) + HELD;
+        if self.head(&held).await?.is_none() {
+            self.store.copy(&name(hash).into(), &held.into()).await?;
+        }
+        Ok(())
+    }
+
+    /// A blob's bytes and size. One that was deleted while a run holds it is copied back.
+    pub(super) async fn read_blob(
+        &self,
+        hash: &BlobHash,
+    ) -> io::Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>> {
+        match self.read(&name(hash)).await? {
+            None if self.restore(hash).await?.is_some() => self.read(&name(hash)).await,
+            found => Ok(found),
+        }
+    }
+
+    /// As [`read_blob`](Self::read_blob), for the part of a range that the blob has.
+    pub(super) async fn read_range(&self, hash: &BlobHash, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+        // A server refuses a range that begins at the end, so the size comes first.
+        let found = match self.head(&name(hash)).await? {
+            None => self.restore(hash).await?,
+            found => found,
+        };
+        let Some(range) = found.map(|found| range.start..range.end.min(found.size)) else { return Ok(None) };
+        if range.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        unless_missing(self.store.get_range(&name(hash).into(), range).await.map(Vec::from).map_err(io::Error::from))
+    }
+
+    /// Copies a deleted blob back, if a run holds it.
+    async fn restore(&self, hash: &BlobHash) -> io::Result<Option<ObjectMeta>> {
+        let held = name(hash) + HELD;
+        let Some(found) = self.head(&held).await? else { return Ok(None) };
+        tracing::warn!(blob = %hash, "restores a source that was deleted while a run needs it");
+        self.store.copy(&held.into(), &name(hash).into()).await?;
+        Ok(Some(found))
+    }
+
+    /// The objects of all blobs. Logs are not listed.
+    pub(super) fn list(&self) -> BoxStream<'static, io::Result<Listed>> {
+        let store = Arc::clone(&self.store);
+        let objects = futures_util::stream::once(async move {
+            let folders = store.list_with_delimiter(None).await?.common_prefixes;
+            let folders = futures_util::stream::iter(folders.into_iter().filter(|folder| folder.as_ref().len() == 2));
+            Ok::<_, object_store::Error>(folders.flat_map(move |folder| store.list(Some(&folder))))
+        });
+        let listed = |object: ObjectMeta| {
+            let name = object.location.filename()?.trim_end_matches(RENEWED).trim_end_matches(HELD);
+            Listed::of(name, object.size, modified_ms(&object))
+        };
+        objects.try_flatten().try_filter_map(move |object| ready(Ok(listed(object)))).err_into().boxed()
+    }
+
+    /// Removes a blob unless it was renewed after this moment.
+    pub(super) async fn remove(&self, blob: &StoredBlob, before_ms: u64) -> io::Result<()> {
+        let own = name(&blob.hash);
+        let names: Vec<_> = [own.clone() + RENEWED, own.clone() + HELD, own].into_iter().chain(blob.marks()).collect();
+        for name in names {
+            match self.head(&name).await? {
+                Some(found) if modified_ms(&found) > before_ms => break,
+                Some(_) => self.store.delete(&name.into()).await?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+fn modified_ms(object: &ObjectMeta) -> u64 {
+    u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0)
+}

@@ -1,0 +1,58 @@
+//! Lets `object_store` send its requests with our HTTP client.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt as _;
+
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
+};
+
+/// As in `object_store`'s own client.
+const CONNECT_MAX: Duration = Duration::from_secs(5);
+/// A whole download has no limit, because a layer may have gigabytes.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// Sending counts as silence. This is enough for the parts of an upload at 1 Mbit/s.
+const UPLOAD_MAX: Duration = Duration::from_mins(6);
+
+#[derive(Clone, Debug)]
+pub(super) struct Connector {
+    downloads: reqwest::Client,
+    uploads: reqwest::Client,
+}
+
+impl Connector {
+    pub(super) fn new(tls: bool) -> io::Result<Self> {
+        let client = |silence| {
+            let client = if tls { longshore_protocol::http::with_tls(&[])? } else { longshore_protocol::http::plain() };
+            client.connect_timeout(CONNECT_MAX).read_timeout(silence).build().map_err(io::Error::other)
+        };
+        Ok(Self { downloads: client(SILENCE_MAX)?, uploads: client(UPLOAD_MAX)? })
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+impl HttpService for Connector {
+    fn call<'a: 'call, 'call>(&'a self, request: HttpRequest) -> BoxFuture<'call, Result<HttpResponse, HttpError>> {
+        Box::pin(async move {
+            let client = if request.body().is_empty() { &self.downloads } else { &self.uploads };
+            let request = request.map(reqwest::Body::wrap).try_into().map_err(classified)?;
+            let response = http::Response::from(client.execute(request).await.map_err(classified)?);
+            Ok(response.map(|body| HttpResponseBody::new(body.map_err(classified))))
+        })
+    }
+}
+
+/// The kind decides whether `object_store` tries again. The URL may hold a token.
+fn classified(error: reqwest::Error) -> HttpError {
+    let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Interrupted };
+    HttpError::new(kind, error.without_url())
+}

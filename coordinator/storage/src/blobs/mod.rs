@@ -1,0 +1,228 @@
+//! Blobs: packed source directories and the layers of snapshots, named by the blake3 hash of their bytes, `ab/abcdef…`.
+//!
+//! They are in a directory, or in a [`Bucket`]. With a bucket, the directory holds uploads until their hash is checked,
+//! and what was stored there before is still found. The worker of `longshore run` reads the directory itself. Others use
+//! HTTP, and only the blobs of their [`tenants`].
+
+mod bucket;
+mod bucket_http;
+mod dir;
+mod incoming;
+mod listed;
+mod tenants;
+mod upload;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use longshore_protocol::BlobHash;
+use longshore_protocol::process::{blocking, wall_ms};
+use tokio::sync::RwLock;
+use tokio_util::io::ReaderStream;
+
+pub use self::bucket::Bucket;
+pub use self::dir::SHARED_BY;
+pub(crate) use self::dir::{HELD, OWNER, files, link_all, unless_missing};
+pub(crate) use self::incoming::Incoming;
+pub(crate) use self::listed::is_mark;
+pub use self::listed::{Listed, StoredBlob};
+
+/// Bytes read at a time. Each call hops to a thread that may wait for the disk, which costs more than a few
+/// bytes.
+const PIECE_BYTES: usize = 256 * 1024;
+
+/// Files that are listed in one hop to such a thread.
+const LISTED_AT_ONCE: usize = 1000;
+
+/// Why a blob cannot be stored or read.
+#[derive(Debug, thiserror::Error)]
+pub enum BlobError {
+    /// The content does not have the hash in the blob's name.
+    #[error("the uploaded content has the hash {found}, not {wanted}")]
+    Mismatch {
+        /// The hash in the name.
+        wanted: BlobHash,
+        /// The hash of the content.
+        found: BlobHash,
+    },
+    /// The blob is too large.
+    #[error("the blob is larger than {bytes_max} bytes")]
+    TooLarge {
+        /// The limit.
+        bytes_max: u64,
+    },
+    /// Layers must leave room for the journal, logs and sources.
+    #[error("the coordinator's disk has no room for more layers; add some, or use --blobs or the workers' --registry")]
+    NoRoom,
+    /// The client went away.
+    #[error("the upload was cut off: {0}")]
+    CutOff(String),
+    /// The disk or the bucket failed.
+    #[error("cannot use the blob store: {0}")]
+    Io(#[from] io::Error),
+}
+
+impl BlobError {
+    /// For a blob that must exist.
+    pub fn missing(hash: &BlobHash) -> Self {
+        Self::Io(io::Error::new(io::ErrorKind::NotFound, format!("the blob {hash} does not exist")))
+    }
+}
+
+/// What an upload is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BlobKind {
+    /// Nothing can rebuild it, so it may use the room that layers leave free.
+    Source,
+    /// Part of a snapshot. Readers check its hash, and a damaged one is pushed again (P23).
+    Layer,
+}
+
+/// The blob store.
+#[derive(Clone, Debug)]
+pub struct Blobs {
+    dir: PathBuf,
+    bucket: Option<Bucket>,
+    bytes_max: u64,
+    /// No blob is renewed between the look at its age and its removal.
+    removing: Arc<RwLock<()>>,
+}
+
+impl Blobs {
+    /// Creates the directory and removes abandoned uploads. A blob may have at most `bytes_max` bytes.
+    pub async fn open(dir: &Path, bucket: Option<Bucket>, bytes_max: u64) -> Result<Self, BlobError> {
+        let blobs = Self { bucket, bytes_max, ..Self::without_uploads(dir) };
+        blobs.remove_abandoned_uploads().await?;
+        if let Some(bucket) = &blobs.bucket {
+            bucket.check().await?;
+        }
+        Ok(blobs)
+    }
+
+    /// Removes what a process that was killed during an upload has left, once it is a day old.
+    pub async fn remove_abandoned_uploads(&self) -> Result<(), BlobError> {
+        let dir = self.dir.clone();
+        Ok(blocking(move || incoming::remove_abandoned(&dir)).await?)
+    }
+
+    /// Opens a directory to read and remove blobs.
+    pub fn without_uploads(dir: &Path) -> Self {
+        Self { dir: dir.to_owned(), bucket: None, bytes_max: 0, removing: Arc::default() }
+    }
+
+    /// A directory on the blobs' disk for files of one request.
+    pub fn scratch(&self) -> PathBuf {
+        self.dir.join(incoming::INCOMING)
+    }
+
+    /// The size of the largest blob.
+    pub fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
+    /// Makes a database the owner of the blobs if they have none. Returns whether it is. Another one does not know which
+    /// of them are in use.
+    pub async fn claim(&self, id: &str) -> Result<bool, BlobError> {
+        let owner = match &self.bucket {
+            Some(bucket) => bucket.read_whole(OWNER).await?,
+            None => unless_missing(tokio::fs::read(self.dir.join(OWNER)).await)?,
+        };
+        match (owner.filter(|owner| !owner.is_empty()), &self.bucket) {
+            (Some(owner), _) => return Ok(owner == id.as_bytes()),
+            (None, Some(bucket)) => bucket.write(OWNER, &mut id.as_bytes()).await?,
+            (None, None) => tokio::fs::write(self.dir.join(OWNER), id).await?,
+        }
+        Ok(true)
+    }
+
+    async fn in_dir<T: Send + 'static>(
+        &self,
+        hash: &BlobHash,
+        work: impl FnOnce(&Path, &BlobHash) -> T + Send + 'static,
+    ) -> T {
+        let (dir, hash) = (self.dir.clone(), hash.clone());
+        blocking(move || work(&dir, &hash)).await
+    }
+
+    /// Counts a blob as uploaded now (P27), and returns its size in bytes; `None` if it does not exist.
+    pub async fn renew(&self, hash: &BlobHash) -> Result<Option<u64>, BlobError> {
+        let _renewing = self.removing.read().await;
+        match &self.bucket {
+            // One that is only in the directory is uploaded again: other coordinators may not have it.
+            Some(bucket) => Ok(bucket.renew(hash).await?),
+            None => Ok(self.in_dir(hash, |dir, hash| dir::renew(dir, hash, wall_ms())).await?),
+        }
+    }
+
+    /// Protects a source from being deleted by hand.
+    pub async fn hold(&self, hash: &BlobHash) {
+        let Some(bucket) = &self.bucket else { return self.in_dir(hash, dir::hold).await };
+        if let Err(error) = bucket.hold(hash).await {
+            tracing::warn!(blob = %hash, %error, "cannot make a second copy of a source");
+        }
+    }
+
+    /// A blob's bytes and size; `None` if it does not exist.
+    pub async fn read(
+        &self,
+        hash: &BlobHash,
+    ) -> Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>, BlobError> {
+        match (self.in_dir(hash, dir::open).await?.map(tokio::fs::File::from_std), &self.bucket) {
+            (Some(file), _) => {
+                let bytes = file.metadata().await?.len();
+                Ok(Some((ReaderStream::with_capacity(file, PIECE_BYTES).boxed(), bytes)))
+            }
+            (None, Some(bucket)) => Ok(bucket.read_blob(hash).await?),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// So many bytes of a blob from an offset, and fewer only at its end; `None` if it does not exist.
+    pub async fn read_range(&self, hash: &BlobHash, offset: u64, bytes: usize) -> Result<Option<Vec<u8>>, BlobError> {
+        let range = offset..offset.saturating_add(bytes as u64);
+        let in_dir = range.clone();
+        match (self.in_dir(hash, move |dir, hash| dir::read_range(dir, hash, in_dir)).await?, &self.bucket) {
+            (None, Some(bucket)) => Ok(bucket.read_range(hash, range).await?),
+            (found, _) => Ok(found),
+        }
+    }
+
+    /// Removes a blob whose bytes no longer have its hash, so that the next upload replaces it.
+    pub async fn verify(&self, hash: &BlobHash) -> Result<(), BlobError> {
+        let Some((mut pieces, bytes)) = self.read(hash).await? else { return Ok(()) };
+        let mut hasher = blake3::Hasher::new();
+        while let Some(piece) = pieces.next().await {
+            hasher.update(&piece?);
+        }
+        if BlobHash::finish(&hasher) != *hash {
+            tracing::warn!(blob = %hash, "removes a damaged blob");
+            self.remove(&StoredBlob { hash: hash.clone(), bytes, tenants: Vec::new() }, u64::MAX).await?;
+        }
+        Ok(())
+    }
+
+    /// The files of all blobs, in any order.
+    pub fn list(&self) -> BoxStream<'static, Result<Listed, BlobError>> {
+        let pages = stream::unfold(dir::list(self.dir.clone()), async |mut files| {
+            let (page, files) =
+                blocking(move || (files.by_ref().take(LISTED_AT_ONCE).collect::<Vec<_>>(), files)).await;
+            (!page.is_empty()).then(|| (stream::iter(page), files))
+        });
+        let in_bucket = stream::iter(self.bucket.as_ref().map(Bucket::list)).flatten();
+        pages.flatten().chain(in_bucket).err_into().boxed()
+    }
+
+    /// Removes a blob, unless it was uploaded or renewed after this moment (ms since the Unix epoch).
+    pub async fn remove(&self, blob: &StoredBlob, before_ms: u64) -> Result<(), BlobError> {
+        let _removing = self.removing.write().await;
+        if let Some(bucket) = &self.bucket {
+            bucket.remove(blob, before_ms).await?;
+        }
+        let (dir, blob) = (self.dir.clone(), blob.clone());
+        Ok(blocking(move || dir::remove(&dir, &blob, before_ms)).await?)
+    }
+}

@@ -1,0 +1,160 @@
+//! The index of a machine's runs, which commands, page and cleanup read.
+//!
+//! The stores are the truth. `index.json` repeats the summaries of those that nobody writes, since opening one takes a
+//! millisecond. Any reader may replace it, and a missing or damaged one is made again.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use crate::store::sqlite::SqliteStore;
+use longshore_core::view::RunSummary;
+use longshore_protocol::RunId;
+use longshore_protocol::process::blocking;
+use serde::{Deserialize, Serialize};
+
+use super::{History, runs_in};
+use crate::store::runs::{Cursor, RunFilter};
+use crate::store::{Store as _, StoreError, to_json};
+
+/// Some runs of the machine.
+#[derive(Debug, Default)]
+pub struct Listing {
+    /// Newest first.
+    pub runs: Vec<RunSummary>,
+    /// Runs of `longshore run` whose stores cannot be read.
+    pub unreadable: Vec<RunId>,
+    /// Whether every store could be read.
+    pub is_complete: bool,
+}
+
+/// What this process knows of the stores.
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    /// `None` until the file is read.
+    rows: Option<BTreeMap<RunId, Row>>,
+    /// The stores about which it has warned. The page lists runs every few seconds.
+    warned: BTreeSet<PathBuf>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Row {
+    /// `None`: a process may write the store, so it is read each time.
+    version: Option<Version>,
+    /// `None`: its process ended before it saved the run.
+    summary: Option<RunSummary>,
+}
+
+/// Changes with every write to a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Version {
+    bytes: u64,
+    modified: (i64, i64),
+    wal_bytes: u64,
+}
+
+impl History {
+    /// At most `limit` runs. A store that cannot be read does not hide the others.
+    pub async fn list(&self, filter: &RunFilter, limit: u32) -> Result<Listing, StoreError> {
+        let mut index = self.index.lock().await;
+        let unreadable = self.refresh(&mut index).await?;
+        let of_run = index.rows.iter().flatten().filter_map(|(_, row)| row.summary.as_ref());
+        let mut runs: Vec<RunSummary> = of_run.filter(|run| filter.matches(run)).cloned().collect();
+        let mut is_complete = unreadable.is_empty();
+        match list_store(&self.up_store(), filter, limit).await {
+            Ok(of_up) => runs.extend(of_up),
+            Err(StoreError::Missing(_)) => {}
+            Err(error) => {
+                index.warn(self.up_store(), &error);
+                is_complete = false;
+            }
+        }
+        runs.sort_unstable_by_key(|run| Reverse(Cursor::at(run)));
+        runs.truncate(limit as usize);
+        for run in &mut runs {
+            self.mark_interrupted(run);
+        }
+        Ok(Listing { runs, unreadable, is_complete })
+    }
+
+    /// Reads the stores that have changed. Returns the runs of those that cannot be read.
+    async fn refresh(&self, index: &mut Index) -> io::Result<Vec<RunId>> {
+        let (history, known) = (self.clone(), index.rows.take());
+        let look = move || Ok::<_, io::Error>((history.versions()?, known.unwrap_or_else(|| history.load_index())));
+        let (versions, mut known) = blocking(look).await?;
+        let (mut rows, mut unreadable, mut has_changed) = (BTreeMap::new(), Vec::new(), false);
+        for (run, version) in versions {
+            if let Some(row) = known.remove(&run).filter(|row| version.is_some() && row.version == version) {
+                rows.insert(run, row);
+                continue;
+            }
+            match list_store(&self.run_store(run), &RunFilter::default(), 1).await {
+                Ok(mut runs) => {
+                    rows.insert(run, Row { version, summary: runs.pop() });
+                    has_changed |= version.is_some();
+                }
+                Err(StoreError::Missing(_)) => {}
+                Err(error) => {
+                    // A process that starts has not made its tables yet.
+                    if !self.is_attended(run) {
+                        index.warn(self.run_store(run), &error);
+                    }
+                    unreadable.push(run);
+                }
+            }
+        }
+        if has_changed || !known.is_empty() {
+            let (history, json) = (self.clone(), to_json(&rows));
+            if let Err(error) = blocking(move || history.save_index(&json)).await {
+                tracing::debug!(%error, "cannot save the index of runs");
+            }
+        }
+        index.rows = Some(rows);
+        Ok(unreadable)
+    }
+
+    /// Each run of `longshore run`, and the version of its store unless it has a lock.
+    fn versions(&self) -> io::Result<Vec<(RunId, Option<Version>)>> {
+        let runs = self.runs_with_store()?;
+        let locked: BTreeSet<RunId> = runs_in(&self.locks_dir(), "")?.collect();
+        let version = |run| {
+            let file = self.run_store(run);
+            let store = file.metadata().ok().filter(|_| !locked.contains(&run))?;
+            let wal_bytes = file.with_extension("db-wal").metadata().map_or(0, |wal| wal.len());
+            Some(Version { bytes: store.len(), modified: (store.mtime(), store.mtime_nsec()), wal_bytes })
+        };
+        Ok(runs.into_iter().map(|run| (run, version(run))).collect())
+    }
+
+    fn index_file(&self) -> PathBuf {
+        self.root.join("index.json")
+    }
+
+    fn load_index(&self) -> BTreeMap<RunId, Row> {
+        std::fs::read(self.index_file()).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
+    }
+
+    fn save_index(&self, json: &str) -> io::Result<()> {
+        let mut draft = tempfile::Builder::new().prefix(".index-").tempfile_in(&self.root)?;
+        draft.write_all(json.as_bytes())?;
+        draft.persist(self.index_file()).map(drop).map_err(|error| error.error)
+    }
+}
+
+impl Index {
+    fn warn(&mut self, store: PathBuf, error: &StoreError) {
+        if !self.warned.contains(&store) {
+            tracing::warn!(store = %store.display(), %error, "cannot read the store of a run");
+            self.warned.insert(store);
+        }
+    }
+}
+
+async fn list_store(file: &Path, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
+    let store = SqliteStore::open_to_read(file)?;
+    let runs = store.list_runs(filter, limit).await;
+    store.close().await;
+    runs
+}

@@ -1,0 +1,221 @@
+//! Chunks: sealed lines of a log in files that do not change any more, with an index in the store.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::output::{Offsets, Segment};
+use longshore_protocol::process::blocking;
+use longshore_protocol::{Attempt, ExecutionId, RunId};
+use longshore_wire::logs::packed::{Chunk, UnreadableLog, count, unpack};
+use tokio::io::AsyncWriteExt;
+use tokio::sync::Semaphore;
+
+use crate::blobs::{Bucket, Incoming, unless_missing};
+use crate::store::batch::ChunkRow;
+use crate::store::{Store, StoreError};
+
+/// About the size of a chunk before it is compressed. It unpacks in a few milliseconds, and a log of 1 GiB has a
+/// thousand.
+pub const CHUNK_BYTES: u64 = 1024 * 1024;
+
+/// Logs sealed at once. Each holds its open end in memory, and one of the store's connections while it reads. Hundreds
+/// of logs of a fleet may be due at the same time.
+const SEALS_MAX: usize = 2;
+
+/// The folder of all chunks.
+const LOGS: &str = "logs";
+
+/// An order to seal saved lines of one log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SealOrder {
+    /// The attempt whose log it is.
+    pub claim: AttemptId,
+    /// The first line that is in no chunk.
+    pub first_line: u64,
+    /// The line after the last saved one.
+    pub end_line: u64,
+    /// Offsets before the first line.
+    pub before: Offsets,
+}
+
+/// What a chunk took out of the open end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sealed {
+    /// Offsets after its last line.
+    pub after: Offsets,
+    /// Size of its output, by [its weight](Segment::weight).
+    pub raw_bytes: u64,
+}
+
+/// Why a chunk cannot be sealed or opened.
+#[derive(Debug, thiserror::Error)]
+pub enum ChunkError {
+    /// The store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The disk failed. Another try may succeed.
+    #[error("cannot read or write the chunk {file}: {error}")]
+    Io {
+        /// The chunk's file.
+        file: PathBuf,
+        /// The system's error.
+        error: std::io::Error,
+    },
+    /// The file is gone or damaged. Another try would not help.
+    #[error("the chunk {file} is lost: {why}")]
+    Lost {
+        /// The chunk's file.
+        file: PathBuf,
+        /// What is wrong with it.
+        why: String,
+    },
+}
+
+/// The files of the chunks: `logs/RUN/EXECUTION-ATTEMPT-LINE.zst` in the blob directory or the bucket.
+#[derive(Clone, Debug)]
+pub struct ChunkFiles {
+    blob_dir: PathBuf,
+    bucket: Option<Bucket>,
+    seals: Arc<Semaphore>,
+}
+
+impl ChunkFiles {
+    /// The chunks in a blob directory.
+    pub fn in_blobs(dir: &Path) -> Self {
+        Self { blob_dir: dir.to_owned(), bucket: None, seals: Arc::new(Semaphore::new(SEALS_MAX)) }
+    }
+
+    /// Writes new chunks to a bucket, if there is one. Those in the directory are still found.
+    #[must_use]
+    pub fn with_bucket(self, bucket: Option<Bucket>) -> Self {
+        Self { bucket, ..self }
+    }
+
+    /// Removes the chunks of a run that was deleted.
+    pub async fn remove(&self, run: RunId) -> std::io::Result<()> {
+        if let Some(bucket) = &self.bucket {
+            bucket.remove_folder(&format!("{LOGS}/{run}")).await?;
+        }
+        let dir = self.blob_dir.join(LOGS).join(run.to_string());
+        blocking(move || unless_missing(std::fs::remove_dir_all(dir))).await.map(drop)
+    }
+
+    /// Seals as many whole chunks as there are; the rest stays open. Chunks count once their rows are saved. After a
+    /// crash in between, sealing again writes the same files.
+    pub async fn seal(&self, store: &dyn Store, order: &SealOrder) -> Result<Vec<(ChunkRow, Sealed)>, ChunkError> {
+        // Nobody closes the semaphore. Without a permit there would only be one more seal at once.
+        let _permit = self.seals.acquire().await.ok();
+        let rows = store.open_rows(&order.claim, order.first_line, order.end_line).await?;
+        let mut chunks = Vec::new();
+        let (mut rows_of_chunk, mut lines, mut raw_bytes) = (Chunk::default(), 0, 0);
+        let mut first_line = order.first_line;
+        let (mut before, mut after) = (order.before, order.before);
+        for row in rows {
+            for run in unpack(&row)? {
+                lines += run.count();
+                raw_bytes += run.weight() as u64;
+                *after.of_mut(run.stream) = run.end();
+            }
+            rows_of_chunk.push(&row)?;
+            if raw_bytes >= CHUNK_BYTES {
+                let name = name(order.claim.run, order.claim.execution, order.claim.attempt, first_line);
+                let bytes = self.write(&name, std::mem::take(&mut rows_of_chunk).finish()?).await?;
+                let chunk = ChunkRow { claim: order.claim.clone(), first_line, lines, before, bytes };
+                chunks.push((chunk, Sealed { after, raw_bytes }));
+                first_line += lines;
+                (lines, raw_bytes) = (0, 0);
+                before = after;
+            }
+        }
+        Ok(chunks)
+    }
+
+    /// Writes a file and returns its size once it is on disk, with its name. It gets its name when it is complete,
+    /// because a leader that was deposed and does not know it yet may write it again.
+    async fn write(&self, name: &str, packed: Vec<u8>) -> Result<u64, ChunkError> {
+        let written = async {
+            if let Some(bucket) = &self.bucket {
+                return bucket.write(name, &mut packed.as_slice()).await;
+            }
+            let (incoming, mut open) = Incoming::create(&self.blob_dir).await?;
+            open.write_all(&packed).await?;
+            incoming.place(open, &self.blob_dir.join(name)).await
+        };
+        written.await.map_err(|error| ChunkError::Io { file: self.shown(name), error })?;
+        Ok(packed.len() as u64)
+    }
+
+    /// A chunk's place, for messages.
+    fn shown(&self, name: &str) -> PathBuf {
+        self.bucket.as_ref().map_or(self.blob_dir.as_path(), |bucket| Path::new(bucket.url())).join(name)
+    }
+
+    /// The output of a chunk.
+    pub async fn open(
+        &self,
+        run: RunId,
+        execution: ExecutionId,
+        attempt: Attempt,
+        first_line: u64,
+    ) -> Result<Vec<Segment>, ChunkError> {
+        self.read(run, execution, attempt, first_line, |packed| Ok(unpack(&packed)?)).await
+    }
+
+    /// The bytes of a chunk as they are stored, checked to hold `lines` lines.
+    pub async fn packed(
+        &self,
+        run: RunId,
+        execution: ExecutionId,
+        attempt: Attempt,
+        first_line: u64,
+        lines: u64,
+    ) -> Result<Vec<u8>, ChunkError> {
+        // The client must be able to unpack it. Damage is found here, so that the log can show a gap in its place.
+        let check = move |packed: Vec<u8>| match count(&packed)? {
+            found if found == lines => Ok(packed),
+            found => Err(StoreError::Unreadable { what: "a log", why: format!("{found} lines, not {lines}") }),
+        };
+        self.read(run, execution, attempt, first_line, check).await
+    }
+
+    async fn read<T: Send + 'static>(
+        &self,
+        run: RunId,
+        execution: ExecutionId,
+        attempt: Attempt,
+        first_line: u64,
+        decode: impl FnOnce(Vec<u8>) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, ChunkError> {
+        let name = name(run, execution, attempt, first_line);
+        let (file, dir, has_bucket) = (self.shown(&name), self.blob_dir.clone(), self.bucket.is_some());
+        let downloaded = match &self.bucket {
+            Some(bucket) => bucket.read_whole(&name).await.transpose(),
+            None => None,
+        };
+        let read = move || {
+            let packed = match downloaded.unwrap_or_else(|| std::fs::read(dir.join(name))) {
+                Ok(packed) => packed,
+                // If the whole directory is missing, a network share is probably not mounted.
+                Err(error) if error.kind() == ErrorKind::NotFound && (has_bucket || dir.join(LOGS).is_dir()) => {
+                    return Err(ChunkError::Lost { file, why: error.to_string() });
+                }
+                Err(error) => return Err(ChunkError::Io { file, error }),
+            };
+            decode(packed).map_err(|error| ChunkError::Lost { file, why: error.to_string() })
+        };
+        // Unpacking takes milliseconds of processor time, so it runs on a thread that no other task waits for.
+        blocking(read).await
+    }
+}
+
+fn name(run: RunId, execution: ExecutionId, attempt: Attempt, first_line: u64) -> String {
+    format!("{LOGS}/{run}/{}-{attempt}-{first_line}.zst", execution.to_hex())
+}
+
+impl From<UnreadableLog> for ChunkError {
+    fn from(error: UnreadableLog) -> Self {
+        StoreError::from(error).into()
+    }
+}

@@ -1,0 +1,282 @@
+//! The logs that may still grow, as the writer knows them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_core::journal::LogGap;
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::output::{Ending, Offsets, Segment, Stream};
+use longshore_protocol::{Attempt, ExecutionId, RunId};
+use longshore_wire::logs::packed::pack;
+
+use super::chunks::{CHUNK_BYTES, SealOrder, Sealed};
+use crate::store::batch::{Batch, ChunkRow, LogEnd, LogRow, RowContent};
+use crate::store::recover::OpenLog;
+
+/// About the largest row: readers load a page of rows at once, and a chunk ends between two rows.
+const ROW_BYTES: usize = 256 * 1024;
+
+/// What is kept of a last line: enough to tell errors apart.
+const LAST_LINE_BYTES: usize = 200;
+
+type Key = (RunId, ExecutionId, Attempt);
+
+fn key(claim: &AttemptId) -> Key {
+    (claim.run, claim.execution, claim.attempt)
+}
+
+fn claim((run, execution, attempt): Key) -> AttemptId {
+    AttemptId { run, execution, attempt }
+}
+
+/// The logs that may still grow, and those that are not sealed yet.
+#[derive(Debug, Default)]
+pub struct OpenLogs {
+    open: BTreeMap<Key, OpenEnd>,
+    /// Closed logs whose open end is still long enough for a chunk.
+    closed: BTreeMap<Key, OpenEnd>,
+    /// Logs with lines that are in no batch yet.
+    unwritten: BTreeSet<Key>,
+    /// Logs long enough for a chunk, until [`OpenLogs::to_seal`] orders it.
+    due: BTreeSet<Key>,
+}
+
+/// The end of one log.
+#[derive(Debug, Default)]
+struct OpenEnd {
+    /// INVARIANT: without gaps from 0, and never less than the store has.
+    stored: Offsets,
+    lines: u64,
+    /// Output that is in no batch yet.
+    unwritten: Vec<Segment>,
+    unwritten_lines: u64,
+    /// Lines in chunks. The open end begins after them.
+    sealed_lines: u64,
+    /// Offsets at the beginning of the open end.
+    sealed: Offsets,
+    /// Size of the open end's rows.
+    open_bytes: u64,
+    /// Whether a task is sealing it.
+    sealing: bool,
+    /// The beginning of the line that has not ended, for each stream. INVARIANT: it begins at the stream's `stored`.
+    partial: Vec<Segment>,
+    /// The last line that is not blank, of stderr once that has one. A new term starts without it.
+    last_line: Option<(Stream, Vec<u8>)>,
+}
+
+/// The result of adding output to a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Added {
+    /// What the log has now, without gaps from 0.
+    pub stored: Offsets,
+    /// How many bytes of each stream were new.
+    pub new: Offsets,
+    /// Whether output before one of the runs is missing (P14).
+    pub gap: bool,
+    /// Whether it ended a line whose beginning was shown.
+    pub ended_partial: bool,
+}
+
+impl OpenLogs {
+    /// Continues the logs that were open when the last term ended.
+    pub fn recovered(logs: Vec<OpenLog>) -> Self {
+        let ends = logs.into_iter().map(|log| {
+            let end = OpenEnd {
+                stored: log.stored,
+                lines: log.lines,
+                sealed_lines: log.open_from - 1,
+                sealed: log.open_before,
+                open_bytes: log.open_bytes,
+                ..OpenEnd::default()
+            };
+            (key(&log.claim), end)
+        });
+        Self { open: ends.collect(), ..Self::default() }
+    }
+
+    /// Begins the log of an attempt that was dispatched.
+    pub fn begin(&mut self, claim: &AttemptId) {
+        self.open.entry(key(claim)).or_default();
+    }
+
+    /// How much of a log is stored; `None` if it cannot grow.
+    pub fn stored(&self, claim: &AttemptId) -> Option<Offsets> {
+        self.open.get(&key(claim)).map(|end| end.stored)
+    }
+
+    /// Adds output that continues the log. Cuts what the log has already, and skips what comes too early (P14). `None`
+    /// if the log cannot grow. The caller has checked who sent it (P12).
+    pub fn add(&mut self, claim: &AttemptId, runs: Vec<Segment>) -> Option<Added> {
+        let end = self.open.get_mut(&key(claim))?;
+        let before = end.stored;
+        let (mut gap, mut ended_partial) = (false, false);
+        for run in runs {
+            let stored = end.stored.of(run.stream);
+            if run.offset > stored {
+                gap = true;
+                continue;
+            }
+            if let Some(run) = run.behind(stored) {
+                let partials = end.partial.len();
+                end.partial.retain(|partial| partial.stream != run.stream);
+                ended_partial |= end.partial.len() < partials;
+                end.add(run);
+            }
+        }
+        if !end.unwritten.is_empty() {
+            self.unwritten.insert(key(claim));
+        }
+        let new = Offsets { stdout: end.stored.stdout - before.stdout, stderr: end.stored.stderr - before.stderr };
+        Some(Added { stored: end.stored, new, gap, ended_partial })
+    }
+
+    /// Keeps the beginning of lines that have not ended, to be shown. `false` if output before one of them is missing
+    /// (P14).
+    pub fn set_partial(&mut self, claim: &AttemptId, partial: Vec<Segment>) -> bool {
+        let Some(end) = self.open.get_mut(&key(claim)) else { return true };
+        let mut complete = true;
+        for run in partial {
+            let stored = end.stored.of(run.stream);
+            complete &= run.offset <= stored;
+            if run.offset == stored {
+                end.partial.retain(|partial| partial.stream != run.stream);
+                end.partial.push(run);
+            }
+        }
+        complete
+    }
+
+    /// The beginning of a log's lines that have not ended.
+    pub fn partial(&self, claim: &AttemptId) -> &[Segment] {
+        self.open.get(&key(claim)).map_or(&[], |end| &end.partial)
+    }
+
+    /// The last line of an open log that is not blank: of stderr if that has one.
+    pub fn last_line(&self, claim: &AttemptId) -> Option<String> {
+        let (_, line) = self.open.get(&key(claim))?.last_line.as_ref()?;
+        Some(String::from_utf8_lossy(line).into_owned())
+    }
+
+    /// Closes a log: it will not grow any more. A gap becomes its last row (P14).
+    pub fn close(&mut self, claim: &AttemptId, gap: LogGap, change: &mut u64, batch: &mut Batch) {
+        let Some(mut end) = self.open.remove(&key(claim)) else { return };
+        self.unwritten.remove(&key(claim));
+        if gap == LogGap::EndUnknown {
+            // The rest of these lines will never come. People have seen their beginning, so it is stored.
+            for partial in std::mem::take(&mut end.partial) {
+                end.add(Segment { ending: Ending::Eof, ..partial });
+            }
+        }
+        end.write(key(claim), change, batch);
+        if gap != LogGap::None {
+            *change += 1;
+            let content = RowContent::Gap(gap);
+            batch.log_rows.push(LogRow { change: *change, claim: claim.clone(), first_line: end.lines + 1, content });
+        }
+        batch.log_ends.push(end.log_end(key(claim), true));
+        if end.open_bytes >= CHUNK_BYTES {
+            self.due.extend((!end.sealing).then(|| key(claim)));
+            self.closed.insert(key(claim), end);
+        }
+    }
+
+    /// Puts the lines that were added into the batch.
+    pub fn write(&mut self, change: &mut u64, batch: &mut Batch) {
+        for key in std::mem::take(&mut self.unwritten) {
+            if let Some(end) = self.open.get_mut(&key) {
+                end.write(key, change, batch);
+                batch.log_ends.push(end.log_end(key, false));
+                if end.open_bytes >= CHUNK_BYTES && !end.sealing {
+                    self.due.insert(key);
+                }
+            }
+        }
+    }
+
+    /// Orders to seal the logs whose open end is long enough for a chunk, one order at a time for each. Call this after
+    /// the batch is saved: sealing reads the rows.
+    pub fn to_seal(&mut self) -> Vec<SealOrder> {
+        let mut orders = Vec::new();
+        for due in std::mem::take(&mut self.due) {
+            if let Some(end) = self.open.get_mut(&due).or(self.closed.get_mut(&due)) {
+                end.sealing = true;
+                let (first_line, end_line) = (end.sealed_lines + 1, end.lines + 1);
+                orders.push(SealOrder { claim: claim(due), first_line, end_line, before: end.sealed });
+            }
+        }
+        orders
+    }
+
+    /// Notes that sealing ended with these chunks on disk. The caller puts them into the batch.
+    pub fn sealed(&mut self, claim: &AttemptId, chunks: &[(ChunkRow, Sealed)]) {
+        let key = key(claim);
+        let Some(end) = self.open.get_mut(&key).or(self.closed.get_mut(&key)) else { return };
+        end.sealing = false;
+        for (chunk, sealed) in chunks {
+            end.sealed_lines = chunk.first_line + chunk.lines - 1;
+            end.sealed = sealed.after;
+            end.open_bytes = end.open_bytes.saturating_sub(sealed.raw_bytes);
+        }
+        // After a failure there are no chunks. Then the next line orders it again, which avoids a tight loop.
+        if !chunks.is_empty() && end.open_bytes >= CHUNK_BYTES {
+            self.due.insert(key);
+        } else {
+            self.closed.remove(&key);
+        }
+    }
+
+    /// Forgets a run that is done. Only logs of attempts that nobody claimed can still be open.
+    pub fn forget_run(&mut self, run: RunId) {
+        let first = (run, ExecutionId(uuid::Uuid::nil()), Attempt(0));
+        let keys: Vec<Key> = self.open.range(first..).map(|(key, _)| *key).take_while(|key| key.0 == run).collect();
+        for key in keys {
+            self.open.remove(&key);
+        }
+    }
+}
+
+impl OpenEnd {
+    /// Adds a run that begins where its stream ends.
+    fn add(&mut self, run: Segment) {
+        *self.stored.of_mut(run.stream) = run.end();
+        self.lines += run.count();
+        self.unwritten_lines += run.count();
+        let text = run.bytes.trim_ascii_end();
+        if !text.is_empty() && (run.stream == Stream::Stderr || !matches!(self.last_line, Some((Stream::Stderr, _)))) {
+            let line = &text[memchr::memrchr2(b'\n', b'\r', text).map_or(0, |end| end + 1)..];
+            self.last_line = Some((run.stream, line[..line.len().min(LAST_LINE_BYTES)].to_vec()));
+        }
+        self.unwritten.push(run);
+    }
+
+    /// Puts the unwritten output into the batch, in rows of about [`ROW_BYTES`].
+    fn write(&mut self, of: Key, change: &mut u64, batch: &mut Batch) {
+        let mut first_line = self.lines + 1 - std::mem::take(&mut self.unwritten_lines);
+        let mut row = Vec::new();
+        let mut row_bytes = 0;
+        for run in std::mem::take(&mut self.unwritten) {
+            row_bytes += run.weight();
+            row.push(run);
+            if row_bytes >= ROW_BYTES {
+                self.write_row(of, &mut first_line, &row, change, batch);
+                row.clear();
+                row_bytes = 0;
+            }
+        }
+        if !row.is_empty() {
+            self.write_row(of, &mut first_line, &row, change, batch);
+        }
+    }
+
+    fn write_row(&mut self, of: Key, first_line: &mut u64, row: &[Segment], change: &mut u64, batch: &mut Batch) {
+        *change += 1;
+        let lines = row.iter().map(Segment::count).sum();
+        self.open_bytes += row.iter().map(|run| run.weight() as u64).sum::<u64>();
+        let content = RowContent::Lines { lines, data: pack(row) };
+        batch.log_rows.push(LogRow { change: *change, claim: claim(of), first_line: *first_line, content });
+        *first_line += lines;
+    }
+
+    fn log_end(&self, of: Key, closed: bool) -> LogEnd {
+        LogEnd { claim: claim(of), stored: self.stored, lines: self.lines, closed }
+    }
+}

@@ -1,0 +1,166 @@
+//! Reads logs in the order in which their lines were stored, which is one order for all logs of a run.
+
+mod counted;
+mod lines;
+mod parts;
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use longshore_protocol::{Attempt, ExecutionId, StepName};
+
+use self::counted::CountedRuns;
+use super::chunks::{ChunkError, ChunkFiles};
+use crate::store::log_rows::Selection;
+use crate::store::{Store, StoreError};
+
+/// Rows of a page. With up to 256 KiB each, a reader holds a few MiB.
+const PAGE_ROWS: u32 = 16;
+
+/// Rows read at a time to find the last lines, without their bytes.
+const TAIL_ROWS: u32 = 256;
+
+/// Unpacked chunks that a reader keeps, because several logs of a run alternate. Others are unpacked again, which takes
+/// a few milliseconds.
+const CHUNKS_CACHED: usize = 8;
+
+/// A position in the order of storing: the id of an SSE event. The client has everything up to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    /// The change number of the row.
+    pub change: u64,
+    /// How many of the row's lines the client has. A gap counts as one.
+    pub lines: u64,
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.change, self.lines)
+    }
+}
+
+impl FromStr for Position {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parts = text.split_once('-').and_then(|(change, lines)| Some((change.parse().ok()?, lines.parse().ok()?)));
+        parts
+            .map(|(change, lines)| Self { change, lines })
+            .ok_or_else(|| format!("{text:?} is not a position in a log"))
+    }
+}
+
+/// Reads the selected logs, [line by line](Self::next_lines) or [in parts](Self::next_parts).
+#[derive(Debug)]
+pub struct LogReader {
+    store: Arc<dyn Store>,
+    files: ChunkFiles,
+    selection: Selection,
+    position: Position,
+    chunks: VecDeque<(ChunkKey, Arc<CountedRuns>)>,
+    index: Option<ChunkIndex>,
+}
+
+/// The log of a chunk, and the number of its first line.
+type ChunkKey = (ExecutionId, Attempt, u64);
+
+/// Where the chunks of one log begin.
+#[derive(Debug)]
+struct ChunkIndex {
+    log: (ExecutionId, Attempt),
+    /// First line and number of lines of each chunk.
+    chunks: Vec<(u64, u64)>,
+}
+
+impl LogReader {
+    /// Reads from the beginning.
+    pub fn new(store: Arc<dyn Store>, files: ChunkFiles, selection: Selection) -> Self {
+        Self { store, files, selection, position: Position::default(), chunks: VecDeque::new(), index: None }
+    }
+
+    /// How far it has read.
+    pub fn position(&self) -> Position {
+        self.position
+    }
+
+    /// Continues after a position.
+    #[must_use]
+    pub fn after(mut self, position: Position) -> Self {
+        self.seek(position);
+        self
+    }
+
+    /// The same in place.
+    pub fn seek(&mut self, position: Position) {
+        self.position = position;
+    }
+
+    /// Reads one log from a line on, counted from 1. If the log is shorter, it reads what comes next.
+    pub async fn from_line(mut self, execution: ExecutionId, attempt: Attempt, n: u64) -> Result<Self, StoreError> {
+        if let Some(row) = self.store.row_of_line(execution, attempt, n).await? {
+            let lines = (n - row.first_line).min(row.lines.max(1));
+            self.position = Position { change: row.change, lines };
+        }
+        Ok(self)
+    }
+
+    /// Reads the last `lines` lines that exist now, and what comes next.
+    pub async fn tail(mut self, lines: u64) -> Result<Self, StoreError> {
+        let mut found = 0;
+        let mut before = i64::MAX as u64;
+        // Rows that are added meanwhile are newer, so they are read as what comes next.
+        loop {
+            let rows = self.store.rows_before(&self.selection, before, TAIL_ROWS).await?;
+            for row in &rows {
+                if found >= lines {
+                    self.position = Position { change: row.change, lines: row.lines.max(1) };
+                    return Ok(self);
+                }
+                found += row.lines;
+                if found > lines {
+                    self.position = Position { change: row.change, lines: found - lines };
+                    return Ok(self);
+                }
+            }
+            match rows.last() {
+                Some(last) if rows.len() == TAIL_ROWS as usize => before = last.change,
+                _ => return Ok(self),
+            }
+        }
+    }
+
+    /// The output of the chunk that begins with this line. A lost chunk has no lines: reading it again would not help.
+    async fn chunk(
+        &mut self,
+        execution: ExecutionId,
+        attempt: Attempt,
+        first_line: u64,
+    ) -> Result<Arc<CountedRuns>, ChunkError> {
+        let key = (execution, attempt, first_line);
+        if let Some((_, runs)) = self.chunks.iter().find(|(kept, _)| *kept == key) {
+            return Ok(Arc::clone(runs));
+        }
+        let runs = match self.files.open(self.selection.run, execution, attempt, first_line).await {
+            Err(error @ ChunkError::Lost { .. }) => {
+                log_lost_chunk(&error);
+                Vec::new()
+            }
+            opened => opened?,
+        };
+        let runs = Arc::new(CountedRuns::new(runs));
+        if self.chunks.len() == CHUNKS_CACHED {
+            self.chunks.pop_front();
+        }
+        self.chunks.push_back((key, Arc::clone(&runs)));
+        Ok(runs)
+    }
+}
+
+fn log_lost_chunk(error: &ChunkError) {
+    tracing::error!(%error, "lines of a log are lost");
+}
+
+/// The log that a row belongs to, as readers name it.
+type LogName<'a> = (&'a StepName, Attempt);

@@ -1,0 +1,208 @@
+//! The only way to write: everything that follows from a batch of inputs, in one transaction (P3).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_core::journal::{CacheKey, CacheRecord, Entry, JobQueue, LogGap, Millis};
+use longshore_core::view::{RowView, RunSummary, StepView};
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::output::Offsets;
+use longshore_protocol::secret::Sealed;
+use longshore_protocol::topology::Address;
+use longshore_protocol::{RunId, StepName};
+use serde::{Deserialize, Serialize};
+
+use super::documents::DocumentChanges;
+use super::row_journal::RowJournal;
+
+/// What one transaction writes. The writer assigns all numbers (`seq`, `change`, `id`). A `change` numbers the changes
+/// of runs, steps and logs in one order, so that clients can resume after it.
+#[derive(Debug, Default)]
+pub struct Batch {
+    /// Journal entries, in order.
+    pub entries: Vec<EntryRow>,
+    /// The numbers of entries that leave the journal, because their rows are closed (P32). Some may be among those above.
+    pub archived: BTreeSet<u64>,
+    /// Runs that changed.
+    pub runs: Vec<RunRow>,
+    /// Steps that changed.
+    pub steps: Vec<StepRow>,
+    /// Steps of rows that changed. None comes twice.
+    pub results: Vec<ResultRow>,
+    /// Messages to publish.
+    pub outbox: Vec<OutboxRow>,
+    /// Messages that were confirmed or returned, and leave the outbox.
+    pub outbox_done: Vec<i64>,
+    /// Logs of new attempts.
+    pub logs: Vec<NewLog>,
+    /// Lines and gaps of logs.
+    pub log_rows: Vec<LogRow>,
+    /// The new ends of logs that grew or were closed. The last one of each log counts.
+    pub log_ends: Vec<LogEnd>,
+    /// Chunks whose file is on disk.
+    pub chunks: Vec<ChunkRow>,
+    /// Cache records that are new or changed.
+    pub cache: BTreeMap<CacheKey, CacheRecord>,
+    /// Runs that are pinned (`true`) or no longer.
+    pub pins: BTreeMap<RunId, bool>,
+    /// Secrets by tenant and name; `None` removes one.
+    pub secrets: BTreeMap<(String, String), Option<SecretRow>>,
+    /// Documents that are new, changed or removed.
+    pub documents: DocumentChanges,
+    /// Deletes documents that have expired at this time, or many of them, before those above are written.
+    pub expire_documents: Option<Millis>,
+    /// Runs that are deleted, after all of the above: journal entries, views, results, logs, and the cache records of those
+    /// logs. A very large one may lose only a part, its records first: delete it again until it is unknown.
+    pub deleted: Vec<RunId>,
+}
+
+/// A secret as it is stored.
+#[derive(Clone, Debug)]
+pub struct SecretRow {
+    /// Its value, encrypted.
+    pub sealed: Sealed,
+    /// When it was set.
+    pub set_at_ms: Millis,
+}
+
+/// A journal entry.
+#[derive(Debug)]
+pub struct EntryRow {
+    /// Its number in the journal.
+    pub seq: u64,
+    /// When it was appended.
+    pub at_ms: Millis,
+    /// The entry.
+    pub entry: Entry,
+}
+
+/// A run in the read table.
+#[derive(Debug)]
+pub struct RunRow {
+    /// The number of this change.
+    pub change: u64,
+    /// The run as people see it.
+    pub summary: RunSummary,
+    /// Hash of the submitted pipeline, which distinguishes a repeated submit from another run. Only the first row of a
+    /// run sets it.
+    pub pipeline_hash: String,
+    /// Whether the run is settled and all its logs are closed.
+    pub done: bool,
+}
+
+/// A step in the read table.
+#[derive(Debug)]
+pub struct StepRow {
+    /// The number of this change.
+    pub change: u64,
+    /// The run.
+    pub run: RunId,
+    /// Its index in the pipeline.
+    pub index: usize,
+    /// The step as people see it.
+    pub view: StepView,
+}
+
+/// The step of a row in the table of results.
+#[derive(Debug)]
+pub struct ResultRow {
+    /// The run.
+    pub run: RunId,
+    /// The step as people see it.
+    pub view: RowView,
+    /// Only with the head's step, once the row is closed.
+    pub journal: Option<RowJournal>,
+    /// Whether that names blobs or snapshots.
+    pub keeps: bool,
+}
+
+/// A message to publish.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OutboxRow {
+    /// Its number: messages are published in this order.
+    pub id: i64,
+    /// What it is, which decides what to do if it is returned.
+    pub about: OutboxAbout,
+    /// Its destination.
+    pub to: Address,
+    /// Its encoded body.
+    pub body: Vec<u8>,
+}
+
+/// What a message in the outbox is.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum OutboxAbout {
+    /// A job. If it is returned, its attempt is gone.
+    Job {
+        /// Its queue. A pool's queue is declared before the job is published.
+        queue: JobQueue,
+        /// Its attempt.
+        claim: AttemptId,
+    },
+    /// A control message. If it is returned, its worker is gone for good.
+    Control,
+}
+
+/// The log of a new attempt.
+#[derive(Debug)]
+pub struct NewLog {
+    /// The attempt.
+    pub claim: AttemptId,
+    /// The name of the step or rebuild.
+    pub step: StepName,
+}
+
+/// Some lines of one log, or the gap at its end.
+#[derive(Debug)]
+pub struct LogRow {
+    /// The number of this change.
+    pub change: u64,
+    /// The attempt whose log it is.
+    pub claim: AttemptId,
+    /// The number of its first line, from 1.
+    pub first_line: u64,
+    /// Its content.
+    pub content: RowContent,
+}
+
+/// The content of a log's row.
+#[derive(Debug)]
+pub enum RowContent {
+    /// Lines as they came.
+    Lines {
+        /// How many.
+        lines: u64,
+        /// The lines, [packed](longshore_wire::logs::packed::pack).
+        data: Vec<u8>,
+    },
+    /// Bytes that never arrived.
+    Gap(LogGap),
+}
+
+/// How far a log is stored.
+#[derive(Debug)]
+pub struct LogEnd {
+    /// The attempt whose log it is.
+    pub claim: AttemptId,
+    /// Stored output, without gaps from 0.
+    pub stored: Offsets,
+    /// Its number of lines.
+    pub lines: u64,
+    /// Whether it will not grow any more.
+    pub closed: bool,
+}
+
+/// A chunk whose file is on disk.
+#[derive(Debug)]
+pub struct ChunkRow {
+    /// The attempt whose log it is.
+    pub claim: AttemptId,
+    /// The number of its first line.
+    pub first_line: u64,
+    /// How many lines it has.
+    pub lines: u64,
+    /// Offsets of the streams before its first line.
+    pub before: Offsets,
+    /// Size of the file.
+    pub bytes: u64,
+}

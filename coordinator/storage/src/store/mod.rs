@@ -1,0 +1,310 @@
+//! The store: the journal, the read tables, the outbox and the open end of each log.
+//!
+//! [`Store`] is the contract. [`sqlite`] keeps everything in one file, [`postgres`] on a server. By concern:
+//!
+//! * [`epoch`] who leads (P21): a row that is taken by compare-and-set, and renewed by every transaction;
+//! * [`batch`] the only way to write: everything that follows from a batch of inputs, in one transaction (P3);
+//! * [`recover`] what a new leader reads: entries of open runs, messages in the outbox, open logs;
+//! * [`runs`], [`results`] and [`log_rows`] what the API reads; [`packed`] how lines are stored;
+//! * [`row_journal`] the entries of rows that have left the journal (P32);
+//! * [`documents`] what the service keeps beside runs.
+//!
+//! All databases share the SQL statements in `sql/`. Each has a folder of migrations.
+
+pub mod batch;
+pub mod contents;
+pub mod documents;
+pub mod epoch;
+pub mod log_rows;
+mod migrations;
+pub mod postgres;
+pub mod postgres_dump;
+pub mod recover;
+pub mod results;
+pub mod row_journal;
+pub mod runs;
+pub mod sqlite;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use batch::{Batch, OutboxRow};
+use documents::{DocumentRange, Kind};
+use futures_util::future::BoxFuture;
+use log_rows::{RowPlace, Selection, StoredRow};
+use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
+use longshore_core::view::{RowView, RunSummary, StepView};
+use longshore_pipeline::RowId;
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::secret::Sealed;
+use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
+use longshore_wire::logs::packed::UnreadableLog;
+use recover::{Counters, JournalRow, OpenLog};
+use results::ResultQuery;
+use row_journal::{RowJournal, StoredResult};
+use runs::{Changed, RunFilter, RunState, Submitted};
+use serde::de::DeserializeOwned;
+
+/// The future that a store's methods return.
+pub type Answer<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
+
+/// Keeps everything that must outlive a coordinator. The kind of store is known when a process starts, so the rest uses
+/// `Arc<dyn Store>`. A boxed future costs nothing compared with a transaction.
+///
+/// INVARIANT: every implementation keeps these rules (`tests/src/store_contract`):
+///
+/// * *Saved means on disk.* What a writing method has answered with `Ok` survives a crash of the process and of its
+///   host. What it has not answered yet is either there completely or not at all.
+/// * *After an error of a writing method, the batch may be written or not.* Only [`StoreError::Deposed`] means that it
+///   is not. The answer may be lost after the write, so the leader ends its term and starts again from what it reads
+///   back.
+/// * *Two processes may use one store at the same time.* Only the holder of the epoch writes (P21); everybody may read.
+/// * Reading methods change nothing, and see each batch completely or not at all. They may be called at any time, in
+///   any number at once, and do not wait for the writer.
+/// * A future that is dropped before its end has written everything or nothing.
+pub trait Store: std::fmt::Debug + Send + Sync {
+    /// Takes the epoch if it was released or has lapsed, which means: not renewed for [`LAPSE_MS`](epoch::LAPSE_MS) by
+    /// the store's own clock, whatever the callers' clocks say. `None` if another process leads. If several try at
+    /// once, one gets it. `holder` tells others who leads.
+    fn take_epoch<'a>(&'a self, holder: &'a str) -> Answer<'a, Option<Epoch>>;
+
+    /// Renews the epoch without writing anything else, for an idle leader. Fails with [`StoreError::Deposed`] like
+    /// [`save`](Self::save).
+    fn renew_epoch(&self, epoch: Epoch) -> Answer<'_, ()>;
+
+    /// Releases the epoch, so that a standby need not wait for it to lapse. Does nothing if another process holds it.
+    fn release_epoch(&self, epoch: Epoch) -> Answer<'_, ()>;
+
+    /// The only way to write: saves the whole batch or nothing, and renews the epoch. Fails with
+    /// [`StoreError::Deposed`] if another epoch was taken since. A plain read before the transaction would not fence
+    /// (P21). Called by the one writer of a term, one batch at a time.
+    fn save<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()>;
+
+    /// Whether a run exists. For the writer, which must not wait for readers.
+    fn is_known(&self, run: RunId) -> Answer<'_, bool>;
+
+    /// The entries of the workers and of every run that is not done, in order. Of a worker's
+    /// `heard` entries only the newest matters, because each replaces the one before.
+    fn entries_to_replay(&self) -> Answer<'_, Vec<JournalRow>>;
+
+    /// What restores a run that is done: its own entries and those of the workers, in order, without `heard`, which no
+    /// longer matters.
+    fn entries_to_recall(&self, run: RunId) -> Answer<'_, Vec<(Millis, Entry)>>;
+
+    /// The journal's entries about workers, in order.
+    fn journal_of_workers(&self) -> Answer<'_, Vec<JournalRow>>;
+
+    /// The entries that would [restore](Self::entries_to_recall) a run, and the run as people see it, both as of one
+    /// moment. `None` if the run is unknown.
+    fn journal_and_view(&self, run: RunId) -> Answer<'_, Option<(Vec<JournalRow>, RunState)>>;
+
+    /// The last numbers that were assigned.
+    fn counters(&self) -> Answer<'_, Counters>;
+
+    /// At most `limit` messages of the outbox after this id, in order.
+    fn outbox_after(&self, id: i64, limit: u32) -> Answer<'_, Vec<OutboxRow>>;
+
+    /// The logs that may still grow, of runs that are not done.
+    fn open_logs(&self) -> Answer<'_, Vec<OpenLog>>;
+
+    /// The rows of one log from line `from` to before line `before` that are in no chunk, each
+    /// [packed](packed::pack).
+    fn open_rows<'a>(&'a self, claim: &'a AttemptId, from: u64, before: u64) -> Answer<'a, Vec<Vec<u8>>>;
+
+    /// At most `limit` runs, newest first.
+    fn list_runs<'a>(&'a self, filter: &'a RunFilter, limit: u32) -> Answer<'a, Vec<RunSummary>>;
+
+    /// A run with its steps, as of one moment.
+    fn run(&self, run: RunId) -> Answer<'_, Option<RunState>>;
+
+    /// What a run was submitted with; `None` if it is unknown.
+    fn submitted(&self, run: RunId) -> Answer<'_, Option<Submitted>>;
+
+    /// A run without its steps, and whether it is done.
+    fn summary(&self, run: RunId) -> Answer<'_, Option<(RunSummary, bool)>>;
+
+    /// One step of a run by its name, which may be that of a row.
+    fn step<'a>(&'a self, run: RunId, step: &'a StepName) -> Answer<'a, Option<StepView>>;
+
+    /// One page of the rows of a step that have begun. Not for a store of a format before 7, which has no step with rows.
+    fn results<'a>(&'a self, run: RunId, query: ResultQuery<'a>) -> Answer<'a, Vec<RowView>>;
+
+    /// The changes of a run after this number, in order, each with its own; and whether the run is done. As of one
+    /// moment.
+    fn changes_after(&self, run: RunId, change: u64) -> Answer<'_, (Vec<(u64, Changed)>, bool)>;
+
+    /// At most `limit` rows of logs from change `from` on, in order. Of a whole run it leaves out the logs of
+    /// data rows, but for a [mark](log_rows::StoredContent::LeftOut) at the end.
+    fn log_rows<'a>(&'a self, of: &'a Selection, from: u64, limit: u32) -> Answer<'a, Vec<StoredRow>>;
+
+    /// The row that holds a line of one log. If the log is shorter, its last row.
+    fn row_of_line(&self, execution: ExecutionId, attempt: Attempt, line: u64) -> Answer<'_, Option<RowPlace>>;
+
+    /// At most `limit` rows before a change, newest first, without their lines. It leaves out the same logs.
+    fn rows_before<'a>(&'a self, of: &'a Selection, before: u64, limit: u32) -> Answer<'a, Vec<RowPlace>>;
+
+    /// Whether another selected log has rows between two changes of this log.
+    fn is_mixed<'a>(&'a self, of: &'a Selection, log: (ExecutionId, Attempt), between: (u64, u64)) -> Answer<'a, bool>;
+
+    /// The chunks of one log: first line and number of lines of each.
+    fn chunks(&self, execution: ExecutionId, attempt: Attempt) -> Answer<'_, Vec<(u64, u64)>>;
+
+    /// The whole journal of one run, for tests and for people.
+    fn entries_of(&self, run: RunId) -> Answer<'_, Vec<Entry>>;
+
+    /// The records of those keys that have one, in any order. For the writer, which must not wait for readers.
+    fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>>;
+
+    /// At most `limit` records whose snapshots were pushed, in the order of their keys.
+    fn pushed_records<'a>(&'a self, after: Option<&'a CacheKey>, limit: u32) -> Answer<'a, Vec<CacheRecord>>;
+
+    /// A tenant's secret. For the writer, which must not wait for readers.
+    fn secret<'a>(&'a self, tenant: &'a str, name: &'a str) -> Answer<'a, Option<Sealed>>;
+
+    /// The names of a tenant's secrets, each with the time at which it was set.
+    fn secret_names<'a>(&'a self, tenant: &'a str) -> Answer<'a, BTreeMap<String, Millis>>;
+
+    /// The first journal entry of a run, which has its pipeline.
+    fn first_entry(&self, run: RunId) -> Answer<'_, Option<Entry>>;
+
+    /// The content of a document.
+    fn document<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>>;
+
+    /// The same for the writer, which must not wait for readers.
+    fn document_for_writer<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>>;
+
+    /// The contents of some documents, by id.
+    fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>>;
+
+    /// One row of a step, if it has opened.
+    fn result<'a>(&'a self, run: RunId, step: &'a StepName, id: RowId) -> Answer<'a, Option<StoredResult>>;
+
+    /// At most `limit` closed rows that name blobs or snapshots, in order.
+    fn rows_keeping<'a>(
+        &'a self,
+        run: RunId,
+        head: &'a StepName,
+        after: RowId,
+        limit: u32,
+    ) -> Answer<'a, Vec<(RowId, RowJournal)>>;
+
+    /// Whether a log exists and may still grow.
+    fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool>;
+
+    /// The pinned runs, by id.
+    fn pinned(&self) -> Answer<'_, Vec<RunId>>;
+
+    /// About how many bytes a run's journal entries, views and logs take, its chunks included.
+    fn run_bytes(&self, run: RunId) -> Answer<'_, u64>;
+
+    /// How many messages are in the outbox.
+    fn outbox_rows(&self) -> Answer<'_, u64>;
+
+    /// Who leads: the `holder` of the epoch, or `None` if it was released or has lapsed. Also a cheap check that the store
+    /// answers.
+    fn leader(&self) -> Answer<'_, Option<String>>;
+
+    /// Closes the store. Its methods fail afterwards.
+    fn close(&self) -> BoxFuture<'_, ()>;
+}
+
+impl dyn Store + '_ {
+    /// A document as the type of its kind.
+    pub async fn read<T: DeserializeOwned>(&self, kind: Kind, id: &str) -> Result<Option<T>, StoreError> {
+        self.document(kind, id).await?.map(|json| from_json(kind.word(), &json)).transpose()
+    }
+
+    /// Some documents as the type of their kind.
+    pub async fn read_all<T: DeserializeOwned>(&self, range: DocumentRange<'_>) -> Result<Vec<T>, StoreError> {
+        self.documents(range).await?.iter().map(|json| from_json(range.kind.word(), json)).collect()
+    }
+}
+
+/// Why the store could not do something.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    /// Another process has taken the epoch. Nothing was written (P21).
+    #[error("epoch {0} no longer leads")]
+    Deposed(Epoch),
+    /// The database's own error: a full disk, a damaged file, a lost connection.
+    #[error("the store failed: {0}")]
+    Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The disk of a SQLite file has no bytes or no inodes left.
+    #[error("cannot open {0}: its disk is full (see `df` and `df -i`); free some megabytes there, and try again")]
+    DiskFull(PathBuf),
+    /// The database did not answer. It may have done what was asked.
+    #[error("the store did not answer within {} s", .0.as_secs())]
+    Silent(Duration),
+    /// A pooler in front of the database shares sessions between connections.
+    #[error(
+        "a pooler shares database sessions between connections, but Longshore needs one for each connection (PgBouncer: \
+         pool_mode = session)"
+    )]
+    SharedSession,
+    /// The database cannot be reached or migrated.
+    #[error("cannot use the database at {address}: {error}")]
+    Unusable {
+        /// Its address, without a password.
+        address: String,
+        /// The reason.
+        error: Box<StoreError>,
+    },
+    /// The tables belong to another version of Longshore.
+    #[error("cannot migrate the store: {0}")]
+    Migrate(#[from] sqlx::migrate::MigrateError),
+    /// Stored data cannot be read.
+    #[error("the store holds {what} that cannot be read: {why}")]
+    Unreadable {
+        /// The kind of data.
+        what: &'static str,
+        /// The reader's error.
+        why: String,
+    },
+    /// The file does not exist.
+    #[error("there is no store at {0}")]
+    Missing(PathBuf),
+}
+
+impl From<sqlx::Error> for StoreError {
+    fn from(error: sqlx::Error) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl From<std::io::Error> for StoreError {
+    fn from(error: std::io::Error) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+/// Converts a number for SQL. Ours (bytes, lines, milliseconds) stay far below 2^63.
+pub fn sql(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+/// Converts a number from SQL. None of ours is negative.
+pub fn count(number: i64) -> u64 {
+    u64::try_from(number).unwrap_or(0)
+}
+
+pub fn to_json<T: serde::Serialize>(value: &T) -> String {
+    serde_json::to_string(value).expect("our types have string keys and no failing serializers")
+}
+
+pub fn from_json<T: DeserializeOwned>(what: &'static str, text: &str) -> Result<T, StoreError> {
+    serde_json::from_str(text).map_err(|error| StoreError::Unreadable { what, why: error.to_string() })
+}
+
+pub fn from_text<T: std::str::FromStr<Err: std::fmt::Display>>(
+    what: &'static str,
+    text: &str,
+) -> Result<T, StoreError> {
+    text.parse().map_err(|error: T::Err| StoreError::Unreadable { what, why: error.to_string() })
+}
+
+impl From<UnreadableLog> for StoreError {
+    fn from(UnreadableLog(why): UnreadableLog) -> Self {
+        Self::Unreadable { what: "a log", why }
+    }
+}

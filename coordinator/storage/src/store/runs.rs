@@ -1,0 +1,153 @@
+//! What readers get of runs.
+
+use std::fmt;
+use std::str::FromStr;
+
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunOutcome, RunSummary, RunView, StepView};
+use longshore_protocol::RunId;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Which runs to list. The default is all.
+#[derive(Clone, Debug, Default)]
+pub struct RunFilter {
+    /// Those of this tenant.
+    pub tenant: Option<String>,
+    /// Those of this name.
+    pub name: Option<String>,
+    /// Those that have this in their name, their id, their branch, their tag or their commit, in either case of A to Z.
+    pub search: Option<String>,
+    /// Those in this state.
+    pub state: Option<RunPhase>,
+    /// Those with all of these labels, each `key=value`.
+    pub labels: Vec<String>,
+    /// Those that come after this place in a list: older ones.
+    pub before: Option<Cursor>,
+}
+
+impl RunFilter {
+    /// The labels in whose values a search looks.
+    pub const SEARCHED_LABELS: [&str; 3] = ["branch", "tag", "commit"];
+
+    /// The runs with all of these keys and values.
+    pub fn labelled<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
+        Self { labels: labels.into_iter().map(|(key, value)| format!("{key}={value}")).collect(), ..Self::default() }
+    }
+
+    /// What [`Store::list_runs`](super::Store::list_runs) asks the database.
+    pub(crate) fn matches(&self, run: &RunSummary) -> bool {
+        let Self { tenant, name, search, state, labels, before } = self;
+        let has = |part: String| {
+            let labels = Self::SEARCHED_LABELS.iter().filter_map(|key| run.labels.get(*key));
+            labels.chain([&run.name, &run.run.to_string()]).any(|text| text.to_ascii_lowercase().contains(&part))
+        };
+        tenant.as_ref().is_none_or(|tenant| *tenant == run.tenant)
+            && name.as_ref().is_none_or(|name| *name == run.name)
+            && search.as_deref().map(str::to_ascii_lowercase).is_none_or(has)
+            && state.is_none_or(|state| state == RunPhase::of(run))
+            && labels.iter().all(|label| run.label_texts().any(|text| text == *label))
+            && before.is_none_or(|before| Cursor::at(run) < before)
+    }
+}
+
+/// Whether a run is open, or how it ended.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr, strum::VariantArray,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum RunPhase {
+    /// It is not settled.
+    Open,
+    /// Every step passed.
+    Passed,
+    /// A step failed by the user's fault.
+    Failed,
+    /// It took longer than its timeout.
+    TimedOut,
+    /// The fleet could not run a step.
+    Infra,
+    /// The user cancelled it.
+    Cancelled,
+}
+
+impl RunPhase {
+    /// The state of a run.
+    pub fn of(run: &RunSummary) -> Self {
+        match run.outcome {
+            None => Self::Open,
+            Some(RunOutcome::Passed) => Self::Passed,
+            Some(RunOutcome::Failed) => Self::Failed,
+            Some(RunOutcome::TimedOut) => Self::TimedOut,
+            Some(RunOutcome::Infra) => Self::Infra,
+            Some(RunOutcome::Cancelled) => Self::Cancelled,
+        }
+    }
+
+    /// As in JSON, and in the store.
+    pub fn word(self) -> &'static str {
+        self.into()
+    }
+}
+
+/// A place in the list of runs. It stays valid when its run is deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Cursor {
+    /// When the run was submitted.
+    pub submitted_at_ms: Millis,
+    /// The run.
+    pub run: RunId,
+}
+
+impl Cursor {
+    /// The place of a run.
+    pub fn at(run: &RunSummary) -> Self {
+        Self { submitted_at_ms: run.submitted_at_ms, run: run.run }
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.submitted_at_ms, self.run)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parts = text.split_once('.').and_then(|(at, run)| Some((at.parse().ok()?, run.parse().ok()?)));
+        let (submitted_at_ms, run) = parts.ok_or("`cursor` is not the `next_cursor` of a list of runs")?;
+        Ok(Self { submitted_at_ms, run })
+    }
+}
+
+/// A run, and where its next changes begin.
+#[derive(Debug)]
+pub struct RunState {
+    /// The run with its steps.
+    pub view: RunView,
+    /// The number of its newest change.
+    pub change: u64,
+    /// Whether it is settled and all its logs are closed.
+    pub done: bool,
+}
+
+/// A changed row of the read tables.
+#[derive(Debug)]
+pub enum Changed {
+    /// The run itself.
+    Run(RunSummary),
+    /// One of its steps.
+    Step(StepView),
+}
+
+/// What a known run was submitted with. Distinguishes a repeated submit from another run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Submitted {
+    /// Hash of the pipeline.
+    pub pipeline_hash: String,
+    /// The tenant that the run is charged to.
+    pub tenant: String,
+}

@@ -1,0 +1,39 @@
+//! The steps that decide how long a run takes: the one that ended last, the one that it waited for longest, and so on.
+
+use std::collections::{HashMap, HashSet};
+
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunView, StepView};
+use longshore_pipeline::{Pipeline, PlannedStep};
+use longshore_protocol::StepName;
+
+/// A step that has had an attempt, and when its last one ended.
+type Ended<'a> = (Millis, &'a StepName);
+
+/// While the run is open, that of the steps that have begun. Steps with rows have no times: the path goes through them.
+pub(crate) fn critical_path<'a>(pipeline: &'a Pipeline, run: &'a RunView, now: Millis) -> HashSet<&'a StepName> {
+    let ended = |step: &'a StepView| Some((step.attempts.last()?.ended_at_ms.unwrap_or(now), &step.step));
+    let planned: HashSet<&StepName> = pipeline.steps.iter().map(|step| &step.name).collect();
+    let views: HashMap<&StepName, &StepView> = run.steps.iter().map(|step| (&step.step, step)).collect();
+    let mut computed: HashMap<&str, Option<Ended<'_>>> = HashMap::new();
+    for instance in run.steps.iter().filter(|step| !planned.contains(&step.step)) {
+        let last = computed.entry(instance.step.base()).or_default();
+        *last = ended(instance).max(*last);
+    }
+    // By the name in the pipeline: what a step that waits for it really waits for.
+    let (mut awaited, mut before) = (HashMap::<&StepName, Option<Ended<'_>>>::new(), HashMap::new());
+    let own = |step: &PlannedStep| match views.get(&step.name).and_then(|view| ended(view)) {
+        None if step.is_placeholder() => computed.get(step.name.base()).copied().flatten(),
+        own => own,
+    };
+    for step in &pipeline.steps {
+        let last = step.waits_for().filter_map(|name| *awaited.get(name)?).max();
+        before.extend(own(step).zip(last).map(|((_, own), (_, last))| (own, last)));
+        awaited.insert(&step.name, own(step).or(last));
+    }
+    let (mut path, mut next) = (HashSet::new(), awaited.into_values().flatten().max().map(|(_, name)| name));
+    while let Some(step) = next.filter(|step| path.insert(*step)) {
+        next = before.get(step).copied();
+    }
+    path
+}

@@ -1,0 +1,81 @@
+//! A step in earlier runs of its pipeline.
+
+use longshore_core::view::{RunSummary, StepView};
+use longshore_http::ApiError;
+use longshore_protocol::{Outcome, StepName};
+use longshore_service::Service;
+use longshore_storage::store::runs::{Cursor, RunFilter};
+use longshore_wire::repositories::labels::{BRANCH, REPEATS, REPOSITORY};
+use serde::Serialize;
+
+/// The history covers so many earlier runs of the pipeline.
+const HISTORY: u32 = 20;
+/// So many are looked at for the one in which a step went red.
+const RED_RUNS_MAX: u32 = 100;
+
+/// Since when a step fails on a branch. Runs in which it neither passed nor failed do not count.
+#[derive(Serialize)]
+pub(crate) struct Red {
+    /// The first run in which it failed, and in how many it has since, with that one.
+    since: RunSummary,
+    runs: usize,
+    /// The run before those; `None` if none is known.
+    passed: Option<RunSummary>,
+}
+
+/// The runs of a run's pipeline: its tenant's of the same name and repository.
+pub(crate) fn of_pipeline(run: &RunSummary, branch: Option<&str>) -> RunFilter {
+    let labels = [(REPOSITORY, run.labels.get(REPOSITORY).map(String::as_str)), (BRANCH, branch)];
+    let labelled = RunFilter::labelled(labels.into_iter().filter_map(|(key, value)| Some((key, value?))));
+    RunFilter { tenant: Some(run.tenant.clone()), name: Some(run.name.clone()), ..labelled }
+}
+
+/// The step in earlier runs on any branch, newest first.
+pub(crate) async fn earlier(
+    service: &Service,
+    run: &RunSummary,
+    name: &StepName,
+) -> Result<Vec<(RunSummary, StepView)>, ApiError> {
+    let filter = RunFilter { before: Some(Cursor::at(run)), ..of_pipeline(run, None) };
+    let mut found = Vec::new();
+    for run in service.list_runs(&filter, HISTORY).await? {
+        found.extend(step_in(service, &run, name).await?.map(|step| (run, step)));
+    }
+    Ok(found)
+}
+
+async fn step_in(service: &Service, run: &RunSummary, name: &StepName) -> Result<Option<StepView>, ApiError> {
+    let Some(found) = service.find(run.run).await? else { return Ok(None) };
+    Ok(found.store.step(run.run, name).await?)
+}
+
+/// The runs of a branch, up to one of them.
+pub(crate) struct Branch<'a> {
+    run: &'a RunSummary,
+    /// Newest first.
+    before: Vec<RunSummary>,
+}
+
+impl<'a> Branch<'a> {
+    /// `None` if the run has no branch, or repeats an older one.
+    pub(crate) async fn up_to(service: &Service, run: &'a RunSummary) -> Result<Option<Self>, ApiError> {
+        let is_in_order = |run: &RunSummary| !run.labels.contains_key(REPEATS);
+        let Some(branch) = run.labels.get(BRANCH).filter(|_| is_in_order(run)) else { return Ok(None) };
+        let filter = RunFilter { before: Some(Cursor::at(run)), ..of_pipeline(run, Some(branch)) };
+        let before = service.list_runs(&filter, RED_RUNS_MAX).await?.into_iter().filter(is_in_order).collect();
+        Ok(Some(Self { run, before }))
+    }
+
+    /// For a step that fails in the last of them.
+    pub(crate) async fn red(&self, service: &Service, name: &StepName) -> Result<Red, ApiError> {
+        let mut red = Red { since: self.run.clone(), runs: 1, passed: None };
+        for run in &self.before {
+            match step_in(service, run, name).await?.and_then(|step| step.outcome) {
+                Some(Outcome::Passed) => return Ok(Red { passed: Some(run.clone()), ..red }),
+                Some(outcome) if outcome.is_users_failure() => (red.since, red.runs) = (run.clone(), red.runs + 1),
+                _ => {}
+            }
+        }
+        Ok(red)
+    }
+}

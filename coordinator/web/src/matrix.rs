@@ -1,0 +1,125 @@
+//! The instances of a matrix: as a table that sorts and filters, or, if they have rows, as a grid of those.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use indexmap::IndexMap;
+use longshore_core::view::{StepView, Verdict};
+use longshore_http::ApiError;
+use longshore_pipeline::find_name;
+use longshore_protocol::RunId;
+use longshore_service::caller::Caller;
+use longshore_service::results::{Member, Order};
+use longshore_service::runs::find::FoundRun;
+use longshore_service::{Service, ServiceError};
+use longshore_storage::store::results::RowState;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::failures::Failures;
+use crate::grid::{Grid, label};
+use crate::progress::{Progress, durations, histogram};
+use crate::render::{Answer, page};
+use crate::table::{Asked, LINES, Line, Table, filled};
+use crate::usual::command_ms;
+
+/// A step of the file that has rows, with its instances.
+#[derive(Serialize)]
+pub(crate) struct WithRows<'a> {
+    name: &'a str,
+    /// Those of the first instances.
+    members: Vec<Progress>,
+    instances: usize,
+    grid: Option<Grid>,
+}
+
+impl<'a> WithRows<'a> {
+    /// `None` if the steps have no rows. It has a grid of the rows after a number if there is one.
+    pub(crate) async fn of(
+        found: &FoundRun,
+        (name, steps): (&'a str, &[&StepView]),
+        members_max: usize,
+        grid_after: Option<u64>,
+    ) -> Result<Option<Self>, ApiError> {
+        let with_rows =
+            steps.iter().filter_map(|step| Some((*step, Member::of(&found.store, found.summary.run, step)?)));
+        let (views, members): (Vec<_>, Vec<_>) = with_rows.unzip();
+        let grid = match grid_after.filter(|_| members.len() <= members_max) {
+            Some(after) => Grid::of_rows(&members, after).await?,
+            None => None,
+        };
+        let shown = members.iter().zip(views).take(members_max).map(|(member, view)| Progress::of_rows(member, view));
+        Ok((!members.is_empty()).then(|| Self { name, members: shown.collect(), instances: members.len(), grid }))
+    }
+
+    pub(crate) fn has_grid(&self) -> bool {
+        self.grid.is_some()
+    }
+}
+
+pub(crate) async fn show(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, String)>, PathRejection>,
+    asked: Result<Query<Asked>, QueryRejection>,
+) -> Answer {
+    let (Path((run, typed)), Query(asked)) = (path?, asked?);
+    let found = service.run_of(&caller, run).await?;
+    let view = found.state().await?.view;
+    let groups = by_name_in_file(&view.steps);
+    let name = find_name(&typed, groups.keys().copied()).ok_or(ServiceError::NotFound("step"))?;
+    let steps = groups[name].as_slice();
+    let cursor = filled(&asked.cursor).map_or(Ok(0), str::parse::<u32>);
+    let cursor = cursor.map_err(|_| ServiceError::BadRequest("`cursor` is not a number".to_owned()))?;
+    let done = found.done || found.summary.interrupted;
+    if let Some(with_rows) = WithRows::of(&found, (name, steps), usize::MAX, Some(cursor.into())).await? {
+        let shown = json!({ "run": view.summary, "done": done, "asked": asked, "with_rows": with_rows });
+        return Ok(page("grid.html", Some(&caller), &shown));
+    }
+    let shown = json!({
+        "run": view.summary,
+        "done": done,
+        "asked": asked,
+        "progress": Progress::of_matrix(name, steps).ok_or(ServiceError::NotFound("step"))?,
+        "failures": Failures::of_steps(&service, &found, steps).await?,
+        "histogram": histogram(&durations(steps)),
+        "table": table(steps, &asked, cursor as usize)?,
+    });
+    Ok(page("matrix.html", Some(&caller), &shown))
+}
+
+/// A run has all its instances at hand, so the cursor is the number of lines before the page.
+fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize) -> Result<Table<'a>, ApiError> {
+    let state = asked.state()?;
+    let is_wanted = |(_, step): &(u64, &StepView)| {
+        state.is_none_or(|state| state == RowState::of(step.outcome.as_ref().map(Verdict::of)))
+            && label(&step.step).contains(&asked.key)
+    };
+    let mut wanted: Vec<(u64, &StepView)> = (1..).zip(steps.iter().copied()).filter(is_wanted).collect();
+    match asked.order {
+        Order::Number => {}
+        Order::Key => wanted.sort_by_key(|(_, step)| step.step.as_str()),
+        Order::Duration => wanted.sort_by_key(|(_, step)| command_ms(step)),
+    }
+    if asked.descending {
+        wanted.reverse();
+    }
+    let next = Some(skip + LINES as usize).filter(|end| *end < wanted.len());
+    let lines = wanted.into_iter().skip(skip).take(LINES as usize);
+    let lines = lines.map(|(number, step)| Line::of_instance(step, number, label(&step.step)));
+    Ok(Table::of(lines.collect(), next.map(|next| next.to_string())))
+}
+
+/// The instances of each step of the file. Those of a computed matrix take the place of their placeholder.
+pub(crate) fn by_name_in_file(steps: &[StepView]) -> IndexMap<&str, Vec<&StepView>> {
+    let mut groups: IndexMap<&str, Vec<&StepView>> = IndexMap::new();
+    for step in steps {
+        groups.entry(step.step.base()).or_default().push(step);
+    }
+    for (name, steps) in groups.iter_mut().filter(|(_, steps)| steps.len() > 1) {
+        steps.retain(|step| step.step.as_str() != *name || !step.attempts.is_empty());
+    }
+    groups
+}

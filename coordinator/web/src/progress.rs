@@ -1,0 +1,123 @@
+//! The counts of a step's rows or of a matrix's instances, as words, as a bar and as a histogram. None reads a row.
+
+use longshore_core::view::{StepView, Verdict};
+use longshore_protocol::StepName;
+use longshore_protocol::process::wall_ms;
+use longshore_service::results::Member;
+use longshore_storage::store::results::RowState;
+use longshore_wire::results::summary::{Counts, PassRate};
+use serde::Serialize;
+use strum::VariantArray as _;
+
+use crate::status::{Class, Status};
+use crate::usual::command_ms;
+
+#[derive(Serialize)]
+pub(crate) struct Progress {
+    step: StepName,
+    status: Status,
+    /// `None` until the rows are read.
+    total: Option<u64>,
+    counts: Counts,
+    /// Those that have a result.
+    results: u64,
+    scored: u64,
+    pass_rate: Option<PassRate>,
+    /// Counts alone give no interval for repeats.
+    has_interval: bool,
+    /// The states that occur.
+    parts: Vec<Part>,
+    left_ms: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Part {
+    state: RowState,
+    class: Class,
+    count: u64,
+    /// In the bar, as percent.
+    x: f64,
+    width: f64,
+}
+
+/// One bar of a histogram.
+#[derive(Serialize)]
+pub(crate) struct Bucket {
+    /// The durations are below this.
+    below_ms: u64,
+    count: u64,
+    /// Of the highest.
+    percent: u64,
+}
+
+impl Progress {
+    pub(crate) fn of_rows(member: &Member, view: &StepView) -> Self {
+        let rows = &member.rows;
+        let is_moving = member.outcome.is_none() && rows.done > 0 && rows.left > 0;
+        let took = rows.began_at_ms.filter(|_| is_moving).map(|began| wall_ms().saturating_sub(began));
+        Self {
+            has_interval: rows.repeat == 1 && member.samples().is_none(),
+            left_ms: took.map(|took| took.saturating_mul(rows.left) / rows.done),
+            ..Self::new(member.step.clone(), Status::of_step(view), rows.total, member.counts(), rows.open)
+        }
+    }
+
+    /// `None` without instances.
+    pub(crate) fn of_matrix(name: &str, steps: &[&StepView]) -> Option<Self> {
+        let mut counts = Counts::default();
+        for outcome in steps.iter().filter_map(|step| step.outcome.as_ref()) {
+            counts.add(Verdict::of(outcome), 1);
+        }
+        let (status, total) =
+            (steps.iter().map(|step| Status::of_step(step)).min_by_key(|it| it.class)?, steps.len() as u64);
+        Some(Self::new(name.into(), status, Some(total), counts, total - counts.total()))
+    }
+
+    fn new(step: StepName, status: Status, total: Option<u64>, counts: Counts, open: u64) -> Self {
+        let (mut parts, mut x) = (Vec::new(), 0.0);
+        for state in RowState::VARIANTS.iter().copied() {
+            let count = match state {
+                RowState::Passed => counts.passed,
+                RowState::Failed => counts.failed,
+                RowState::Infra => counts.infra,
+                RowState::Unscored => counts.unscored,
+                RowState::Skipped => counts.skipped,
+                RowState::Cancelled => counts.cancelled,
+                RowState::Open => open,
+            };
+            let width = 100.0 * count as f64 / total.unwrap_or(0).max(1) as f64;
+            parts.extend((count > 0).then_some(Part { state, class: Class::of_state(state), count, x, width }));
+            x += width;
+        }
+        let (results, scored) = (counts.total(), counts.scored());
+        let pass_rate = PassRate::of(counts.passed, scored);
+        Self { step, status, total, counts, results, scored, pass_rate, has_interval: false, parts, left_ms: None }
+    }
+
+    /// With the interval of a summary.
+    pub(crate) fn with_pass_rate(self, pass_rate: Option<PassRate>) -> Self {
+        Self { pass_rate, has_interval: true, ..self }
+    }
+}
+
+/// From the first bucket with a count to the last. Entry n counts what is below 2^n ms, and not in an earlier one.
+pub(crate) fn histogram(durations: &[u64]) -> Vec<Bucket> {
+    let highest = durations.iter().copied().max().unwrap_or(0);
+    let end = durations.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
+    let buckets = (0..).zip(&durations[..end]).skip_while(|(_, count)| **count == 0);
+    let bucket = |(n, count): (u32, &u64)| Bucket {
+        below_ms: 2_u64.saturating_pow(n),
+        count: *count,
+        percent: (count * 100).div_ceil(highest),
+    };
+    buckets.map(bucket).collect()
+}
+
+/// The same entries for the instances of a matrix.
+pub(crate) fn durations(steps: &[&StepView]) -> Vec<u64> {
+    let mut counts = vec![0; u64::BITS as usize + 1];
+    for ms in steps.iter().filter_map(|step| command_ms(step)) {
+        counts[(u64::BITS - ms.leading_zeros()) as usize] += 1;
+    }
+    counts
+}

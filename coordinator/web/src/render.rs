@@ -1,0 +1,176 @@
+//! Fills the templates. They escape every value but the HTML of [`markdown`](crate::markdown): what users wrote stays
+//! text.
+
+use std::sync::LazyLock;
+
+use axum::Extension;
+use axum::extract::Request;
+use axum::http::header::{ACCEPT, CACHE_CONTROL, HeaderMap, HeaderValue, LOCATION};
+use axum::middleware::Next;
+use axum::response::{Html, IntoResponse, Response};
+use jiff::Timestamp;
+use longshore_http::ApiError;
+use longshore_protocol::http::percent_encoded;
+use longshore_protocol::version;
+use longshore_service::ServiceError;
+use longshore_service::caller::{Caller, KnownBy};
+use longshore_storage::store::results::RowState;
+use longshore_wire::format;
+use longshore_wire::repositories::id_of;
+use longshore_wire::tokens::Scope;
+use minijinja::value::Serde;
+use minijinja::{Environment, UndefinedBehavior, Value, context};
+use serde::Serialize;
+use serde_json::json;
+use strum::VariantArray as _;
+
+macro_rules! templates {
+    ($($name:literal),+) => { [$(($name, include_str!(concat!("../templates/", $name)))),+] };
+}
+
+static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
+    let mut all = Environment::new();
+    all.set_undefined_behavior(UndefinedBehavior::SemiStrict);
+    all.add_global("version", version::full());
+    all.add_global("verdicts", Value::from(Serde(RowState::VARIANTS)));
+    all.add_filter("duration", format::duration);
+    all.add_filter("bytes", format::bytes);
+    all.add_filter("count", format::count);
+    all.add_filter("number", format::number);
+    all.add_filter("percent", format::percent);
+    all.add_filter("in_shell", in_shell);
+    all.add_filter("encoded", encoded);
+    all.add_filter("repository_id", id_of);
+    all.add_filter("in_query", |text: &str| percent_encoded(text));
+    all.add_filter("timestamp", |ms: i64| Timestamp::from_millisecond(ms).unwrap_or_default().to_string());
+    let sources = templates![
+        "layout.html",
+        "parts.html",
+        "error.html",
+        "runs.html",
+        "run.html",
+        "pictures.html",
+        "results.html",
+        "rows.html",
+        "matrix.html",
+        "grid.html",
+        "step.html",
+        "definition.html",
+        "files.html",
+        "tests.html",
+        "trend.html",
+        "repository-tests.html",
+        "repositories.html",
+        "repository.html",
+        "event.html",
+        "events.html",
+        "sandboxes.html",
+        "workers.html",
+        "submit.html",
+        "sign-in.html",
+        "reference.html"
+    ];
+    for (name, source) in sources {
+        all.add_template(name, source).expect("the tests render every template");
+    }
+    all
+});
+
+/// A page, or the page of an error.
+pub(crate) type Answer = Result<Response, ErrorPage>;
+
+pub(crate) struct ErrorPage(ApiError);
+
+/// What an answer has in place of its body, until [`fill`].
+#[derive(Clone)]
+struct Unfilled {
+    template: &'static str,
+    context: Value,
+}
+
+/// What every page knows of who looks at it.
+#[derive(Serialize)]
+struct Viewer<'a> {
+    /// Of a visitor, their name.
+    tenant: &'a str,
+    signed_in: bool,
+    /// Whether they see only repositories.
+    is_visitor: bool,
+    /// The scopes that have buttons, and that the viewer has.
+    may: Vec<Scope>,
+}
+
+#[derive(Serialize)]
+struct Context<'a, T> {
+    viewer: Option<Viewer<'a>>,
+    #[serde(flatten)]
+    page: &'a T,
+}
+
+pub(crate) fn page<T: Serialize>(template: &'static str, caller: Option<&Caller>, page: &T) -> Response {
+    let viewer = caller.map(|caller @ Caller { grant, known_by, repositories, .. }| Viewer {
+        tenant: if repositories.is_some() { caller.name() } else { &grant.tenant },
+        is_visitor: repositories.is_some(),
+        signed_in: *known_by == KnownBy::Session,
+        may: [Scope::Submit, Scope::Cancel, Scope::Admin].into_iter().filter(|scope| grant.allows(*scope)).collect(),
+    });
+    let unfilled = Unfilled { template, context: Value::from(Serde(Context { viewer, page })) };
+    Extension(unfilled).into_response()
+}
+
+/// Fills the template that a handler has chosen. Links and redirects are relative to the request's path, so the page
+/// works below any prefix that a proxy gives it.
+pub(crate) async fn fill(request: Request, next: Next) -> Response {
+    let root = match request.uri().path().matches('/').count() {
+        0 | 1 => ".".to_owned(),
+        depth => vec![".."; depth - 1].join("/"),
+    };
+    let here = request.uri().path().to_owned();
+    let mut response = next.run(request).await;
+    if let Some(location) = response.headers_mut().get_mut(LOCATION).filter(|to| to.as_bytes().starts_with(b"/")) {
+        *location = HeaderValue::from_bytes(&[root.as_bytes(), location.as_bytes()].concat()).expect("it was a header");
+    }
+    let Some(Unfilled { template, context }) = response.extensions_mut().remove() else { return response };
+    let context = context! { root => Value::from_safe_string(root), here, ..context };
+    match TEMPLATES.get_template(template).and_then(|template| template.render(context)) {
+        Ok(html) => (response.status(), [(CACHE_CONTROL, "no-store")], Html(html)).into_response(),
+        Err(error) => {
+            ApiError::from(ServiceError::Internal(format!("a page cannot be rendered: {error:#}"))).into_response()
+        }
+    }
+}
+
+/// Whether a browser opens a page: no program asks, and no script.
+pub(crate) fn wants_page(headers: &HeaderMap) -> bool {
+    headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"))
+}
+
+/// A word of a command, in quotes if it needs them.
+fn in_shell(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "_-./:=,+@".contains(c));
+    if is_plain { word.to_owned() } else { format::shell_quoted(word) }
+}
+
+/// A text as one segment of a path, or as a value in a query.
+pub(crate) fn encoded(text: &str) -> String {
+    // Browsers resolve `..` in any spelling. A step is found with a space after its name too.
+    let end = if matches!(text, "." | "..") { "%20" } else { "" };
+    percent_encoded(text) + end
+}
+
+impl<E: Into<ApiError>> From<E> for ErrorPage {
+    fn from(error: E) -> Self {
+        Self(error.into())
+    }
+}
+
+impl IntoResponse for ErrorPage {
+    fn into_response(self) -> Response {
+        let (status, Self(error)) = (self.0.status(), self);
+        if let ApiError::Service(ServiceError::Internal(message)) = &error {
+            tracing::error!(message, "a page failed");
+        }
+        let shown = json!({ "title": status.canonical_reason(), "message": error.to_string(), "hint": error.hint() });
+        (status, page("error.html", None, &shown)).into_response()
+    }
+}

@@ -1,0 +1,190 @@
+//! One run: what it waits for and its failures first, then its tests, its rows, its summaries, its graph, its timeline, its matrices and its outputs.
+
+use std::sync::Arc;
+
+use axum::extract::rejection::{FormRejection, PathRejection};
+use axum::extract::{Path, RawQuery, State};
+use axum::response::{IntoResponse, Redirect};
+use axum::{Extension, Form};
+use indexmap::IndexMap;
+use longshore_core::journal::{Entry, NotPassed};
+use longshore_core::view::{RowsView, RunSummary, StepView, Verdict};
+use longshore_documents::accounts::cancels_of;
+use longshore_http::ApiError;
+use longshore_protocol::RunId;
+use longshore_protocol::process::wall_ms;
+use longshore_service::caller::Caller;
+use longshore_service::reports::run_tests;
+use longshore_service::{Service, ServiceError};
+use longshore_storage::store::documents::Kind;
+use longshore_storage::store::runs::RunState;
+use longshore_wire::repositories::labels;
+use longshore_wire::repositories::trigger::Trigger;
+use longshore_wire::runs::RepeatRequest;
+use longshore_wire::tokens::Scope;
+use serde_json::json;
+
+use crate::failures::Failures;
+use crate::graph::Graph;
+use crate::grid::Grid;
+use crate::matrix::{WithRows, by_name_in_file};
+use crate::progress::Progress;
+use crate::render::{Answer, page};
+use crate::repositories::forge_url;
+use crate::status::Status;
+use crate::summaries::Summaries;
+use crate::timeline::Timeline;
+
+/// Instances with rows that are listed for one step of the file. Its own page has all.
+const MEMBERS_MAX: usize = 24;
+
+/// Steps whose rows are shown as a grid: each reads many.
+const GRIDS_OF_ROWS_MAX: usize = 3;
+
+/// A matrix with more instances is a grid, and one row of the timeline.
+const ROWS_OF_MATRIX_MAX: usize = 12;
+
+/// Steps whose outputs are listed. The others have them on their own pages.
+const OUTPUTS_MAX: usize = 100;
+
+/// Further ones appear as these are decided.
+const APPROVALS_MAX: usize = 20;
+
+type RunPath = Result<Path<RunId>, PathRejection>;
+
+pub(crate) async fn show(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    run: RunPath,
+) -> Answer {
+    let Path(run) = run?;
+    let found = service.run_of(&caller, run).await?;
+    let RunState { view, done, .. } = &found.state().await?;
+    let Some(Entry::Submitted { pipeline, .. }) = found.store.first_entry(run).await? else {
+        return Err(ServiceError::NotFound("run").into());
+    };
+    let failures = Failures::of_steps(&service, &found, &view.steps.iter().collect::<Vec<_>>()).await?;
+    let summaries = Summaries::of(&service, &view.steps).await;
+    let groups = by_name_in_file(&view.steps);
+    let (mut with_rows, mut grids, mut rows) = (Vec::new(), Vec::new(), Vec::<&[&StepView]>::new());
+    for (name, steps) in &groups {
+        let has_room = with_rows.iter().filter(|it| WithRows::has_grid(it)).count() < GRIDS_OF_ROWS_MAX;
+        match WithRows::of(&found, (name, steps), MEMBERS_MAX, has_room.then_some(0)).await? {
+            Some(step) => with_rows.push(step),
+            None if steps.len() > ROWS_OF_MATRIX_MAX => {
+                grids.push((Progress::of_matrix(name, steps), Grid::of_matrix(steps)));
+                rows.push(steps);
+            }
+            None => rows.extend(steps.chunks(1)),
+        }
+    }
+    let with_files = view.steps.iter().filter_map(|step| Some((&step.step, step.outputs.as_ref()?.files.as_ref()?)));
+    // Not those that came too late, or before a retry.
+    let open = view.summary.retried_at_ms.unwrap_or(0)..=view.summary.settled_at_ms.unwrap_or(u64::MAX);
+    let mut cancels = if found.is_own { cancels_of(&*service.store, run).await? } else { Vec::new() };
+    cancels.retain(|cancel| open.contains(&cancel.at_ms));
+    let repository = match labels::repository_of(&view.summary) {
+        Some(id) => service.repository(&caller, &id).await.ok(),
+        None => None,
+    };
+    let shown = json!({
+        "forge_url": repository.and_then(|stored| forge_url(&stored.repository)),
+        "cancels": cancels,
+        "warnings": warnings(&service, &view.summary).await?,
+        "run": view.summary,
+        "status": Status::of_run(&view.summary),
+        "took_ms": view.summary.took_ms(),
+        "done": *done || view.summary.interrupted,
+        "is_own": found.is_own,
+        "failures": failures,
+        "approvals": approvals(&groups),
+        "tests": run_tests(&*found.store, &service.blobs, &view.summary, &view.steps).await?,
+        "new_run": RunId::new(),
+        "with_rows": with_rows,
+        "has_failed_rows": view.steps.iter().any(has_failed_rows),
+        "has_rows_without_score": view.steps.iter().any(has_rows_without_score),
+        "summaries": summaries,
+        "graph": Graph::of(&pipeline, &groups),
+        "timeline": Timeline::of(&pipeline, view, &rows, wall_ms()),
+        "grids": grids,
+        "outputs": with_files.take(OUTPUTS_MAX).collect::<Vec<_>>(),
+    });
+    Ok(page("run.html", Some(&caller), &shown))
+}
+
+pub(crate) async fn cancel(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    run: RunPath,
+) -> Answer {
+    caller.require(Scope::Cancel)?;
+    let run = service.cancel(&caller, run?.0).await?.run;
+    Ok(Redirect::to(&format!("/runs/{run}")).into_response())
+}
+
+pub(crate) async fn retry(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
+    run: RunPath,
+) -> Answer {
+    caller.require(Scope::Submit)?;
+    let only = match query.as_deref() {
+        Some("without-score") => vec![NotPassed::Infra, NotPassed::NotRun],
+        Some("failed-rows") => vec![NotPassed::Failed, NotPassed::Infra, NotPassed::NotRun],
+        _ => Vec::new(),
+    };
+    let run = service.retry(&caller, run?.0, only, None).await?.run;
+    Ok(Redirect::to(&format!("/runs/{run}")).into_response())
+}
+
+/// The form has the new run's id, so that a double click is one run.
+pub(crate) async fn repeat(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    run: RunPath,
+    form: Result<Form<RepeatRequest>, FormRejection>,
+) -> Answer {
+    caller.require(Scope::Submit)?;
+    let (_, new) = service.repeat(caller, run?.0, form?.0, None).await?;
+    Ok(Redirect::to(&format!("/runs/{}", new.run)).into_response())
+}
+
+/// The planner's warnings about the file of a repository's run. Nobody has submitted it, so nobody has seen them.
+async fn warnings(service: &Service, run: &RunSummary) -> Result<Vec<String>, ApiError> {
+    let event = run.labels.get(labels::EVENT_ID).and_then(|id| id.parse().ok());
+    let Some((repository, event)) = labels::repository_of(run).zip(event) else { return Ok(Vec::new()) };
+    let trigger: Option<Trigger> = service.store.read(Kind::Trigger, &Trigger::id_in_log(&repository, event)).await?;
+    let mut files = trigger.iter().flat_map(|trigger| &trigger.started);
+    let own = files.find(|started| run.labels.get(labels::FILE) == Some(&started.file));
+    Ok(own.iter().flat_map(|started| started.messages.lines()).map(str::to_owned).collect())
+}
+
+/// The steps of the file that wait for a person: the name to approve, how many instances, and the question. Instances that
+/// ask different questions, and one that asks alone, are named themselves.
+fn approvals<'a>(groups: &IndexMap<&'a str, Vec<&'a StepView>>) -> Vec<(&'a str, usize, &'a str)> {
+    let mut all = Vec::new();
+    for (name, steps) in groups {
+        let asking: Vec<_> =
+            steps.iter().filter_map(|it| Some((it.step.as_str(), 1, it.awaits_approval.as_deref()?))).collect();
+        match asking[..] {
+            [(_, _, question), _, ..] if asking.len() == steps.len() && asking.iter().all(|it| it.2 == question) => {
+                all.push((*name, asking.len(), question));
+            }
+            _ => all.extend(asking),
+        }
+    }
+    all.truncate(APPROVALS_MAX);
+    all
+}
+
+fn has_rows_without_score(step: &StepView) -> bool {
+    let apart = [Verdict::Infra, Verdict::Unscored, Verdict::Cancelled];
+    let is_cut_short = |rows: &RowsView| rows.counts.results() > 0 && rows.left > 0;
+    step.rows.iter().any(|rows| is_cut_short(rows) || apart.iter().any(|verdict| rows.counts.of(*verdict) > 0))
+}
+
+/// A step may pass though some of its rows did not.
+fn has_failed_rows(step: &StepView) -> bool {
+    step.rows.as_ref().is_some_and(|rows| rows.counts.of(Verdict::Failed) > 0)
+}

@@ -1,0 +1,109 @@
+//! The list of runs, and how each pipeline does.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::response::{IntoResponse as _, Redirect};
+use indexmap::IndexMap;
+use longshore_core::journal::Millis;
+use longshore_core::view::RunSummary;
+use longshore_protocol::RunId;
+use longshore_service::Service;
+use longshore_service::caller::Caller;
+use longshore_service::runs::Wanted;
+use longshore_storage::store::runs::RunPhase;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use strum::VariantArray as _;
+
+use crate::render::{Answer, page};
+use crate::status::{Class, Status};
+use crate::usual::Figures;
+
+/// The figures of the pipelines are those of so many newest runs.
+const RECENT: u32 = 500;
+
+/// Pipelines that are shown, and runs in the strip of each.
+const PIPELINES_MAX: usize = 12;
+const STRIP: usize = 12;
+
+/// The form sends fields that are empty too.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Filter {
+    search: String,
+    name: String,
+    state: String,
+    tenant: String,
+    label: String,
+    cursor: String,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Row<'a> {
+    run: &'a RunSummary,
+    status: Status,
+    took_ms: Option<Millis>,
+}
+
+impl<'a> Row<'a> {
+    pub(crate) fn of(run: &'a RunSummary) -> Self {
+        Self { run, status: Status::of_run(run), took_ms: run.took_ms() }
+    }
+}
+
+#[derive(Serialize)]
+struct Pipeline<'a> {
+    name: &'a str,
+    tenant: &'a str,
+    newest: RunId,
+    #[serde(flatten)]
+    figures: Figures,
+    /// Its last runs, the newest last.
+    strip: Vec<Class>,
+}
+
+pub(crate) async fn list(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    filter: Result<Query<Filter>, QueryRejection>,
+) -> Answer {
+    if caller.repositories.is_some() {
+        return Ok(Redirect::to("/repositories").into_response());
+    }
+    let Query(filter) = filter?;
+    let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
+    let of_pipelines = || Wanted {
+        search: given(&filter.search),
+        name: given(&filter.name),
+        label: given(&filter.label),
+        ..Wanted::default()
+    };
+    let phase = RunPhase::VARIANTS.iter().copied().find(|phase| phase.word() == filter.state);
+    let listed =
+        service.runs(&caller, Wanted { state: phase, cursor: given(&filter.cursor), ..of_pipelines() }).await?;
+    let recent = service.runs(&caller, Wanted { limit: Some(RECENT), ..of_pipelines() }).await?.runs;
+    let rows: Vec<_> = listed.runs.iter().map(Row::of).collect();
+    let shown = json!({
+        "filter": filter, "states": RunPhase::VARIANTS, "rows": rows, "older": listed.next_cursor, "pipelines": pipelines(&recent),
+    });
+    Ok(page("runs.html", Some(&caller), &shown))
+}
+
+/// The one that ran last comes first.
+fn pipelines(newest_first: &[RunSummary]) -> Vec<Pipeline<'_>> {
+    let mut by_name: IndexMap<(&str, &str), Vec<&RunSummary>> = IndexMap::new();
+    for run in newest_first {
+        by_name.entry((&run.name, &run.tenant)).or_default().push(run);
+    }
+    let all = by_name.into_iter().take(PIPELINES_MAX).map(|((name, tenant), runs)| Pipeline {
+        name,
+        tenant,
+        newest: runs[0].run,
+        figures: Figures::of(runs.iter().copied()),
+        strip: runs.iter().take(STRIP).rev().map(|run| Status::of_run(run).class).collect(),
+    });
+    all.collect()
+}

@@ -1,0 +1,41 @@
+//! The summaries of steps, ready for a page.
+
+use longshore_core::view::StepView;
+use longshore_protocol::StepName;
+use longshore_protocol::process::blocking;
+use longshore_service::Service;
+use serde::Serialize;
+
+use crate::markdown;
+
+/// A page shows so many, and begins no other after so many bytes. The rest are on the pages of their steps.
+const SHOWN_MAX: usize = 20;
+const SHOWN_BYTES: usize = 256 * 1024;
+
+#[derive(Serialize)]
+pub(crate) struct Summaries<'a> {
+    /// Each with its HTML, which is safe.
+    shown: Vec<(&'a StepName, String)>,
+    more: usize,
+}
+
+impl<'a> Summaries<'a> {
+    pub(crate) async fn of(service: &Service, steps: &'a [StepView]) -> Self {
+        let has_one = |step: &&StepView| step.outputs.as_ref().is_some_and(|outputs| outputs.summary.is_some());
+        let all: Vec<&StepView> = steps.iter().filter(has_one).collect();
+        let (mut rest, mut shown, mut bytes) = (all.into_iter(), Vec::new(), 0);
+        while shown.len() < SHOWN_MAX
+            && bytes < SHOWN_BYTES
+            && let Some(step) = rest.next()
+        {
+            // The rest of the page must not fail with the blob store.
+            let read =
+                service.summary_of(step).await.inspect_err(|error| tracing::warn!(%error, "cannot read a summary"));
+            let text = read.ok().flatten().unwrap_or_else(|| "*The blob store does not have it now.*".to_owned());
+            let html = blocking(move || markdown::to_html(&text)).await;
+            bytes += html.len();
+            shown.push((&step.step, html));
+        }
+        Self { shown, more: rest.count() }
+    }
+}

@@ -1,0 +1,118 @@
+//! The table of a step's rows or of a matrix's instances: what the viewer asked for, and one page of lines.
+
+use std::collections::BTreeMap;
+
+use indexmap::IndexSet;
+use longshore_core::view::{RowView, StepView};
+use longshore_http::ApiError;
+use longshore_protocol::StepName;
+use longshore_service::ServiceError;
+use longshore_service::results::Order;
+use longshore_storage::store::results::RowState;
+use serde::{Deserialize, Serialize};
+
+use crate::status::Status;
+
+/// Lines on a page: a few screens.
+pub(crate) const LINES: u32 = 50;
+
+/// Values that have a column, and how much of each is shown. A line's own page has all of them in full.
+const VALUES_MAX: usize = 6;
+const VALUE_CHARS_MAX: usize = 40;
+
+/// The query of a page with a table. A form sends what is not chosen as an empty text.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Asked {
+    pub(crate) verdict: String,
+    /// The beginning of a row's key, or any part of an instance's values.
+    pub(crate) key: String,
+    pub(crate) order: Order,
+    pub(crate) descending: bool,
+    pub(crate) cursor: String,
+    /// A run, and after a `/` its step if that has another name.
+    pub(crate) against: String,
+    /// Where the comparison continues.
+    pub(crate) changes: String,
+}
+
+impl Asked {
+    pub(crate) fn state(&self) -> Result<Option<RowState>, ApiError> {
+        let state = filled(&self.verdict).map(str::parse).transpose();
+        Ok(state.map_err(|_| ServiceError::BadRequest(format!("`{}` is no verdict", self.verdict)))?)
+    }
+}
+
+pub(crate) fn filled(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+#[derive(Serialize)]
+pub(crate) struct Table<'a> {
+    /// The names of the values that have a column.
+    columns: Vec<&'a str>,
+    lines: Vec<Line<'a>>,
+    /// The `cursor` of the next page.
+    next: Option<String>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Line<'a> {
+    step: &'a StepName,
+    number: u64,
+    key: &'a str,
+    /// `None` where there are no repeats.
+    repeat: Option<u32>,
+    status: Status,
+    /// Its last line, if it did not pass.
+    printed: Option<&'a str>,
+    values: BTreeMap<&'a str, String>,
+    exec_ms: Option<u64>,
+    /// Its host, or its worker.
+    place: Option<String>,
+    attempts: usize,
+    is_flaky: bool,
+}
+
+impl<'a> Table<'a> {
+    pub(crate) fn of(lines: Vec<Line<'a>>, next: Option<String>) -> Self {
+        let names: IndexSet<&str> = lines.iter().flat_map(|line| line.values.keys().copied()).collect();
+        Self { columns: names.into_iter().take(VALUES_MAX).collect(), lines, next }
+    }
+}
+
+impl<'a> Line<'a> {
+    pub(crate) fn of_row(row: &'a RowView, has_repeats: bool) -> Self {
+        Self {
+            repeat: has_repeats.then_some(row.id.repeat),
+            status: Status::of_row(row),
+            printed: row.last_line.as_deref(),
+            exec_ms: row.exec_ms(),
+            place: row.host.clone(),
+            attempts: row.earlier_attempts as usize + row.view.attempts.len(),
+            is_flaky: row.flaky,
+            ..Self::of_instance(&row.view, row.id.number, &row.key)
+        }
+    }
+
+    pub(crate) fn of_instance(step: &'a StepView, number: u64, key: &'a str) -> Self {
+        let values = step.outputs.iter().flat_map(|outputs| &outputs.values);
+        Self {
+            step: &step.step,
+            number,
+            key,
+            repeat: None,
+            status: Status::of_step(step),
+            printed: None,
+            values: values.map(|(name, text)| (name.as_str(), shortened(text))).collect(),
+            exec_ms: crate::usual::command_ms(step),
+            place: step.attempts.last().and_then(|last| Some(last.worker.as_ref()?.to_string())),
+            attempts: step.attempts.len(),
+            is_flaky: crate::usual::is_flaky(step),
+        }
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text.char_indices().nth(VALUE_CHARS_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}

@@ -1,0 +1,102 @@
+//! A pipeline on one branch over time: how long its runs take, how many pass, and since when its steps fail.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use indexmap::IndexSet;
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunOutcome, RunSummary};
+use longshore_http::ApiError;
+use longshore_protocol::RunId;
+use longshore_service::Service;
+use longshore_service::caller::Caller;
+use longshore_wire::repositories::labels::{BRANCH, REPEATS};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::history::{Branch, of_pipeline};
+use crate::render::{Answer, page};
+use crate::runs::Row;
+use crate::usual::Figures;
+
+/// The picture has so many runs, and the figures compare the newest half of them with the other.
+const RUNS: u32 = 60;
+/// The branches that are offered are those of so many runs.
+const RECENT: u32 = 300;
+const BRANCHES_MAX: usize = 12;
+/// Failing steps that are traced back: each is read in many runs.
+const RED_MAX: usize = 10;
+/// The pass rate at a run is that of it and the runs just before.
+const WINDOW: usize = 10;
+
+#[derive(Deserialize)]
+pub(crate) struct Wanted {
+    /// Without it, the run's own. Empty for all.
+    branch: Option<String>,
+}
+
+/// One run in the picture.
+#[derive(Serialize)]
+struct Column<'a> {
+    #[serde(flatten)]
+    row: Row<'a>,
+    /// In percent of the longest.
+    height: Millis,
+    pass_percent: Option<usize>,
+}
+
+pub(crate) async fn show(
+    State(service): State<Arc<Service>>,
+    Extension(caller): Extension<Caller>,
+    run: Result<Path<RunId>, PathRejection>,
+    wanted: Result<Query<Wanted>, QueryRejection>,
+) -> Answer {
+    let run = service.run_of(&caller, run?.0).await?.summary;
+    let branch = wanted?.0.branch.or_else(|| run.labels.get(BRANCH).cloned()).filter(|branch| !branch.is_empty());
+    let runs = service.list_runs(&of_pipeline(&run, branch.as_deref()), RUNS).await?;
+    let recent = service.list_runs(&of_pipeline(&run, None), RECENT).await?;
+    let branches: IndexSet<_> = branch.iter().chain(recent.iter().filter_map(|run| run.labels.get(BRANCH))).collect();
+    let mut branches: Vec<_> = branches.into_iter().take(BRANCHES_MAX).collect();
+    branches.sort_unstable();
+    let (newer, older) = runs.split_at(runs.len().div_ceil(2));
+    let shown = json!({
+        "run": run,
+        "branch": branch,
+        "branches": branches,
+        "halves": [(newer.len(), Figures::of(newer)), (older.len(), Figures::of(older))],
+        "longest_ms": runs.iter().filter_map(RunSummary::took_ms).max(),
+        "columns": columns(&runs),
+        "red": if branch.is_some() { red_steps(&service, &runs).await? } else { Vec::new() },
+    });
+    Ok(page("trend.html", Some(&caller), &shown))
+}
+
+/// The oldest first.
+fn columns(newest_first: &[RunSummary]) -> Vec<Column<'_>> {
+    let longest = newest_first.iter().filter_map(RunSummary::took_ms).max().unwrap_or(0).max(1);
+    let columns = newest_first.iter().enumerate().rev().map(|(at, run)| Column {
+        row: Row::of(run),
+        height: (run.took_ms().unwrap_or(0) * 100 / longest).max(2),
+        pass_percent: Figures::of(newest_first[at..].iter().take(WINDOW)).pass_percent,
+    });
+    columns.collect()
+}
+
+/// The steps that fail in the newest run that passed or failed.
+async fn red_steps(service: &Service, newest_first: &[RunSummary]) -> Result<Vec<Value>, ApiError> {
+    let is_judged = |run: &&RunSummary| matches!(run.outcome, Some(RunOutcome::Passed | RunOutcome::Failed));
+    let Some(run) = newest_first.iter().filter(is_judged).find(|run| !run.labels.contains_key(REPEATS)) else {
+        return Ok(Vec::new());
+    };
+    let Some((found, branch)) = service.find(run.run).await?.zip(Branch::up_to(service, run).await?) else {
+        return Ok(Vec::new());
+    };
+    let (mut red, steps) = (Vec::new(), found.state().await?.view.steps);
+    let failed = steps.iter().filter(|step| step.fails_its_run() || step.failure_allowed);
+    for step in failed.take(RED_MAX).collect::<Vec<_>>() {
+        red.push(json!({ "run": run.run, "step": step.step, "red": branch.red(service, &step.step).await? }));
+    }
+    Ok(red)
+}

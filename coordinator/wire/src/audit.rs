@@ -1,0 +1,60 @@
+//! Entries of the audit log.
+
+use longshore_core::journal::Millis;
+use longshore_protocol::RunId;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// One deed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditEntry {
+    /// Newer entries sort first.
+    pub id: String,
+    /// When, in milliseconds since the Unix epoch.
+    pub at_ms: Millis,
+    /// The token's name and id.
+    pub who: String,
+    /// The token's tenant.
+    pub tenant: String,
+    /// What was done.
+    pub action: Action,
+    /// The run, if it is about one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunId>,
+    /// The name of the pipeline, step, secret, token or repository, or the whole policy. Never a secret's value.
+    pub subject: String,
+}
+
+/// What can be done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+#[allow(missing_docs, reason = "the names say it")]
+pub enum Action {
+    Submit,
+    Cancel,
+    Retry,
+    Debug,
+    SetSecret,
+    RemoveSecret,
+    AddToken,
+    RevokeToken,
+    SetPolicy,
+    AddRepository,
+    RemoveRepository,
+    SetSignIn,
+    Start,
+    Approve,
+    /// A name from a later version.
+    #[serde(other)]
+    Unknown,
+}
+
+/// The answer to `GET /v1/audit`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditList {
+    /// Newest first.
+    pub entries: Vec<AuditEntry>,
+    /// The `cursor` of the next page, if there is one.
+    pub next_cursor: Option<String>,
+}

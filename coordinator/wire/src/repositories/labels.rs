@@ -1,0 +1,91 @@
+//! The labels of a run that an event has started. Only the coordinator sets [`REPOSITORY`], so beside it the others can
+//! be trusted.
+
+use std::collections::BTreeMap;
+
+use longshore_core::view::RunSummary;
+use longshore_pipeline::{EventName, label_value};
+
+use super::trigger::Trigger;
+use super::{ForgeKind, Repository, id_of};
+
+/// The [label](Repository::label) of its repository: the name under which that was first connected.
+pub const REPOSITORY: &str = "longshore.repository";
+/// The name of its file in `.longshore/`.
+pub const FILE: &str = "longshore.file";
+/// The name of its status, if the forge takes one.
+pub const STATUS: &str = "longshore.status";
+/// It is there if each step has a status too.
+pub const STEP_STATUSES: &str = "longshore.step-statuses";
+/// The id of the run's event.
+pub const EVENT_ID: &str = "longshore.event";
+/// The [`Trigger::order`] of the run's event.
+const ORDER: &str = "longshore.order";
+/// Present if the run gets no secrets because its branch is Dependabot's.
+pub const DEPENDABOT: &str = "longshore.dependabot";
+
+/// The run that it repeats. Its commit may be older than those of the runs before it.
+pub const REPEATS: &str = "longshore.repeats";
+pub const EVENT: &str = "event";
+pub const BRANCH: &str = "branch";
+pub const TAG: &str = "tag";
+pub const COMMIT: &str = "commit";
+pub const PULL_REQUEST: &str = "pull_request";
+pub const BASE: &str = "base";
+
+/// The [`Trigger::order`] of a run's event; 0 for a run from before format 12.
+pub fn order_of(run: &RunSummary) -> u64 {
+    run.labels.get(ORDER).and_then(|order| order.parse().ok()).unwrap_or(0)
+}
+
+/// The id of a run's repository.
+pub fn repository_of(run: &RunSummary) -> Option<String> {
+    run.labels.get(REPOSITORY).map(|name| id_of(name))
+}
+
+impl Trigger {
+    /// Its branch, or that of its pull request.
+    pub fn branch(&self) -> Option<&str> {
+        self.pull.as_ref().map(|pull| &*pull.branch).or_else(|| self.reference.strip_prefix("refs/heads/"))
+    }
+
+    pub fn tag(&self) -> Option<&str> {
+        self.reference.strip_prefix("refs/tags/")
+    }
+
+    /// The name of its event, or `tag` for the push of a tag.
+    pub fn kind(&self) -> &'static str {
+        if self.event == EventName::Push && self.tag().is_some() { "tag" } else { self.event.word() }
+    }
+
+    /// The name of a file's status. It does not depend on the file's content, so that a broken file has the same.
+    pub fn context(&self, file: &str) -> String {
+        let event = self.kind();
+        let stem: String = file.rsplit_once('.').map_or(file, |(stem, _)| stem).chars().take(50).collect();
+        label_value(&format!("longshore/{stem} ({event})"))
+    }
+
+    pub fn labels(&self, repository: &Repository, file: &str, step_statuses: bool) -> BTreeMap<String, String> {
+        let (number, context) = (self.pull.as_ref().map(|pull| pull.number.to_string()), self.context(file));
+        let id = self.id.to_string();
+        let order = self.order.to_string();
+        let labels = [
+            (REPOSITORY, Some(repository.label())),
+            (FILE, Some(file)),
+            (STATUS, (repository.forge != ForgeKind::Git).then_some(&*context)),
+            (STEP_STATUSES, step_statuses.then_some("true")),
+            (EVENT, Some(self.event.word())),
+            (BRANCH, self.branch()),
+            (TAG, self.tag()),
+            (COMMIT, Some(&self.commit)),
+            ("author", Some(&self.author)),
+            ("title", Some(&self.title)),
+            (PULL_REQUEST, number.as_deref()),
+            (BASE, self.pull.as_ref().map(|pull| &*pull.base)),
+            (EVENT_ID, Some(&id)),
+            (ORDER, Some(&order)),
+            (DEPENDABOT, self.is_dependabots().then_some("true")),
+        ];
+        labels.into_iter().filter_map(|(key, value)| Some((key.to_owned(), label_value(value?)))).collect()
+    }
+}

@@ -1,0 +1,68 @@
+//! Limits a secret to the runs of some branches and tags.
+
+use std::collections::BTreeMap;
+
+use longshore_pipeline::{EventName, Patterns};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::labels::{BRANCH, EVENT, REPOSITORY, TAG};
+
+/// The writer compiles them whenever a step wants the secret.
+const PATTERNS_MAX: usize = 20;
+
+/// Which runs get a secret: those that a push, a schedule or a person has started on one of these branches or tags.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SecretRule {
+    /// Patterns of branches.
+    pub branches: Vec<String>,
+    /// Patterns of tags.
+    pub tags: Vec<String>,
+    /// The only repository, as the label `longshore.repository` names it; by default any of the tenant's.
+    pub repository: Option<String>,
+}
+
+impl SecretRule {
+    /// The id of its document.
+    pub fn id(tenant: &str, name: &str) -> String {
+        blake3::keyed_hash(blake3::hash(tenant.as_bytes()).as_bytes(), name.as_bytes()).to_string()
+    }
+
+    pub fn check(&self) -> Result<(), String> {
+        if !(1..=PATTERNS_MAX).contains(&(self.branches.len() + self.tags.len())) {
+            return Err(format!("a secret is limited to 1 to {PATTERNS_MAX} patterns of branches and tags"));
+        }
+        if let Some(pattern) =
+            self.branches.iter().chain(&self.tags).find(|it| it.contains("]+.") || it.ends_with("]+"))
+        {
+            return Err(format!(
+                "in a secret's pattern `+` repeats nothing: for `{pattern}` write `*` instead, or `\\+` for a plus"
+            ));
+        }
+        compiled(&self.branches).and(compiled(&self.tags)).map(drop)
+    }
+
+    /// Whether the run with these labels gets the secret.
+    pub fn allows(&self, labels: &BTreeMap<String, String>) -> bool {
+        let fits = |patterns: &[String], label| {
+            labels.get(label).is_some_and(|name| compiled(patterns).is_ok_and(|patterns| patterns.matches(name)))
+        };
+        labels.get(REPOSITORY).is_some_and(|name| self.repository.as_ref().is_none_or(|only| only == name))
+            && labels.get(EVENT).is_some_and(|event| event != EventName::PullRequest.word())
+            && (fits(&self.branches, BRANCH) || fits(&self.tags, TAG))
+    }
+}
+
+impl std::fmt::Display for SecretRule {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let branches = self.branches.iter().map(|pattern| format!("branch {pattern}"));
+        let all: Vec<_> = branches.chain(self.tags.iter().map(|pattern| format!("tag {pattern}"))).collect();
+        f.write_str(&all.join(", "))?;
+        self.repository.iter().try_for_each(|name| write!(f, " of {name}"))
+    }
+}
+
+fn compiled(patterns: &[String]) -> Result<Patterns, String> {
+    Patterns::of_globs(&patterns.iter().map(String::as_str).collect::<Vec<_>>()).map_err(|(_, reason)| reason)
+}

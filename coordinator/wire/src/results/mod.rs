@@ -1,0 +1,54 @@
+//! The results of data rows: lists, and changes since another run.
+
+pub mod record;
+pub mod summary;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use self::record::Record;
+
+/// The answer to `GET /v1/runs/{run}/steps/{step}/rows`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RowList {
+    /// Rows that have begun. A page by both key and verdict may be short or empty though more follow.
+    pub rows: Vec<Record>,
+    /// If more may follow: the `cursor` of the next page.
+    pub next_cursor: Option<String>,
+}
+
+/// How a row has changed. A row that is not scored on both sides has not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::EnumString, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+#[schemars(rename = "RowChange")]
+pub enum Change {
+    /// It passed in the other run, and fails in this one.
+    NewlyFails,
+    /// It failed in the other run, and passes in this one.
+    NewlyPasses,
+}
+
+/// A row that has changed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedRow {
+    /// How.
+    pub change: Change,
+    /// Its result in this run.
+    pub now: Record,
+    /// Its result in the other one.
+    pub before: Record,
+}
+
+/// The answer to `GET /v1/runs/{run}/steps/{step}/changes`. Its counts are those of this page: add them up.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangeList {
+    /// First all that newly fail, then all that newly pass. A page may be short or empty though more follow.
+    pub changes: Vec<ChangedRow>,
+    /// Rows that fail in both runs.
+    pub still_fail: u64,
+    /// Rows that fail in one run, and that the other lacks or has not scored.
+    pub not_compared: u64,
+    /// If more may follow: the `cursor` of the next page.
+    pub next_cursor: Option<String>,
+}

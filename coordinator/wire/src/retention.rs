@@ -1,0 +1,60 @@
+//! What the fleet keeps, and what a cleanup deletes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_core::view::{RunSummary, SnapshotView};
+use longshore_protocol::{EngineId, RunId, SnapshotId, StepName, WorkerId};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The answer to `GET /v1/snapshots`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SnapshotList {
+    /// By name.
+    pub snapshots: Vec<ListedSnapshot>,
+}
+
+/// A snapshot in a list.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ListedSnapshot {
+    /// Its name, and where it is.
+    #[serde(flatten)]
+    pub view: SnapshotView,
+    /// The caller's newest run that made or reused it.
+    pub kept_by: Option<KeptSnapshot>,
+}
+
+/// Whose files a snapshot holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct KeptSnapshot {
+    /// The run.
+    pub run: RunId,
+    /// The step; `None` for a copy of the run's image.
+    pub step: Option<StepName>,
+    /// The Engine that committed it.
+    pub engine: EngineId,
+    /// The Engines that fetched it for the run. No heartbeat may have listed those copies yet.
+    pub copies: BTreeSet<EngineId>,
+    /// The size of its own layer, if that was reported.
+    pub bytes: Option<u64>,
+}
+
+/// What a cleanup deletes: the answer to `POST /v1/gc`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Garbage {
+    /// Runs, with their journal entries, logs and cache records.
+    pub runs: Vec<RunSummary>,
+    /// Snapshots that only those runs kept: the first 10,000.
+    pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
+    /// How many further ones.
+    #[serde(default)]
+    pub more_snapshots: u64,
+    /// How many blobs.
+    pub blobs: u64,
+    /// The size of runs and blobs together.
+    pub bytes: u64,
+    /// Workers whose queues go.
+    pub workers: Vec<WorkerId>,
+    /// Runs that stay whatever their age.
+    pub pinned: Vec<RunSummary>,
+}

@@ -1,0 +1,128 @@
+//! Requests and responses about runs and their steps.
+
+use longshore_core::journal::NotPassed;
+use longshore_core::view::{RunSummary, RunView, StepView};
+use longshore_pipeline::{Pipeline, PlannedStep};
+use longshore_protocol::{BlobHash, RunId};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The body of `POST /v1/runs`. Sending it again with the same id and pipeline gets the same answer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SubmitRequest {
+    /// A UUID v7 that the client chooses. Without it, the coordinator does.
+    pub run: Option<RunId>,
+    /// The resolved pipeline, with the blobs of its uploaded sources.
+    pub pipeline: Pipeline,
+}
+
+impl SubmitRequest {
+    /// The oldest route that takes it. A coordinator that would ignore some of its keys lacks that route.
+    pub fn path(&self) -> &'static str {
+        if self.pipeline.is_beyond_third_release() {
+            "/v4/runs"
+        } else if self.pipeline.is_beyond_second_release() {
+            "/v3/runs"
+        } else if self.pipeline.is_extended() || !self.pipeline.labels.is_empty() {
+            "/v2/runs"
+        } else {
+            "/v1/runs"
+        }
+    }
+}
+
+/// The answer to a submit.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SubmittedRun {
+    /// As in the list.
+    #[serde(flatten)]
+    pub summary: RunSummary,
+    /// What was ignored of the request, and what in a pipeline file will probably not work as meant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// The answer to `POST /v1/blobs/archives`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewArchive {
+    /// Its name for `submitFile`, for a day at least.
+    pub archive: BlobHash,
+}
+
+/// The body of `POST /v1/runs/{run}/retry`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RetryRequest {
+    /// Which of the steps that did not pass; empty for all. Steps that need them follow. Failed rows run again only
+    /// with `failed`.
+    #[serde(default)]
+    pub only: Vec<NotPassed>,
+}
+
+/// The body of `POST /v1/runs/{run}/repeat`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RepeatRequest {
+    /// The new run's id, a UUID v7 that the client chooses. Without it, the coordinator does.
+    pub run: Option<RunId>,
+    /// Whether cached steps run too.
+    pub no_cache: bool,
+}
+
+/// The answer to `GET /v1/runs`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RunList {
+    /// Newest first.
+    pub runs: Vec<RunSummary>,
+    /// If there are older runs: the `before` of the next page.
+    pub next: Option<RunId>,
+    /// If there are older runs: the `cursor` of the next page. Unlike `next`, it stays valid when a run is deleted.
+    #[serde(default)]
+    pub next_cursor: Option<String>,
+    /// What was ignored of the query.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// The answer to `POST /v1/runs/{run}/steps/{step}/cancel` and `…/approve`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StepList {
+    /// The selected steps in the pipeline's order, as they are now.
+    pub steps: Vec<StepView>,
+}
+
+/// One event of `GET /v1/runs/{run}/events`, as the `data` of an SSE event. Events are states, not differences: of
+/// several quick changes only the last is sent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum RunEvent {
+    /// The whole run: the first event of a stream that was not resumed.
+    View {
+        /// The run with its steps.
+        view: RunView,
+    },
+    /// One step changed.
+    Step {
+        /// The step as it is now.
+        step: StepView,
+    },
+    /// The run itself changed.
+    Run {
+        /// The run as it is now.
+        run: RunSummary,
+    },
+    /// The run is settled and its logs are closed. Nothing follows: do not connect again.
+    End,
+}
+
+/// The label of a sandbox's run. Its value is the template.
+pub const SANDBOX_LABEL: &str = "longshore.sandbox";
+
+/// What a step was asked to do.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct StepDefinition {
+    /// The image that it, or the first of its parents, starts from.
+    pub image: Option<String>,
+    /// As it was submitted. For a row or a computed instance, the step that stands for it. The values of
+    /// variables need the scope `submit` or `debug`.
+    pub step: PlannedStep,
+}

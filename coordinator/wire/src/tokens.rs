@@ -1,0 +1,139 @@
+//! API tokens and what they allow.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+
+use longshore_core::journal::Millis;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use strum::VariantArray as _;
+
+/// One thing that a token may allow.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Scope {
+    /// See the tenant's runs, logs and outputs, the workers and the metrics; sign in to the page.
+    Read,
+    /// Upload sources; submit, retry and pin runs; start a cleanup.
+    Submit,
+    /// Cancel runs and steps.
+    Cancel,
+    /// Set, list and remove the tenant's secrets.
+    Secrets,
+    /// Open a shell among the files of the tenant's steps.
+    Debug,
+    /// Create and use the tenant's sandboxes, and build their templates.
+    Sandbox,
+    /// Download and upload blobs and serve debug sessions and sandboxes, as a worker does.
+    Worker,
+    /// Everything: also tokens, webhooks, draining, and the runs of all tenants.
+    Admin,
+}
+
+impl Scope {
+    /// As in JSON.
+    pub fn word(self) -> &'static str {
+        self.into()
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.word())
+    }
+}
+
+impl FromStr for Scope {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let all = || Self::VARIANTS.iter().copied();
+        let found = all().find(|scope| scope.word() == text.trim());
+        found.ok_or_else(|| format!("the scopes are {}", all().map(Self::word).collect::<Vec<_>>().join(", ")))
+    }
+}
+
+/// Whose a token is, and what it allows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Grant {
+    /// The tenant whose runs it sees, and to which those that it submits are charged.
+    pub tenant: String,
+    /// What it allows.
+    pub scopes: BTreeSet<Scope>,
+}
+
+impl Grant {
+    /// These scopes for this tenant.
+    pub fn new(tenant: impl Into<String>, scopes: impl IntoIterator<Item = Scope>) -> Self {
+        Self { tenant: tenant.into(), scopes: scopes.into_iter().collect() }
+    }
+
+    /// An admin can add any token, so it has every scope.
+    pub fn allows(&self, scope: Scope) -> bool {
+        self.scopes.contains(&scope) || self.scopes.contains(&Scope::Admin)
+    }
+}
+
+/// A token without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TokenInfo {
+    /// Its id, which is also the part of the token after `lst_`.
+    pub id: String,
+    /// What it is for, for people.
+    pub name: String,
+    /// Its tenant and its scopes.
+    #[serde(flatten)]
+    pub grant: Grant,
+    /// When it was added, in milliseconds since the Unix epoch.
+    pub created_at_ms: Millis,
+    /// From when on it is refused. `None`: never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at_ms: Option<Millis>,
+}
+
+/// The body of `POST /v1/tokens`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TokenRequest {
+    /// What the token is for, for people.
+    pub name: String,
+    /// Its tenant; without it, the caller's.
+    pub tenant: Option<String>,
+    /// What it allows: at least one.
+    pub scopes: BTreeSet<Scope>,
+    /// For how many milliseconds it is good; without it, until it is revoked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_in_ms: Option<u64>,
+}
+
+/// The answer to `POST /v1/tokens`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewToken {
+    /// As in the list.
+    #[serde(flatten)]
+    pub info: TokenInfo,
+    /// The token. No other answer has it.
+    pub token: String,
+}
+
+/// The answer to `GET /v1/tokens`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TokenList {
+    /// The oldest first. Those of `--token` and `--tokens` are not among them.
+    pub tokens: Vec<TokenInfo>,
+}
