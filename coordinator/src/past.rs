@@ -110,7 +110,8 @@ fn lasting_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
 
 /// The read-only API over the store that has a run: `show` and `logs` without a driver.
 pub fn reader(history: &History, run: RunId) -> Result<longshore_http::Router, StoreError> {
-    let (file, blobs) = (history.store_file(run), history.blobs_of(run));
+    let file = history.store_file(run);
+    let blobs = history.blobs_of(run);
     let store = Arc::new(SqliteStore::open_to_read(&file)?);
     let service = Service::new(store, Blobs::without_uploads(&blobs), ChunkFiles::in_blobs(&blobs));
     let service = Arc::new(service.with_history(Some(history.clone().beside(&file))));

@@ -152,7 +152,8 @@ fn report(path: &Path, packed: &Packed) {
     let Packed { hash, entries, special, vanished, .. } = packed;
     tracing::info!(path = %path.display(), %hash, bytes = packed.bytes, entries, "packed a source");
     if packed.bytes >= LARGE_PACK_BYTES {
-        let (files, size) = (counted(*entries, "file"), bytes(packed.bytes));
+        let files = counted(*entries, "file");
+        let size = bytes(packed.bytes);
         screen::note(&format!("longshore: packed {}: {files}, {size}", path.display()));
     }
     for (names, reason) in [(special, "socket, pipe or device"), (vanished, "removed while packing")] {

@@ -46,7 +46,8 @@ pub(crate) async fn get(
     options: Result<Query<Options>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     // Before the name: workers ask for one that is none, to learn whether they are refused.
-    let (pass, Path(hash)) = (service.require_pass(worker_pass(&headers)).await?, hash?);
+    let pass = service.require_pass(worker_pass(&headers)).await?;
+    let Path(hash) = hash?;
     if let Some(pass) = pass {
         service.check_need(&pass, &hash, || sessions.need(&pass.worker, &hash)).await?;
     }
@@ -92,7 +93,8 @@ pub(crate) async fn put(
     options: Result<Query<Options>, QueryRejection>,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    let (Path(hash), Query(Options { layer, made_by, .. })) = (hash?, options?);
+    let Path(hash) = hash?;
+    let Query(Options { layer, made_by, .. }) = options?;
     service.live.as_ref().ok_or(ServiceError::ReadOnly)?;
     let is_of_worker = (layer || made_by.is_some()) && is_worker(&service, &caller, &headers).await?;
     if layer && is_of_worker {

@@ -48,7 +48,8 @@ pub(crate) async fn gc(
     Extension(caller): Extension<Caller>,
     options: Result<Query<Options>, QueryRejection>,
 ) -> Result<Json<Garbage>, ApiError> {
-    let (dry_run, collector) = (options?.dry_run, Arc::clone(collector(&service)?));
+    let dry_run = options?.dry_run;
+    let collector = Arc::clone(collector(&service)?);
     // A task of its own, so that it ends its work when the client goes away.
     let cleanup = longshore_protocol::process::spawn(async move { collector.collect(dry_run).await });
     let mut garbage = cleanup.await.map_err(|error| ServiceError::Internal(error.to_string()))??;

@@ -43,7 +43,8 @@ pub(crate) async fn follow(
         // Nothing will come, and a client connects again after a stream that ends without `end`.
         return Err(ServiceError::OtherProcess(run).into());
     }
-    let (detached, wake) = (found.summary.detached, service.wake(&found));
+    let detached = found.summary.detached;
+    let wake = service.wake(&found);
     let mut follower =
         Follower { store: found.store.clone(), run, wake, detached, seen: 0, next: VecDeque::new(), over: false };
     if let Some(seen) = last_event_id(&headers)? {

@@ -63,7 +63,8 @@ pub fn router(
     forwarder: Option<Forwarder>,
     metrics: Option<PrometheusHandle>,
 ) -> Router {
-    let (mut open, mut guarded) = (Router::new(), Router::new());
+    let mut open = Router::new();
+    let mut guarded = Router::new();
     for route in routes::all() {
         if route.scopes.is_empty() {
             open = open.route(route.path, route.handler);

@@ -21,7 +21,8 @@ fn document() -> Value {
     let settings =
         SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = "/components/schemas".into());
     let mut schemas = settings.into_generator();
-    let (mut paths, mut tags) = (json!({}), Vec::new());
+    let mut paths = json!({});
+    let mut tags = Vec::new();
     for (topic, routes) in routes::by_topic() {
         tags.push(json!({ "name": topic }));
         for route in routes {

@@ -54,7 +54,8 @@ pub(crate) async fn list(
     path: StepPath,
     page: Result<Query<Page>, QueryRejection>,
 ) -> Result<Json<OutputFileList>, ApiError> {
-    let (files, Query(Page { limit, cursor })) = (files_of(&service, &caller, path?.0).await?, page?);
+    let files = files_of(&service, &caller, path?.0).await?;
+    let Query(Page { limit, cursor }) = page?;
     Ok(Json(service.list_files(&files, limit, cursor.as_deref()).await?))
 }
 

@@ -19,7 +19,8 @@ pub(crate) async fn issue(
     worker: Result<Path<WorkerId>, PathRejection>,
     request: Result<Json<PassRequest>, JsonRejection>,
 ) -> Result<Json<PassAnswer>, ApiError> {
-    let (Path(worker), Json(PassRequest { key, pool })) = (worker?, request?);
+    let Path(worker) = worker?;
+    let Json(PassRequest { key, pool }) = request?;
     let rules = service.policy().await?.of(&pool).cloned();
     let Some(holder) = caller.holder() else { return Ok(Json(PassAnswer { pass: None, rules })) };
     let (text, changes) = WorkerPass::issue(&*service.store, (worker, key.clone()), holder.stored, wall_ms()).await?;

@@ -32,7 +32,8 @@ pub(crate) async fn submit(
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<(StatusCode, Json<SubmittedRun>), ApiError> {
-    let (Query(mut options), Query(pairs)) = (options?, pairs?);
+    let Query(mut options) = options?;
+    let Query(pairs) = pairs?;
     let all = |wanted: &str| pairs.iter().filter(|(name, _)| name == wanted).map(|(_, value)| value.clone()).collect();
     let lists = Lists { parameter: all("parameter"), label: all("label") };
     let unreadable = |error| ServiceError::BadRequest(format!("the file cannot be read: {error}; {SAVE_AS_UTF8}"));

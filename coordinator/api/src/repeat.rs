@@ -24,6 +24,7 @@ pub(crate) async fn repeat(
     run: Result<Path<RunId>, PathRejection>,
     request: Result<Lenient<RepeatRequest>, ApiError>,
 ) -> Result<(StatusCode, Json<SubmittedRun>), ApiError> {
-    let (Path(run), Lenient(request)) = (run?, request?);
+    let Path(run) = run?;
+    let Lenient(request) = request?;
     Ok(answer(service.repeat(caller, run, request, idempotency_key(&headers)).await?, &warnings))
 }

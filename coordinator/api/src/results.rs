@@ -89,7 +89,9 @@ pub(crate) async fn export(
     steps: Asked<Steps>,
     form: Asked<Form>,
 ) -> Result<Response, ApiError> {
-    let (Path(run), Query(steps), format) = (run?, steps?, form?.format.unwrap_or_default());
+    let Path(run) = run?;
+    let Query(steps) = steps?;
+    let format = form?.format.unwrap_or_default();
     let members = members(&service.run_of(&caller, run).await?, steps.step.as_deref()).await?;
     // The status is sent already. An error breaks the connection, so that nobody takes a part for the whole.
     let pieces = results::export(members, service.blobs.clone(), format)
@@ -104,7 +106,9 @@ pub(crate) async fn summary(
     steps: Asked<Steps>,
     summarized: Asked<Summarized>,
 ) -> Result<Json<Summaries>, ApiError> {
-    let (Path(run), Query(steps), Query(Summarized { by, k })) = (run?, steps?, summarized?);
+    let Path(run) = run?;
+    let Query(steps) = steps?;
+    let Query(Summarized { by, k }) = summarized?;
     let k = k.iter().flat_map(|list| list.split(',')).map(|k| k.trim().parse().ok().filter(|k| *k > 0));
     let wrong = || ServiceError::BadRequest("`k` must be numbers from 1 with commas between them".to_owned());
     let options = SummaryOptions { by, k: k.collect::<Option<_>>().ok_or_else(wrong)? };
@@ -122,7 +126,9 @@ pub(crate) async fn rows(
     wanted: Asked<Wanted>,
     paged: Asked<Paged>,
 ) -> Result<Json<RowList>, ApiError> {
-    let (Path((run, step)), Query(wanted), Query(paged)) = (path?, wanted?, paged?);
+    let Path((run, step)) = path?;
+    let Query(wanted) = wanted?;
+    let Query(paged) = paged?;
     let (member, _) = member(&service.run_of(&caller, run).await?, step).await?;
     let Wanted { verdict, key, prefix, order, descending } = wanted;
     if (key.is_some() || prefix.is_some()) && order.is_some_and(|order| order != Order::Key) {
@@ -141,7 +147,9 @@ pub(crate) async fn changes(
     against: Asked<Against>,
     paged: Asked<Paged>,
 ) -> Result<Json<ChangeList>, ApiError> {
-    let (Path((run, step)), Query(Against { against, against_step }), Query(paged)) = (path?, against?, paged?);
+    let Path((run, step)) = path?;
+    let Query(Against { against, against_step }) = against?;
+    let Query(paged) = paged?;
     let (now, _) = member(&service.run_of(&caller, run).await?, step).await?;
     if against.is_none() && against_step.is_none() {
         return Err(

@@ -22,7 +22,8 @@ pub(crate) async fn retry(
     run: Result<Path<RunId>, PathRejection>,
     request: Result<Lenient<RetryRequest>, ApiError>,
 ) -> Result<(StatusCode, Json<RunSummary>), ApiError> {
-    let (Path(run), Lenient(RetryRequest { only })) = (run?, request?);
+    let Path(run) = run?;
+    let Lenient(RetryRequest { only }) = request?;
     Ok((StatusCode::ACCEPTED, Json(service.retry(&caller, run, only, None).await?)))
 }
 
@@ -33,6 +34,7 @@ pub(crate) async fn retry_steps(
     path: Result<Path<(RunId, String)>, PathRejection>,
     request: Result<Lenient<RetryRequest>, ApiError>,
 ) -> Result<(StatusCode, Json<RunSummary>), ApiError> {
-    let (Path((run, typed)), Lenient(RetryRequest { only })) = (path?, request?);
+    let Path((run, typed)) = path?;
+    let Lenient(RetryRequest { only }) = request?;
     Ok((StatusCode::ACCEPTED, Json(service.retry(&caller, run, only, Some(&typed)).await?)))
 }

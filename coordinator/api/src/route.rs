@@ -62,7 +62,9 @@ impl Route {
         handler: impl Handler<T, ApiState>,
     ) -> Self {
         let handler = on(method.clone().try_into().expect("a usual method"), handler);
-        let (queries, headers, answers) = (Vec::new(), Vec::new(), Vec::new());
+        let queries = Vec::new();
+        let headers = Vec::new();
+        let answers = Vec::new();
         Self {
             method,
             path,

@@ -230,7 +230,8 @@ fn of_logs() -> Vec<Route> {
 }
 
 fn of_debugging() -> Vec<Route> {
-    let (small, problem) = (debug::BATCH_BYTES_MAX, Content::Raw(Problem::MEDIA_TYPE));
+    let small = debug::BATCH_BYTES_MAX;
+    let problem = Content::Raw(Problem::MEDIA_TYPE);
     let busy = "The other side does not read. Send it again.";
     vec![
         Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/debug", &[Debug], debug::open)

@@ -44,7 +44,9 @@ pub(crate) async fn set<const LIMITED: bool>(
     bytes: Bytes,
 ) -> Result<StatusCode, ApiError> {
     let tenant = caller.own_tenant()?;
-    let (Path(name), key, mut rule) = (name?, service.secrets_key()?, DocumentChanges::new());
+    let Path(name) = name?;
+    let key = service.secrets_key()?;
+    let mut rule = DocumentChanges::new();
     if LIMITED {
         let document = Document::of(&rule_in(&service, &caller, &query?).await?, None);
         rule.insert((Kind::SecretRule, SecretRule::id(&tenant, &name)), Some(document));

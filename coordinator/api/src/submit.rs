@@ -33,7 +33,8 @@ pub(crate) async fn submit(
         .into());
     }
     check_reserved(&pipeline)?;
-    let (ticket, pipeline_hash) = (Ticket::of(caller, run, idempotency_key(&headers))?, hash(&pipeline)?);
+    let ticket = Ticket::of(caller, run, idempotency_key(&headers))?;
+    let pipeline_hash = hash(&pipeline)?;
     Ok(answer(service.submit(ticket, pipeline, pipeline_hash).await?, &warnings))
 }
 

@@ -76,7 +76,8 @@ pub(crate) async fn revoke(
 ) -> Result<StatusCode, ApiError> {
     let Path(id) = id?;
     let stored: StoredToken = service.store.read(Kind::Token, &id).await?.ok_or(ServiceError::NotFound("token"))?;
-    let (deed, changes) = ((Action::RevokeToken, None, described(&stored.info)), [((Kind::Token, id), None)].into());
+    let deed = (Action::RevokeToken, None, described(&stored.info));
+    let changes = [((Kind::Token, id), None)].into();
     service.audited(&caller, deed, |reply| Request::Documents { changes, reply }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -56,7 +56,8 @@ pub(crate) async fn collect(State(known): State<Arc<KnownParameters>>, mut reque
     let warnings = Warnings::default();
     let pairs = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).map(|query| query.0).unwrap_or_default();
     for (name, _) in pairs.iter().filter(|(name, _)| !known.names().contains(name)) {
-        let (name, known) = (cut(name, NAME_BYTES_MAX), known.names().join(", "));
+        let name = cut(name, NAME_BYTES_MAX);
+        let known = known.names().join(", ");
         warnings.add(format!("the parameter `{name}` is unknown, and was ignored; this route knows {known}"));
     }
     request.extensions_mut().insert(warnings.clone());

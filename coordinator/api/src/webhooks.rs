@@ -53,8 +53,10 @@ pub(crate) async fn deliveries(
     id: Result<Path<String>, PathRejection>,
     page: Result<Query<Page>, QueryRejection>,
 ) -> Result<Json<DeliveryList>, ApiError> {
-    let (Path(id), Query(Page { limit, cursor })) = (id?, page?);
-    let (prefix, after) = (find(&service, &id).await?.prefix(), cursor.unwrap_or_default());
+    let Path(id) = id?;
+    let Query(Page { limit, cursor }) = page?;
+    let prefix = find(&service, &id).await?.prefix();
+    let after = cursor.unwrap_or_default();
     let read =
         |limit| service.store.read_all(DocumentRange { kind: Kind::Delivery, prefix: &prefix, after: &after, limit });
     let (deliveries, next_cursor) = paging::page(limit, read, |last: &Delivery| last.id.clone()).await?;

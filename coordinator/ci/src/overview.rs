@@ -18,7 +18,9 @@ use crate::watcher::Watcher;
 
 impl Watcher<'_> {
     pub(crate) async fn keep_overview(&mut self) -> Result<(), Problem> {
-        let (mut overview, mut changes, now) = (self.overview.clone(), DocumentChanges::new(), wall_ms());
+        let mut overview = self.overview.clone();
+        let mut changes = DocumentChanges::new();
+        let now = wall_ms();
         let branch = format!("refs/heads/{}", overview.default_branch);
         let Some(commit) = self.tips.get(&branch).filter(|tip| !tip.missing).map(|tip| tip.object.clone()) else {
             return self.set_overview(Overview { commit: None, pipelines: Vec::new(), ..overview }, changes).await;

@@ -40,7 +40,8 @@ impl Watcher<'_> {
         event: &Event,
         files: Vec<File>,
     ) -> Result<Vec<(String, FileResult)>, Problem> {
-        let (mut all, mut checkout) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut checkout = None;
         let tenant = if trigger.is_fork() { self.repository.fork_tenant() } else { self.repository.tenant.clone() };
         for file in files {
             let run = trigger.run_of(&self.repository.id, &file.name);
@@ -79,7 +80,9 @@ impl Watcher<'_> {
             checkout: Some(Arc::<Uploaded>::clone(&uploaded)),
             ..Submission::default()
         };
-        let (path, text, step_statuses) = (file.path(), file.text.clone(), on.step_statuses);
+        let path = file.path();
+        let text = file.text.clone();
+        let step_statuses = on.step_statuses;
         let planned = self
             .while_planning(move || -> Result<_, ServiceError> {
                 let planned = parse_for(&submission, &path, &text);
@@ -143,7 +146,8 @@ impl Watcher<'_> {
     /// Two repositories with the same file do not cancel each other's runs, and a fork holds up only itself.
     async fn keep_apart(&self, pipeline: &mut Pipeline, trigger: &Trigger) -> Result<(), ServiceError> {
         check_unscoped(pipeline).map_err(ServiceError::InvalidPipeline)?;
-        let (repository, own) = (&self.repository.id, format!("{}:{}", self.repository.id, trigger.reference));
+        let repository = &self.repository.id;
+        let own = format!("{}:{}", self.repository.id, trigger.reference);
         if let Some(run) = &mut pipeline.concurrency {
             run.group = scoped(&run.group, if trigger.is_fork() { &own } else { repository });
             run.kind = Some(trigger.kind().to_owned());

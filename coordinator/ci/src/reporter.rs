@@ -61,8 +61,10 @@ impl Reporter<'_> {
 
     /// A status on which the forge fails holds up only those of its commit.
     async fn send_all(&self) -> Result<(), Problem> {
-        let (prefix, mut after) = (self.repository.prefix(), String::new());
-        let (mut failed, mut result) = (BTreeSet::new(), Ok(()));
+        let prefix = self.repository.prefix();
+        let mut after = String::new();
+        let mut failed = BTreeSet::new();
+        let mut result = Ok(());
         loop {
             let next = DocumentRange { after: &after, ..range(Kind::DueStatus, &prefix, AT_ONCE) };
             let due: Vec<DueStatus> = self.service.store.read_all(next).await?;
@@ -96,7 +98,8 @@ impl Reporter<'_> {
     /// Tells the forge of a status, and then saves `changes`.
     async fn report(&self, status: &Status, mut changes: DocumentChanges) -> Result<(), Problem> {
         let status = &self.combine(status, &mut changes).await?;
-        let (repository, commit) = (&self.repository.id, short(&status.commit));
+        let repository = &self.repository.id;
+        let commit = short(&status.commit);
         match self.upstream.report(status, &self.service.link(&status.page), &self.summaries(status).await).await {
             Ok(true) => {}
             Ok(false) => {

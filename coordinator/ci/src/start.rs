@@ -102,7 +102,8 @@ impl Watcher<'_> {
         let names = ["", "refs/heads/", "refs/tags/"].map(|prefix| format!("{prefix}{}", trigger.reference));
         let Some((name, object)) = names.iter().find_map(|name| refs.get_key_value(name)) else { return Ok(false) };
         let mut changes = DocumentChanges::new();
-        (trigger.reference, trigger.commit) = (name.clone(), object.clone());
+        trigger.reference = name.clone();
+        trigger.commit = object.clone();
         save_trigger(&trigger, &self.repository.id, &mut changes);
         Ok(self.service.save(changes).await.map(|()| true)?)
     }

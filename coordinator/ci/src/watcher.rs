@@ -45,7 +45,8 @@ impl<'a> Watcher<'a> {
         let tips = service.store.read_all(range(Kind::Tip, &repository.prefix(), u32::MAX)).await?;
         let overview = service.store.read(Kind::Overview, &repository.id).await?.unwrap_or_default();
         let last_order = service.store.read(Kind::EventOrder, &repository.id).await?.unwrap_or_default();
-        let (tips, compare_at) = (Tip::by_name(tips), Instant::now());
+        let tips = Tip::by_name(tips);
+        let compare_at = Instant::now();
         let polling = Polling::load(service, repository).await?;
         Ok(Self { service, repository, upstream, tips, overview, polling, last_order, compare_at })
     }
@@ -53,7 +54,8 @@ impl<'a> Watcher<'a> {
     pub(crate) async fn run(mut self) {
         let Some(live) = &self.service.live else { return };
         let mut news = live.feed.subscribe_documents(Kind::DueTrigger, &self.repository.id);
-        let (mut fetching, mut starting) = (Retries::new(Topic::Fetch), Retries::new(Topic::Start));
+        let mut fetching = Retries::new(Topic::Fetch);
+        let mut starting = Retries::new(Topic::Start);
         loop {
             news.mark_unchanged();
             if !fetching.must_wait_long() {

@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn a_secret_opens_only_under_its_key_tenant_and_name() {
-        let (key, value) = (SecretsKey::new(KEY.as_bytes()).unwrap(), SecretValue("hunter2".to_owned()));
+        let key = SecretsKey::new(KEY.as_bytes()).unwrap();
+        let value = SecretValue("hunter2".to_owned());
         let sealed = key.seal("ci", "TOKEN", &value);
         assert_eq!(key.open("other", "TOKEN", &sealed), None);
         assert_eq!(key.open("ci", "OTHER", &sealed), None);

@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn each_step_counts_once_in_its_last_phase() {
-        let (a, b) = (RunId(Uuid::from_u128(1)), RunId(Uuid::from_u128(2)));
+        let a = RunId(Uuid::from_u128(1));
+        let b = RunId(Uuid::from_u128(2));
         let mut open = OpenSteps::default();
         assert_eq!(counts(&open), (vec![0, 0, 0, 0], 0));
         // The second step comes before the first one.

@@ -87,7 +87,9 @@ impl Publisher {
         renewed: watch::Receiver<Option<Instant>>,
         reports: mpsc::Sender<TaskResult>,
     ) -> Self {
-        let (broker, topology, store) = (shared.broker.clone(), shared.topology.clone(), shared.store.clone());
+        let broker = shared.broker.clone();
+        let topology = shared.topology.clone();
+        let store = shared.store.clone();
         Self { broker, topology, store, newest_rows, renewed, reports, declared: BTreeSet::new() }
     }
 

@@ -46,7 +46,9 @@ pub(crate) struct Outbox {
 pub(crate) async fn recover(shared: &Shared) -> Result<Recovered, TermError> {
     let mut core = Core::new(shared.core.clone());
     let mut newest = 0;
-    let (mut runs, mut rows, mut usage) = (BTreeSet::new(), OpenRows::default(), TenantUsage::default());
+    let mut runs = BTreeSet::new();
+    let mut rows = OpenRows::default();
+    let mut usage = TenantUsage::default();
     for JournalRow { seq, at_ms: at, entry } in shared.store.entries_to_replay().await? {
         core.replay(&entry, at).map_err(|illegal| TermError::Replay(illegal.to_string()))?;
         newest = at;

@@ -61,7 +61,9 @@ impl RowReader {
     /// Starts a task for a question. Call this once the batch is saved: a retry reads results that may be in it.
     pub(crate) fn start(&self, wanted: RowsWanted, shared: &Shared, tasks: &TaskHandles) {
         let by = wanted.by;
-        let (reader, shared, writer) = (self.clone(), shared.clone(), tasks.reports.clone());
+        let reader = self.clone();
+        let shared = shared.clone();
+        let writer = tasks.reports.clone();
         tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
             let mut tries = 1;
             let answer = loop {
@@ -139,7 +141,8 @@ async fn covered(
     after: RowId,
     limit: usize,
 ) -> Result<Vec<RowId>, StoreError> {
-    let (mut ids, each) = (BTreeSet::new(), u32::try_from(limit).unwrap_or(u32::MAX));
+    let mut ids = BTreeSet::new();
+    let each = u32::try_from(limit).unwrap_or(u32::MAX);
     let after = RowCursor::at_id(after);
     for member in members {
         for verdict in verdicts {
@@ -157,9 +160,11 @@ async fn retried(
     members: &[StepName],
     ids: Vec<RowId>,
 ) -> Result<RowsAnswer, ReadError> {
-    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     for id in ids {
-        let (mut earlier, mut offset) = (Vec::new(), 0);
+        let mut earlier = Vec::new();
+        let mut offset = 0;
         for member in members {
             let view = stored.shared.store.result(run, member, id).await?.ok_or(ReadError::Missing)?.view;
             earlier.push(view.as_earlier().ok_or(ReadError::Missing)?);

@@ -74,7 +74,8 @@ pub(crate) fn start(
     };
     spawn(Box::pin(Publisher::new(shared, newest_rows_seen, renewed_seen, reports.clone()).run()));
     spawn(Box::pin(consume_and_tick(shared.clone(), epoch, begins, connected, tick_returned_seen)));
-    let (broker, topology) = (shared.broker.clone(), shared.topology.clone());
+    let broker = shared.broker.clone();
+    let topology = shared.topology.clone();
     spawn(Box::pin(report_lengths(broker, topology, looks_ordered, reports.clone())));
     let (webhooks, webhooks_seen) = watch::channel(Vec::new());
     let (deliveries_queued, queued) = watch::channel(());

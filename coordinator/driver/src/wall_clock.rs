@@ -26,7 +26,8 @@ impl WallClock {
     /// The current time, never less than an earlier answer.
     pub(crate) fn now(&mut self) -> Millis {
         let passed = u64::try_from(self.at.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let (continued, host) = (self.shown.saturating_add(passed), wall_ms());
+        let continued = self.shown.saturating_add(passed);
+        let host = wall_ms();
         if host > continued {
             let jump = Some(host - continued).filter(|jump| *jump >= JUMP_MS_MIN).unwrap_or(0);
             *self = Self { shown: host, at: Instant::now(), skipped_ms: self.skipped_ms + jump };

@@ -46,7 +46,8 @@ impl WebhookSender {
     }
 
     async fn serve(&self, hook: &StoredWebhook) {
-        let (receiver, mut queued) = (Receiver::new(hook), self.queued.clone());
+        let receiver = Receiver::new(hook);
+        let mut queued = self.queued.clone();
         loop {
             queued.mark_unchanged();
             let wait = self.send_due(hook, &receiver).await.unwrap_or_else(|error| {

@@ -52,12 +52,13 @@ pub(crate) async fn signed(
     let Query(Options { path, username, signature, signature_expiration }) = Query::try_from_uri(uri)?;
     let signature =
         signature.ok_or_else(|| Refusal::unauthorized("the request has neither a token nor a signature"))?;
-    let (path, user) = (path.unwrap_or_default(), username.unwrap_or_default());
+    let path = path.unwrap_or_default();
+    let user = username.unwrap_or_default();
     let operation = if method == Method::GET { "read" } else { "write" };
     let until = signature_expiration.map(|until| format!(":{until}")).unwrap_or_default();
     // Once: anybody may send them, and they may be long.
-    let (common, given) =
-        (Sha256::new_with_prefix(format!("{path}:{operation}:{user}:")), blake3::hash(signature.as_bytes()));
+    let common = Sha256::new_with_prefix(format!("{path}:{operation}:{user}:"));
+    let given = blake3::hash(signature.as_bytes());
     let has_signed = |sandbox: &Arc<Sandbox>| {
         let hash = common.clone().chain_update(&sandbox.record().token).chain_update(&until).finalize();
         blake3::hash(format!("v1_{}", STANDARD_NO_PAD.encode(hash)).as_bytes()) == given
@@ -82,14 +83,17 @@ pub(crate) async fn download(inside: Inside, uri: &Uri) -> Result<Response, Refu
 
 pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
-    let ((inside, path), headers) = (with_options(inside, &parts.uri)?, &parts.headers);
+    let (inside, path) = with_options(inside, &parts.uri)?;
+    let headers = &parts.headers;
     let is = match header(headers, CONTENT_ENCODING.as_str()) {
         None | Some("identity") => Is::Plain,
         Some("gzip") => Is::Packed,
         Some(other) => return Err(Refusal::invalid(format!("Longshore does not take the encoding `{other}`"))),
     };
-    let (declared, action) = (body.size_hint().lower(), write_with_metadata(headers));
-    let (pieces, Inside { sandboxes, sandbox, .. }) = (gzip::decoded(body, is), &inside);
+    let declared = body.size_hint().lower();
+    let action = write_with_metadata(headers);
+    let pieces = gzip::decoded(body, is);
+    let Inside { sandboxes, sandbox, .. } = &inside;
     let Some(boundary) = header(headers, CONTENT_TYPE.as_str()).and_then(|it| multer::parse_boundary(it).ok()) else {
         let place = inside.place(path.ok_or_else(no_path)?);
         let entry = sandboxes.write(sandbox, (place, action), declared, pieces.map_err(unreadable)).await?;
@@ -98,7 +102,8 @@ pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response,
     // With a path the form has one file, and little else.
     let declared = if path.is_some() { declared.saturating_sub(HEADERS_BYTES_MAX as u64) } else { 0 };
     let unread = Unread::default();
-    let (mut form, mut all) = (Multipart::new(unread.counting(pieces), boundary), Vec::new());
+    let mut form = Multipart::new(unread.counting(pieces), boundary);
+    let mut all = Vec::new();
     while let Some(field) = form.next_field().await.map_err(unreadable)? {
         if all.len() == FILES_MAX {
             return Err(Refusal::invalid(format!("a request has at most {FILES_MAX} files")));
@@ -156,8 +161,8 @@ fn write_with_metadata(headers: &HeaderMap) -> FileAction {
 }
 
 fn written(entry: &Entry) -> Value {
-    let (mut file, metadata) =
-        (json!({ "path": entry.path, "name": name_of(entry), "type": "file" }), metadata_of(entry));
+    let mut file = json!({ "path": entry.path, "name": name_of(entry), "type": "file" });
+    let metadata = metadata_of(entry);
     if !metadata.is_empty() {
         file["metadata"] = json!(metadata);
     }

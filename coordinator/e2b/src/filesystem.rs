@@ -32,7 +32,8 @@ struct Message {
 
 pub(crate) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Response, Refusal> {
     let Message { path, destination, depth, recursive, include_entry, watcher_id } = rpc.parse()?;
-    let (place, Inside { sandboxes, sandbox, .. }) = (inside.place(path), inside);
+    let place = inside.place(path);
+    let Inside { sandboxes, sandbox, .. } = inside;
     let watch = |place| Watch { place, recursive, entries: include_entry };
     // No watcher has the number 0.
     let watcher = watcher_id.parse().unwrap_or(0);

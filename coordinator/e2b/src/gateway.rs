@@ -71,7 +71,8 @@ fn target(host: &str, path: &str, domain: Option<&str>) -> Option<Target> {
 }
 
 async fn serve(gateway: &Gateway, target: Target, request: Request) -> Result<Response, Refusal> {
-    let (sandboxes, (mut parts, body)) = (&gateway.sandboxes, request.into_parts());
+    let sandboxes = &gateway.sandboxes;
+    let (mut parts, body) = request.into_parts();
     // Before a standby passes it on: the leader would count a wrong key against the standby's address.
     match target {
         Target::Api(prefix) if parts.uri.path()[prefix.len()..].starts_with("/uploads/") => {}

@@ -61,7 +61,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_is_unpacked_whole_or_fails() {
-        let (plain, mut encoder) = (vec![b'x'; 10_000_000], GzEncoder::new(Vec::new(), flate2::Compression::default()));
+        let plain = vec![b'x'; 10_000_000];
+        let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::default());
         encoder.write_all(&plain).unwrap();
         let packed = encoder.finish().unwrap();
         let read = async |bytes: &[u8], is| {

@@ -75,7 +75,8 @@ async fn serve_own(
     address: Option<Address>,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let method = request.method().clone();
+    let path = request.uri().path().to_owned();
     let token = header(request.headers(), TOKEN_HEADER);
     let sandbox = match (address, token) {
         (Some(address), Some(token)) => {

@@ -42,7 +42,8 @@ pub(crate) async fn accept(sandboxes: &Arc<Sandboxes>, worker: &str, request: Re
         sandboxes.service.check_current(&pass).await?;
     }
     let term = sandboxes.term().await?;
-    let (sandboxes, upgraded) = (Arc::clone(sandboxes), hyper::upgrade::on(request));
+    let sandboxes = Arc::clone(sandboxes);
+    let upgraded = hyper::upgrade::on(request);
     spawn(async move {
         if let Ok(connection) = upgraded.await {
             sandboxes.carry_link(term, worker, TokioIo::new(connection)).await;

@@ -30,8 +30,8 @@ impl Network {
     /// What cannot be enforced is refused, and never widened.
     pub(crate) fn egress(&self, allow_internet_access: Option<bool>) -> Result<Option<Egress>, Refusal> {
         refuse_others("network.", &self.others)?;
-        let (allowed, denied) =
-            (self.allow_out.as_deref().unwrap_or_default(), self.deny_out.as_deref().unwrap_or_default());
+        let allowed = self.allow_out.as_deref().unwrap_or_default();
+        let denied = self.deny_out.as_deref().unwrap_or_default();
         let has_all = |list: &[String]| list.iter().any(|it| EVERYWHERE.contains(&it.as_str()));
         let denies_all = has_all(denied) || allow_internet_access.or(self.allow_internet_access) == Some(false);
         // What is allowed goes before what is denied.
@@ -85,8 +85,8 @@ mod tests {
     fn settings_become_one_of_three_networks_or_are_refused() {
         let egress =
             |network: Value, internet| serde_json::from_value::<Network>(network).unwrap().egress(internet).ok();
-        let (all, list) =
-            (["0.0.0.0/0"], Some(Some(Egress::Allow(vec!["*.a.test".to_owned(), "192.0.2.1".to_owned()]))));
+        let all = ["0.0.0.0/0"];
+        let list = Some(Some(Egress::Allow(vec!["*.a.test".to_owned(), "192.0.2.1".to_owned()])));
         assert_eq!(egress(json!({}), None), Some(Some(Egress::Internet)));
         assert_eq!(egress(json!({ "allowOut": ["a.test"] }), Some(true)), Some(Some(Egress::Internet)));
         assert_eq!(egress(json!({}), Some(false)), Some(None));

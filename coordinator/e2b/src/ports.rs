@@ -27,7 +27,8 @@ pub(crate) async fn serve(
     mut request: Request,
 ) -> Result<Response, Refusal> {
     let sandbox = sandboxes.find(&address.id).await?;
-    let (record, headers) = (sandbox.record(), request.headers_mut());
+    let record = sandbox.record();
+    let headers = request.headers_mut();
     let has = |name, secret: &str| header(headers, name).is_some_and(|given| is_same(given, secret));
     if !record.ports.are_public && !has(PORT_TOKEN_HEADER, &record.port_token()) && !has(TOKEN_HEADER, &record.token) {
         return Err(Refusal::new(

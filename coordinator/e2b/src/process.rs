@@ -59,8 +59,8 @@ struct Input {
 }
 
 pub(crate) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Response, Refusal> {
-    let (Inside { sandboxes, sandbox, user }, Message { process, pty, tag, stdin, input, signal, unlimited_output }) =
-        (inside, rpc.parse()?);
+    let Inside { sandboxes, sandbox, user } = inside;
+    let Message { process, pty, tag, stdin, input, signal, unlimited_output } = rpc.parse()?;
     let memory_bytes = sandbox.record().container.memory_bytes;
     let follow = |following: Result<Following, SandboxError>, timeout_ms| {
         let limited = following.map(|it| if unlimited_output { it.without_limit() } else { it });
@@ -80,9 +80,12 @@ pub(crate) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Respon
         .ok_or_else(|| Refusal::invalid("the request names no process"));
     let call = match name {
         "Start" => {
-            let (argv, env) = ([process.cmd].into_iter().chain(process.args).collect(), process.envs);
-            let (workdir, input) = (process.cwd.filter(|cwd| !cwd.is_empty()), stdin != Some(false));
-            let (terminal, timeout_ms) = (size, rpc.timeout_ms);
+            let argv = [process.cmd].into_iter().chain(process.args).collect();
+            let env = process.envs;
+            let workdir = process.cwd.filter(|cwd| !cwd.is_empty());
+            let input = stdin != Some(false);
+            let terminal = size;
+            let timeout_ms = rpc.timeout_ms;
             let start = Start { argv, env, user, workdir, tag, input, terminal, timeout_ms, ..Start::default() };
             // The supervisor ends the command, and with it the stream.
             return Ok(follow(sandboxes.start(sandbox, start).await, None));

@@ -92,7 +92,10 @@ pub(crate) async fn list<const ONLY_RUNNING: bool>(
     filter: Result<Query<Filter>, QueryRejection>,
     page: Result<Query<Page>, QueryRejection>,
 ) -> Result<Response, Refusal> {
-    let (Query(filter), Query(page), tenant, now) = (filter?, page?, by.own_tenant()?, wall_ms());
+    let Query(filter) = filter?;
+    let Query(page) = page?;
+    let tenant = by.own_tenant()?;
+    let now = wall_ms();
     let pairs: Vec<_> =
         filter.metadata.iter().flat_map(|all| all.split('&')).filter_map(|pair| pair.split_once('=')).collect();
     let states = if ONLY_RUNNING { "running" } else { filter.state.as_deref().unwrap_or("running,paused") };
@@ -160,7 +163,8 @@ pub(crate) async fn set_timeout(
     Path(id): Path<String>,
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
-    let (sandbox, timeout_ms) = (existing(&sandboxes, &by, &id).await?, millis(parse::<Options>(&body)?.timeout));
+    let sandbox = existing(&sandboxes, &by, &id).await?;
+    let timeout_ms = millis(parse::<Options>(&body)?.timeout);
     Ok(sandbox
         .term()
         .finish(async move { sandboxes.set_timeout(&sandbox, timeout_ms).await })
@@ -174,8 +178,8 @@ pub(crate) async fn pause(
     Path(id): Path<String>,
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
-    let (sandbox, keeps_processes) =
-        (existing(&sandboxes, &by, &id).await?, parse::<Options>(&body)?.memory != Some(false));
+    let sandbox = existing(&sandboxes, &by, &id).await?;
+    let keeps_processes = parse::<Options>(&body)?.memory != Some(false);
     let is_new = sandbox.term().finish(async move { sandboxes.pause(&sandbox, keeps_processes).await }).await?;
     if is_new {
         Ok(StatusCode::NO_CONTENT)
@@ -195,7 +199,8 @@ pub(crate) async fn connect(
     let sandbox = existing(&sandboxes, &by, &id).await?;
     let (patience, _waiting) = Patience::of_request();
     let resumption = parse::<Connect>(&body)?.resumption(patience)?;
-    let (resuming, resumed) = (Arc::clone(&sandboxes), Arc::clone(&sandbox));
+    let resuming = Arc::clone(&sandboxes);
+    let resumed = Arc::clone(&sandbox);
     let was_paused = sandbox.term().finish(async move { resuming.resume(&resumed, resumption).await }).await?;
     Ok((
         if was_paused { StatusCode::CREATED } else { StatusCode::OK },
@@ -209,7 +214,8 @@ pub(crate) async fn set_network(
     Path(id): Path<String>,
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
-    let (sandbox, egress) = (existing(&sandboxes, &by, &id).await?, parse::<Network>(&body)?.egress(None)?);
+    let sandbox = existing(&sandboxes, &by, &id).await?;
+    let egress = parse::<Network>(&body)?.egress(None)?;
     Ok(sandbox
         .term()
         .finish(async move { sandboxes.set_egress(&sandbox, egress).await })
@@ -224,7 +230,8 @@ pub(crate) async fn fork(
     Path(id): Path<String>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
-    let (sandbox, Options { timeout, count, .. }) = (existing(&sandboxes, &by, &id).await?, parse(&body)?);
+    let sandbox = existing(&sandboxes, &by, &id).await?;
+    let Options { timeout, count, .. } = parse(&body)?;
     let count = Some(count.unwrap_or(1)).filter(|count| (1..=COUNT_MAX).contains(count));
     let wanted = (count.ok_or_else(|| Refusal::invalid(format!("`count` is 1 to {COUNT_MAX}")))?, millis(timeout));
     let (patience, _waiting) = Patience::of_request();
@@ -243,7 +250,8 @@ pub(crate) async fn metrics(
     Path(id): Path<String>,
     period: Result<Query<Period>, QueryRejection>,
 ) -> Result<Json<Value>, Refusal> {
-    let (sandbox, Query(Period { start, end })) = (existing(&sandboxes, &by, &id).await?, period?);
+    let sandbox = existing(&sandboxes, &by, &id).await?;
+    let Query(Period { start, end }) = period?;
     let record = sandbox.record();
     if record.phase(wall_ms()) != Phase::Running {
         return Ok(Json(json!([])));

@@ -111,7 +111,8 @@ pub(crate) async fn announce(
     let tags: Vec<String> = names.iter().map(|it| it.tag.clone()).collect();
     let order =
         BuildOrder { names, memory_bytes: named.memory_mb.map(|mb| u64::from(mb) << 20), cpus: named.cpu_count };
-    let (build, name) = (sandboxes.announce_build(by.own_tenant()?, order).await?, name.name);
+    let build = sandboxes.announce_build(by.own_tenant()?, order).await?;
+    let name = name.name;
     let answer = json!({ "templateID": name, "buildID": build, "public": false, "names": [name], "aliases": [name], "tags": tags });
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
@@ -128,7 +129,8 @@ pub(crate) async fn files(
     let present = sandboxes.build_files(&tenant, &hash).await?.is_some();
     let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let scheme = header("x-forwarded-proto").unwrap_or(if Peer::has_tls(&extensions) { "https" } else { "http" });
-    let (host, outer) = (header(HOST.as_str()).unwrap_or_default(), header("x-forwarded-prefix").unwrap_or_default());
+    let host = header(HOST.as_str()).unwrap_or_default();
+    let outer = header("x-forwarded-prefix").unwrap_or_default();
     let url = format!("{scheme}://{host}{outer}{prefix}/uploads/{}", sandboxes.allow_upload(tenant, hash).await?);
     Ok((StatusCode::CREATED, Json(json!({ "present": present, "url": url }))))
 }
@@ -150,7 +152,9 @@ pub(crate) async fn start(
     path: BuildPath,
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
-    let (Path((_, build)), start, tenant) = (path?, parse::<Plan>(&body)?, by.own_tenant()?);
+    let Path((_, build)) = path?;
+    let start = parse::<Plan>(&body)?;
+    let tenant = by.own_tenant()?;
     refuse_if_set("fromImageRegistry", &start.from_image_registry)?;
     let mut recipe = match (start.from_template, start.from_image) {
         (None, Some(image)) if !BASE_IMAGES.contains(&image.as_str()) => Recipe { image, instructions: Vec::new() },
@@ -199,7 +203,9 @@ pub(crate) async fn status(
     path: BuildPath,
     offset: Result<Query<Offset>, QueryRejection>,
 ) -> Result<Json<Value>, Refusal> {
-    let (Path((name, build)), Query(Offset { logs_offset }), tenant) = (path?, offset?, by.own_tenant()?);
+    let Path((name, build)) = path?;
+    let Query(Offset { logs_offset }) = offset?;
+    let tenant = by.own_tenant()?;
     let asking = Arc::clone(&sandboxes);
     let state = sandboxes.term().await?.finish(async move { asking.build_state(&tenant, build).await }).await?;
     let lines = sandboxes.build_log(build, logs_offset).await?.into_iter().map(|line| {
@@ -312,7 +318,8 @@ pub(crate) async fn list_snapshots(
     filter: Result<Query<SnapshotFilter>, QueryRejection>,
     page: Result<Query<Page>, QueryRejection>,
 ) -> Result<Response, Refusal> {
-    let (Query(SnapshotFilter { sandbox, name }), Query(page)) = (filter?, page?);
+    let Query(SnapshotFilter { sandbox, name }) = filter?;
+    let Query(page) = page?;
     let fits = |it: &Template| {
         it.sandbox().is_some_and(|id| sandbox.as_ref().is_none_or(|wanted| wanted == id))
             && name.as_ref().is_none_or(|wanted| *wanted == it.name.name || *wanted == it.name.to_string())

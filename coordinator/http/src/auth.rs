@@ -32,7 +32,8 @@ struct Tenant {
 
 /// Refuses a request without a valid token or session, and one that another page has forged.
 pub async fn identify(service: &Service, request: &Parts) -> Result<Caller, ApiError> {
-    let (headers, changes) = (&request.headers, !request.method.is_safe());
+    let headers = &request.headers;
+    let changes = !request.method.is_safe();
     let (holder, known_by) = if service.tokens.is_empty() {
         if !names_this_machine(headers) {
             return Err(ApiError::ForeignHost);

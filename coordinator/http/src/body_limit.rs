@@ -16,7 +16,8 @@ pub async fn read(State(bytes_max): State<usize>, request: Request, next: Next) 
 }
 
 pub async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, ApiError> {
-    let (mut pieces, mut all) = (body.into_data_stream(), Vec::new());
+    let mut pieces = body.into_data_stream();
+    let mut all = Vec::new();
     while let Some(piece) = pieces.next().await {
         let piece = piece.map_err(|error| ServiceError::BadRequest(format!("the request broke off: {error}")))?;
         if all.len() + piece.len() > bytes_max {

@@ -24,8 +24,8 @@ pub async fn serve(
     if tls.is_some() {
         router = router.layer(from_fn(require_tls));
     }
-    let (port, service) =
-        (Port::new(listener, tls.map(Certificate::acceptor)), router.into_make_service_with_connect_info::<Peer>());
+    let port = Port::new(listener, tls.map(Certificate::acceptor));
+    let service = router.into_make_service_with_connect_info::<Peer>();
     axum::serve(port, service).with_graceful_shutdown(closing.cancelled_owned()).await
 }
 

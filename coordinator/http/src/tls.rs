@@ -41,7 +41,8 @@ impl Certificate {
     /// Reads the files. The error is for people.
     pub fn open(chain: &Path, key: &Path) -> Result<Arc<Self>, String> {
         let files = [chain.to_owned(), key.to_owned()];
-        let (stamps, current) = (stamps(&files), read(&files)?);
+        let stamps = stamps(&files);
+        let current = read(&files)?;
         Ok(Arc::new(Self { files, read: Mutex::new(Read { stamps, previous: Arc::clone(&current), current }) }))
     }
 

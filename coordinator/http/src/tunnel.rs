@@ -33,14 +33,16 @@ impl Forwarder {
                 return ApiError::from(ServiceError::NotLeading).into_response();
             }
         };
-        let (status, headers) = (answer.status(), answer.headers().clone());
+        let status = answer.status();
+        let headers = answer.headers().clone();
         let mut response = if status == StatusCode::SWITCHING_PROTOCOLS {
             join(near, async { answer.upgrade().await.ok() });
             Response::default()
         } else {
             Response::new(Body::from_stream(answer.bytes_stream()))
         };
-        (*response.status_mut(), *response.headers_mut()) = (status, headers);
+        *response.status_mut() = status;
+        *response.headers_mut() = headers;
         response
     }
 }

@@ -20,7 +20,8 @@ pub(crate) async fn identify_visitor(
     person: Option<Person>,
     request: &Parts,
 ) -> Result<Caller, ApiError> {
-    let (path, id) = (request.uri.path(), repository_in(service, request.uri.path()).await?);
+    let path = request.uri.path();
+    let id = repository_in(service, request.uri.path()).await?;
     let is_public = match &id {
         Some(id) => service.is_public(id).await?,
         None => false,

@@ -101,7 +101,8 @@ impl Repositories {
     pub async fn disconnect(&self, caller: &Caller, id: &str) -> Result<RemovedRepository, ServiceError> {
         let alone = self.repository_edits.lock().await;
         let stored = self.service.repository(caller, id).await?;
-        let (repository, mut warnings) = (&stored.repository, Vec::new());
+        let repository = &stored.repository;
+        let mut warnings = Vec::new();
         let mut changes = self.leftovers(repository).await?;
         changes.extend(
             [Kind::Repository, Kind::Overview, Kind::HookState].map(|kind| ((kind, repository.id.clone()), None)),
@@ -214,7 +215,9 @@ impl Repositories {
 
     /// What removes the documents of a repository that do not expire, and its notes. Its statuses are sent if it comes back.
     async fn leftovers(&self, repository: &Repository) -> Result<DocumentChanges, ServiceError> {
-        let (id, prefix, mut changes) = (&repository.id, repository.prefix(), DocumentChanges::new());
+        let id = &repository.id;
+        let prefix = repository.prefix();
+        let mut changes = DocumentChanges::new();
         let all = |kind| range(kind, &prefix, u32::MAX);
         for Tip { name, .. } in self.service.store.read_all(all(Kind::Tip)).await? {
             Tip::remove(id, &name, &mut changes);

@@ -68,7 +68,8 @@ impl Repositories {
                 "an approval names all 40 digits of its commit, or all 64".to_owned(),
             ));
         }
-        let (prefix, mut changes) = (Trigger::waiting_prefix(id, commit), DocumentChanges::new());
+        let prefix = Trigger::waiting_prefix(id, commit);
+        let mut changes = DocumentChanges::new();
         let mut events: Vec<Trigger> =
             self.service.store.read_all(range(Kind::WaitingTrigger, &prefix, u32::MAX)).await?;
         if events.is_empty() {
@@ -81,7 +82,8 @@ impl Repositories {
         }
         for trigger in &mut events {
             if let Some(pull) = &mut trigger.pull {
-                (pull.needs_approval, pull.approved_by) = (false, Some(by.name().to_owned()));
+                pull.needs_approval = false;
+                pull.approved_by = Some(by.name().to_owned());
             }
             trigger.state = TriggerState::Queued;
             trigger.refused = false;

@@ -27,7 +27,8 @@ impl Repositories {
     }
 
     pub async fn view_of(&self, caller: &Caller, repository: Repository) -> Result<RepositoryView, ServiceError> {
-        let (prefix, now) = (repository.prefix(), wall_ms());
+        let prefix = repository.prefix();
+        let now = wall_ms();
         let mut notes: Vec<Note> = self.service.store.read_all(range(Kind::Note, &prefix, u32::MAX)).await?;
         // They quote git and the forge.
         notes.retain(|note| {

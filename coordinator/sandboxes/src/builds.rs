@@ -107,7 +107,8 @@ impl Sandboxes {
 
     /// Returns the secret with which such files are uploaded.
     pub async fn allow_upload(&self, tenant: String, name: String) -> Result<String, SandboxError> {
-        let (secret, upload) = (random::hex::<32>(), Upload { tenant, name, until_ms: wall_ms() + UPLOAD_MS });
+        let secret = random::hex::<32>();
+        let upload = Upload { tenant, name, until_ms: wall_ms() + UPLOAD_MS };
         let document = Document::of(&upload, Some(upload.until_ms));
         Ok(self
             .service
@@ -218,8 +219,9 @@ impl Sandboxes {
     /// Some lines of all its steps, after the first `skipped`.
     pub async fn build_log(&self, run: RunId, skipped: usize) -> Result<Vec<LogLine>, SandboxError> {
         let selection = Selection { run, execution: None, attempt: None };
-        let (mut reader, mut lines, mut seen) =
-            (LogReader::new(self.service.store.clone(), self.service.chunks.clone(), selection), Vec::new(), 0);
+        let mut reader = LogReader::new(self.service.store.clone(), self.service.chunks.clone(), selection);
+        let mut lines = Vec::new();
+        let mut seen = 0;
         while lines.len() < LINES_MAX {
             let page = reader.next_lines().await.map_err(ServiceError::from)?;
             if page.is_empty() {

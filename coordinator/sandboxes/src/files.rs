@@ -27,7 +27,8 @@ impl Sandboxes {
         depth: u32,
     ) -> Result<Vec<Entry>, SandboxError> {
         let (first, mut connection) = self.ask(sandbox, &Call::File(place, FileAction::List { depth })).await?;
-        let (mut next, mut entries) = (Frame::Reply(first), Vec::new());
+        let mut next = Frame::Reply(first);
+        let mut entries = Vec::new();
         while let Frame::Reply(Reply::Entry(entry)) = next {
             if entries.len() == ENTRIES_MAX {
                 return Err(SandboxError::Invalid(format!(
@@ -69,7 +70,8 @@ impl Sandboxes {
         check_size(declared)?;
         let (mut replies, mut to) = self.ask(sandbox, &Call::File(place, action)).await?.1.split();
         let send = async {
-            let (mut pieces, mut bytes) = (pin!(pieces), 0);
+            let mut pieces = pin!(pieces);
+            let mut bytes = 0;
             'all: while let Some(piece) = pieces.next().await.transpose()? {
                 bytes += piece.len() as u64;
                 check_size(bytes)?;

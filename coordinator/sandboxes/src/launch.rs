@@ -53,7 +53,8 @@ impl Sandboxes {
     }
 
     pub(crate) async fn submit(&self, by: &Caller, run: RunId, pipeline: Pipeline) -> Result<RunId, SandboxError> {
-        let (ticket, hash) = (Ticket { by: by.clone(), tenant: by.own_tenant()?, run, key: None }, hash(&pipeline)?);
+        let ticket = Ticket { by: by.clone(), tenant: by.own_tenant()?, run, key: None };
+        let hash = hash(&pipeline)?;
         match self.service.submit(ticket, pipeline, hash).await {
             Ok(_) => Ok(run),
             Err(ServiceError::OverLimit(reason)) => Err(SandboxError::NoRoom(reason)),
@@ -66,7 +67,8 @@ impl Sandboxes {
         let mut step = self.step("sandbox", Parent::Image(image), Command::Argv(vec!["sandbox".to_owned()]));
         let sandbox = Feature { reserved_bytes: self.reserved_bytes(&launch.container), files };
         let sudo = self.service.policy().await?.of(&self.config.pool).is_none_or(|rules| rules.sudo);
-        (step.priority, step.queue_timeout_ms) = (priority, Some(QUEUE_MS_MAX));
+        step.priority = priority;
+        step.queue_timeout_ms = Some(QUEUE_MS_MAX);
         step.spec.resources = Resources { memory_bytes: Some(memory_bytes), cpus, pids: None };
         step.spec.features = Features {
             sandbox: Some(Box::new(sandbox)),

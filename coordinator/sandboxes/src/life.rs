@@ -158,7 +158,8 @@ impl Sandboxes {
         self.check_launch(launch).await?;
         match self.claim(run, record, patience).await {
             Ok(()) if by.holder().is_some() => {
-                let (deed, changes) = ((Action::Submit, Some(run), "sandbox".to_owned()), DocumentChanges::new());
+                let deed = (Action::Submit, Some(run), "sandbox".to_owned());
+                let changes = DocumentChanges::new();
                 let noted = self.service.audited(by, deed, |reply| Request::Documents { changes, reply }).await;
                 self.or_cancel(record.place().cloned(), noted.map(|()| true).map_err(SandboxError::from)).await
             }
@@ -188,9 +189,11 @@ impl Sandboxes {
                 return self.cancel(run).await.and(Err(error));
             }
         };
-        (record.until_ms, record.state) = (wall_ms() + record.timeout_ms, State::Running(place.clone()));
+        record.until_ms = wall_ms() + record.timeout_ms;
+        record.state = State::Running(place.clone());
         let shell = Call::File(FilePlace { user: Some("0".to_owned()), path: SHELL.to_owned() }, FileAction::Stat);
-        let (live, reach) = (live(record), &record.reach);
+        let live = live(record);
+        let reach = &record.reach;
         let (has_shell, lives) = tokio::join!(self.ask_at(&place, reach, &shell), self.ask_at(&place, reach, &live));
         let error = match (has_shell, lives) {
             (Err(CallError::Failed(failure)), _) if failure.cause == Cause::NotFound => SandboxError::Invalid(format!(
@@ -242,7 +245,8 @@ impl Sandboxes {
         let turn = sandbox.turn.lock().await;
         self.prepare_reboot(sandbox, &resumption).await?;
         let Resumption { timeout_ms, sizes, patience, .. } = resumption;
-        let (record, now) = (sandbox.record(), wall_ms());
+        let record = sandbox.record();
+        let now = wall_ms();
         match (record.phase(now), &record.state) {
             (Phase::Running, _) if record.until_ms >= now.saturating_add(timeout_ms) => Ok(false),
             (Phase::Ended, _) | (_, State::Ended(_)) => Err(SandboxError::unusable(&record)),
@@ -297,7 +301,8 @@ impl Sandboxes {
     /// The supervisor hears it first: it is the one that ends a sandbox.
     async fn run_for(&self, sandbox: &Sandbox, place: &Place, timeout_ms: Millis) -> Result<(), SandboxError> {
         check_timeout(timeout_ms)?;
-        let (until_ms, state) = (wall_ms() + timeout_ms, State::Running(place.clone()));
+        let until_ms = wall_ms() + timeout_ms;
+        let state = State::Running(place.clone());
         let mut next = Record { until_ms, state, ..Record::clone(&sandbox.record()) };
         next.timeout_ms = if timeout_ms > 0 { timeout_ms } else { next.timeout_ms };
         next.lost_processes &= sandbox.record().phase(wall_ms()) == Phase::Running;
@@ -398,7 +403,8 @@ fn launch_of(record: &Record) -> Launch {
 
 /// Tells a supervisor what its record says.
 pub(crate) fn live(record: &Record) -> Call {
-    let (for_ms, pauses) = (record.until_ms.saturating_sub(wall_ms()), record.on_timeout != OnTimeout::End);
+    let for_ms = record.until_ms.saturating_sub(wall_ms());
+    let pauses = record.on_timeout != OnTimeout::End;
     let processors = record.container.processors().and_then(|count| count.try_into().ok());
     Call::Live { for_ms, pauses, settings: Settings { processors, ..record.settings.clone() } }
 }

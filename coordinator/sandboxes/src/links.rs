@@ -47,7 +47,8 @@ impl Sandboxes {
     /// Carries a worker's link until it breaks, or the term ends. The worker then finds the next leader.
     pub async fn carry_link(&self, term: Term, worker: WorkerId, io: impl AsyncRead + AsyncWrite + Unpin) {
         let Ok((opener, carried)) = Opener::new(io).await else { return };
-        let (links, number) = (&self.links, self.links.last.fetch_add(1, Ordering::Relaxed));
+        let links = &self.links;
+        let number = self.links.last.fetch_add(1, Ordering::Relaxed);
         links.all.lock().entry(worker.clone()).or_default().push((number, opener));
         links.opened.send_replace(());
         let greeted = term.within(async {
@@ -75,7 +76,8 @@ impl Sandboxes {
     async fn remind(&self, sandbox: Arc<Sandbox>) {
         let is_stopped = || matches!(sandbox.record().state, State::Stopped(_));
         let turn = if is_stopped() { Some(sandbox.turn.lock().await) } else { None };
-        let (record, call) = (sandbox.record(), if turn.is_some() && is_stopped() { Call::Pause } else { Call::Ping });
+        let record = sandbox.record();
+        let call = if turn.is_some() && is_stopped() { Call::Pause } else { Call::Ping };
         if let Some(place) = record.place() {
             drop(self.ask_at(place, &record.reach, &call).await);
         }

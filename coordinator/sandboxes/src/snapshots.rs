@@ -107,7 +107,8 @@ impl Sandboxes {
             || SandboxError::Unreachable(record.id.clone(), format!("worker {} is not known yet", place.worker));
         let made_by = AttemptId { run: place.claim.run, execution: ExecutionId(ordered_id()), attempt: Attempt(1) };
         let fence = Fence { execution: made_by.execution, attempt: made_by.attempt, owner: place.worker.clone() };
-        let (snapshot, engine) = (SnapshotId::ephemeral(&fence), worker.ok_or_else(unknown)?.engine);
+        let snapshot = SnapshotId::ephemeral(&fence);
+        let engine = worker.ok_or_else(unknown)?.engine;
         let (image, below) = record.container.files.as_ref().map_or((None, 0), |files| (files.image, files.bytes));
         let mut files = KeptFiles { snapshot, made_by, engine, image, bytes: below };
         self.service.save(unwanted(&files, wall_ms() + CLAIM_MS)).await?;

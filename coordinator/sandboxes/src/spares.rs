@@ -42,7 +42,8 @@ struct Stock {
 impl Spares {
     /// Notes a use, and takes the oldest spare. Also returns those that are no longer wanted.
     fn take(&self, launch: &Launch) -> (Option<RunId>, Vec<RunId>) {
-        let (mut all, now) = (self.0.lock(), Instant::now());
+        let mut all = self.0.lock();
+        let now = Instant::now();
         let mut unused: Vec<_> = all.extract_if(.., |stock| stock.used_at + FRESH <= now).collect();
         let known = all.iter().position(|stock| stock.launch == *launch).map(|at| all.remove(at));
         let new = || Stock { launch: launch.clone(), used_at: now, is_in_use: false, runs: VecDeque::new(), coming: 0 };
@@ -107,7 +108,8 @@ impl Sandboxes {
             lacking
         });
         for _ in 0..lacking.unwrap_or(0) {
-            let (service, launch) = (Arc::clone(self), launch.clone());
+            let service = Arc::clone(self);
+            let launch = launch.clone();
             term.clone().in_background(async move {
                 let since = Instant::now();
                 let run = service.submit_launch(&Caller::acting_for(&launch.tenant), &launch, PRIORITY).await;

@@ -153,7 +153,8 @@ impl Sandboxes {
     pub(crate) async fn insert(&self, record: Record) -> Result<Arc<Sandbox>, SandboxError> {
         let term = self.term().await?;
         self.service.save(document(&record)).await?;
-        let (id, sandbox) = (record.id.clone(), Sandbox::new(record, term));
+        let id = record.id.clone();
+        let sandbox = Sandbox::new(record, term);
         self.table.all.lock().insert(id, Arc::clone(&sandbox));
         Ok(sandbox)
     }

@@ -62,7 +62,8 @@ impl Sandboxes {
 
     /// Ends the runs that no record names: the spares of the leader before, and what it was about to create or to end.
     async fn take_over(self: &Arc<Self>) -> Result<(), SandboxError> {
-        let (records, mut unnamed) = (stored(&*self.service.store).await?, self.open_runs().await?);
+        let records = stored(&*self.service.store).await?;
+        let mut unnamed = self.open_runs().await?;
         for place in records.iter().filter_map(Record::place) {
             unnamed.remove(&place.claim.run);
         }
@@ -72,7 +73,8 @@ impl Sandboxes {
     }
 
     fn turn(self: &Arc<Self>, looks: bool) {
-        let (all, now) = (self.table.all(), wall_ms());
+        let all = self.table.all();
+        let now = wall_ms();
         let count = |phase| all.iter().filter(|sandbox| sandbox.record().phase(now) == phase).count();
         for (state, count) in
             [("running", count(Phase::Running)), ("paused", count(Phase::Paused)), ("spare", self.spares.count())]
@@ -108,7 +110,8 @@ impl Sandboxes {
 
     /// Makes a record say what has happened, and does what is due.
     async fn catch_up(&self, sandbox: &Sandbox) -> Result<(), SandboxError> {
-        let (record, now) = (sandbox.record(), wall_ms());
+        let record = sandbox.record();
+        let now = wall_ms();
         if let Some(place) = record.place()
             && let Some(ending) = self.ending(sandbox, place.claim.run).await?
         {

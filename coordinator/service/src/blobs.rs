@@ -65,7 +65,8 @@ impl Service {
         content: Incoming,
     ) -> Result<BlobHash, ServiceError> {
         let Incoming { declared_bytes: declared, mut pieces } = content;
-        let (mut bytes, mut refusal) = (0, None);
+        let mut bytes = 0;
+        let mut refusal = None;
         let mut grow_to = |bytes| limit.as_mut().map_or(Ok(()), |limit| limit.grow_to(bytes));
         let stored = async {
             self.blobs.check_size(declared)?;

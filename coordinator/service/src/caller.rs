@@ -57,7 +57,8 @@ impl Caller {
 
     /// The coordinator itself, when it goes on with what a tenant has asked for. The audit log has that already.
     pub fn acting_for(tenant: &str) -> Self {
-        let (grant, only) = (Grant::new(tenant, [Scope::Sandbox]), Some(tenant.to_owned()));
+        let grant = Grant::new(tenant, [Scope::Sandbox]);
+        let only = Some(tenant.to_owned());
         Self { grant, name: String::new(), stored: None, known_by: KnownBy::Nothing, only, repositories: None }
     }
 
@@ -73,7 +74,9 @@ impl Caller {
 
     /// `None` if nobody is asked for a token.
     pub fn holder(&self) -> Option<Holder> {
-        let (grant, name, stored) = (self.grant.clone(), self.name.clone(), self.stored.clone());
+        let grant = self.grant.clone();
+        let name = self.name.clone();
+        let stored = self.stored.clone();
         (self.known_by != KnownBy::Nothing).then_some(Holder { grant, name, stored })
     }
 
@@ -116,7 +119,8 @@ impl Caller {
 impl Service {
     /// Who has a token. Stored ones cannot be guessed, so they work also for an address that has tried too many.
     pub async fn holder_of(&self, token: &str, from: Option<IpAddr>) -> Result<Holder, ServiceError> {
-        let (now, hash) = (wall_ms(), blake3::hash(token.as_bytes()));
+        let now = wall_ms();
+        let hash = blake3::hash(token.as_bytes());
         if let Some(info) = StoredToken::find(&*self.store, token).await? {
             return token_holder(info, now).ok_or(ServiceError::Expired);
         }

@@ -27,7 +27,9 @@ impl Service {
 
     /// Refuses a pass unless its key is that of the worker's current `hello`. Any token of a worker gets one for any name.
     pub async fn check_current(&self, pass: &WorkerPass) -> Result<(), ServiceError> {
-        let (worker, key, blob) = (pass.worker.clone(), pass.key.clone(), BlobHash::of(b""));
+        let worker = pass.worker.clone();
+        let key = pass.key.clone();
+        let blob = BlobHash::of(b"");
         let is_current =
             self.command(|reply| Request::MayRead { worker, key, blob, is_in_session: true, reply }).await?;
         is_current.then_some(()).ok_or(ServiceError::NoPass)
@@ -40,10 +42,13 @@ impl Service {
         blob: &BlobHash,
         is_in_session: impl Fn() -> bool + Send + Sync,
     ) -> Result<(), ServiceError> {
-        let (give_up, mut pause) = (Instant::now() + CLAIM_WAIT, PAUSE_FIRST);
+        let give_up = Instant::now() + CLAIM_WAIT;
+        let mut pause = PAUSE_FIRST;
         while Instant::now() < give_up {
             let is_in_session = is_in_session();
-            let (worker, key, blob) = (pass.worker.clone(), pass.key.clone(), blob.clone());
+            let worker = pass.worker.clone();
+            let key = pass.key.clone();
+            let blob = blob.clone();
             if self.command(|reply| Request::MayRead { worker, key, blob, is_in_session, reply }).await? {
                 return Ok(());
             }

@@ -93,7 +93,9 @@ impl Service {
 
     pub fn with_accounts(mut self, tokens: Tokens, limits: TenantLimits, strict_workers: bool) -> Self {
         let tokens = if strict_workers { tokens.without_workers() } else { tokens };
-        (self.tokens, self.limits, self.strict_workers) = (Arc::new(tokens), Arc::new(limits), strict_workers);
+        self.tokens = Arc::new(tokens);
+        self.limits = Arc::new(limits);
+        self.strict_workers = strict_workers;
         self
     }
 
@@ -169,7 +171,8 @@ mod tests {
         let state = Service::new(Arc::new(store), blobs, ChunkFiles::in_blobs(dir.path())).with_live(live);
         // The first command fills the channel, the second waits to be sent.
         let send = async || {
-            let (run, by) = (RunId::new(), CancelledBy::User);
+            let run = RunId::new();
+            let by = CancelledBy::User;
             state.command(|reply| Request::Cancel { run, by, reply }).await
         };
         let end_term = async {

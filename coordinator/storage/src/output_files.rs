@@ -77,7 +77,8 @@ impl Packed {
             for entry in tar::Archive::new(window).entries_with_seek()? {
                 let entry = entry?;
                 let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-                let (path, link) = (text(&entry.path_bytes()), entry.link_name_bytes().map(|link| text(&link)));
+                let path = text(&entry.path_bytes());
+                let link = entry.link_name_bytes().map(|link| text(&link));
                 let file = OutputFile { path, bytes: entry.size(), link, offset: entry.raw_file_position() };
                 if !entry.header().entry_type().is_dir() && visit(file, &mut found).is_break() {
                     break;

@@ -88,7 +88,8 @@ impl Replay {
 
     /// All runs, newest first.
     pub async fn runs(&self) -> Result<Vec<RunId>, StoreError> {
-        let (mut runs, mut filter) = (Vec::new(), RunFilter::default());
+        let mut runs = Vec::new();
+        let mut filter = RunFilter::default();
         loop {
             let page = self.store.list_runs(&filter, PAGE).await?;
             filter.before = page.last().map(Cursor::at);
@@ -166,7 +167,8 @@ fn add_differences(of: &str, journal: &Value, table: &Value, differences: &mut V
     let missing = table.keys().filter(|name| !journal.contains_key(*name));
     for name in journal.keys().chain(missing) {
         let value = |object: &Map<String, Value>| object.get(name).cloned().unwrap_or_default();
-        let (journal, table) = (value(journal), value(table));
+        let journal = value(journal);
+        let table = value(table);
         if journal != table {
             let what = format!("{of}: {name}");
             differences.push(Difference { what, journal, table });

@@ -356,7 +356,8 @@ async fn a_pipeline_is_rejected_until_its_blobs_are_uploaded() {
 
 #[tokio::test]
 async fn a_pipeline_is_rejected_until_its_rows_are_uploaded() {
-    let (fleet, run) = (Fleet::start().await, RunId::new());
+    let fleet = Fleet::start().await;
+    let run = RunId::new();
     let mut pipeline = pipeline("name: s\nsteps:\n  - {name: solve, image: busybox, run: x, for_each: t.jsonl}\n");
     let (status, body) = fleet.submit(run, &pipeline).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY);

@@ -348,7 +348,8 @@ async fn p6_a_lost_job_is_dispatched_again() {
 async fn p21_a_standby_takes_over_when_the_epoch_lapses() {
     let mut fleet = Fleet::start().await;
     let second = Coordinator::open(fleet.config(), Arc::new(fleet.broker.another())).await.unwrap();
-    let (router, mut leading) = (second.router(), second.leading());
+    let router = second.router();
+    let mut leading = second.leading();
     let stop = CancellationToken::new();
     let running = tokio::spawn(second.run(stop.clone()));
     let run = fleet.submitted(CHAIN).await;

@@ -83,7 +83,8 @@ async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
     }
     worker.finished(&job, Outcome::Passed, Offsets { stdout: offset, stderr: 0 }).await;
     worker.control_matching(|control| matches!(control, Control::Settled { .. })).await;
-    let (run, store) = (job.run, SqliteStore::open(&fleet.file()).await.unwrap());
+    let run = job.run;
+    let store = SqliteStore::open(&fleet.file()).await.unwrap();
     let chunks = crate::support::wait_for("the sealing", async {
         loop {
             let chunks = store.chunks(job.execution, job.attempt).await.unwrap();
@@ -114,7 +115,9 @@ async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
     assert_eq!(beyond.len(), 1, "{beyond:?}");
 
     // Damage: one chunk is gone, the next one is cut off.
-    let (second, third, end) = (chunks[1].0, chunks[2].0, chunks[2].0 + chunks[2].1);
+    let second = chunks[1].0;
+    let third = chunks[2].0;
+    let end = chunks[2].0 + chunks[2].1;
     let file = |first: u64| {
         let name = format!("{}-{}-{first}.zst", job.execution.to_hex(), job.attempt);
         fleet.blob_dir().join("logs").join(run.to_string()).join(name)
@@ -123,7 +126,8 @@ async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
     let third_file = std::fs::File::options().write(true).open(file(third)).unwrap();
     third_file.set_len(third_file.metadata().unwrap().len() - 1).unwrap();
     let events = fleet.events(&format!("/v1/runs/{run}/logs?step=build&follow=true"), None).await.rest().await;
-    let (mut next, mut lost) = (1, 0);
+    let mut next = 1;
+    let mut lost = 0;
     for (_, event) in &events {
         match event["type"].as_str().unwrap() {
             "line" => {
@@ -136,7 +140,8 @@ async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
                     (Some("lines"), Some(next))
                 );
                 let count = event["gap"]["count"].as_u64().unwrap();
-                (next, lost) = (next + count, lost + count);
+                next = next + count;
+                lost = lost + count;
             }
             _ => {}
         }

@@ -59,7 +59,8 @@ impl Stored {
 
     /// Deletes these runs, and what was uploaded until moment 5.
     async fn delete(&mut self, runs: &[KeptRun], deleted: &[usize]) -> Garbage {
-        let (deleted, blobs) = (deleted.iter().map(|run| runs[*run].summary.run).collect(), self.blobs());
+        let deleted = deleted.iter().map(|run| runs[*run].summary.run).collect();
+        let blobs = self.blobs();
         let mut garbage = Garbage::of(runs, &deleted, &mut self.references).await.unwrap();
         garbage.add_blobs(&mut self.references, 5, &[hash("in use")].into(), Some(&blobs)).await.unwrap();
         garbage
@@ -74,7 +75,8 @@ fn file_of(dir: &Path, text: &str) -> PathBuf {
 
 #[tokio::test]
 async fn runs_go_by_age_and_size_and_a_shared_source_counts_once() {
-    let (mut stored, mut runs) = (Stored::with([("a", 0), ("b", 0)]).await, Vec::new());
+    let mut stored = Stored::with([("a", 0), ("b", 0)]).await;
+    let mut runs = Vec::new();
     for (at, source) in (0..).zip(["pinned", "a", "b", "b"]) {
         runs.push(stored.run(at, &[source], NONE).await);
     }
@@ -92,7 +94,8 @@ async fn runs_go_by_age_and_size_and_a_shared_source_counts_once() {
 
 #[tokio::test]
 async fn snapshots_of_local_runs_count_and_a_shared_one_counts_once() {
-    let (mut stored, mut runs) = (Stored::with([("source", 0)]).await, Vec::new());
+    let mut stored = Stored::with([("source", 0)]).await;
+    let mut runs = Vec::new();
     for (at, snapshot) in (1..).zip(["old", "shared", "shared"]) {
         runs.push(stored.run(at, &["source"], &[snapshot]).await);
     }
@@ -109,7 +112,8 @@ async fn snapshots_of_local_runs_count_and_a_shared_one_counts_once() {
 #[tokio::test]
 async fn a_blob_goes_only_without_a_run_and_without_a_recent_upload() {
     let blobs = [("own", 5), ("shared", 5), ("recent", 6), ("in use", 5)];
-    let (mut stored, mut runs) = (Stored::with(blobs).await, Vec::new());
+    let mut stored = Stored::with(blobs).await;
+    let mut runs = Vec::new();
     for name in ["own", "shared", "shared"] {
         runs.push(stored.run(1, &[name], &[name]).await);
     }
@@ -135,7 +139,8 @@ async fn p32_what_many_rows_name_goes_a_page_at_a_time() {
 
 /// Uploads the blob `text`, and returns its file.
 async fn upload(dir: &Path) -> (Blobs, PathBuf) {
-    let (blobs, hash) = (Blobs::open(dir, None, 100).await.unwrap(), hash("text"));
+    let blobs = Blobs::open(dir, None, 100).await.unwrap();
+    let hash = hash("text");
     blobs.put(&hash, BlobKind::Source, futures_util::stream::iter([Ok::<_, Infallible>("text".into())])).await.unwrap();
     (blobs, file_of(dir, "text"))
 }

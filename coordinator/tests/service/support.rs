@@ -215,10 +215,14 @@ impl Fleet {
 
     /// Adds a worker that joins but never takes a job.
     pub async fn idle_worker(&self, id: &str, slots: u32) {
-        let (broker, topology) = (self.broker.another(), self.topology());
-        let (worker, pool): (WorkerId, PoolName) = (id.parse().unwrap(), PoolName::default());
+        let broker = self.broker.another();
+        let topology = self.topology();
+        let worker: WorkerId = id.parse().unwrap();
+        let pool: PoolName = PoolName::default();
         broker.declare(&topology.of_worker(&worker, &pool)).await.unwrap();
-        let (version, host, engine) = ("0".to_owned(), "host".to_owned(), EngineId::from(format!("engine-{id}")));
+        let version = "0".to_owned();
+        let host = "host".to_owned();
+        let engine = EngineId::from(format!("engine-{id}"));
         let event = Event::Hello(Hello {
             engine,
             pool,
@@ -279,7 +283,8 @@ impl Events {
     pub async fn next(&mut self) -> Option<(String, Value)> {
         loop {
             while let Some((event, rest)) = self.buffer.split_once("\n\n") {
-                let (event, rest) = (event.to_owned(), rest.to_owned());
+                let event = event.to_owned();
+                let rest = rest.to_owned();
                 self.buffer = rest;
                 let field = |name: &str| event.lines().find_map(|line| line.strip_prefix(name).map(str::trim));
                 // Comments only keep the connection alive.
@@ -344,7 +349,8 @@ impl<B: Broker> ScriptedWorker<B> {
         let unread = VecDeque::new();
         let mut worker = Self { broker, topology, id, incarnation, number: 0, pool, pool2, own, control, unread };
         let engine = EngineId::from(format!("engine-{}", worker.id));
-        let (version, host) = ("0".to_owned(), "host".to_owned());
+        let version = "0".to_owned();
+        let host = "host".to_owned();
         worker
             .event(Event::Hello(Hello {
                 engine,

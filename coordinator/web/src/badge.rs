@@ -38,7 +38,8 @@ pub(crate) async fn show(
     name: Id,
     wanted: Result<Query<Wanted>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let (name, Query(Wanted { branch, file })) = (name?.0, wanted?);
+    let name = name?.0;
+    let Query(Wanted { branch, file }) = wanted?;
     let id = name.get(..ID_DIGITS).unwrap_or_default();
     let stored: Option<StoredRepository> = service.store.read(Kind::Repository, id).await?;
     let fits = |it: &Repository| blake3::hash(format!("{}.svg", it.badge).as_bytes()) == blake3::hash(name.as_bytes());
@@ -72,7 +73,8 @@ pub(crate) async fn status(
     let labels = [(REPOSITORY, repository.label()), (BRANCH, branch), (EVENT, EventName::Push.word())];
     let labels = labels.into_iter().chain(file.as_deref().map(|file| (FILE, file)));
     let filter = RunFilter::labelled(labels);
-    let (runs, mut seen) = (service.store.list_runs(&filter, RUNS).await?, BTreeSet::new());
+    let runs = service.store.list_runs(&filter, RUNS).await?;
+    let mut seen = BTreeSet::new();
     let overview: Overview = service.store.read(Kind::Overview, &repository.id).await?.unwrap_or_default();
     // The last run of a file that was removed would count for ever.
     let exists =

@@ -21,7 +21,8 @@ pub(crate) fn critical_path<'a>(pipeline: &'a Pipeline, run: &'a RunView, now: M
         *last = ended(instance).max(*last);
     }
     // By the name in the pipeline: what a step that waits for it really waits for.
-    let (mut awaited, mut before) = (HashMap::<&StepName, Option<Ended<'_>>>::new(), HashMap::new());
+    let mut awaited = HashMap::<&StepName, Option<Ended<'_>>>::new();
+    let mut before = HashMap::new();
     let own = |step: &PlannedStep| match views.get(&step.name).and_then(|view| ended(view)) {
         None if step.is_placeholder() => computed.get(step.name.base()).copied().flatten(),
         own => own,
@@ -31,7 +32,8 @@ pub(crate) fn critical_path<'a>(pipeline: &'a Pipeline, run: &'a RunView, now: M
         before.extend(own(step).zip(last).map(|((_, own), (_, last))| (own, last)));
         awaited.insert(&step.name, own(step).or(last));
     }
-    let (mut path, mut next) = (HashSet::new(), awaited.into_values().flatten().max().map(|(_, name)| name));
+    let mut path = HashSet::new();
+    let mut next = awaited.into_values().flatten().max().map(|(_, name)| name);
     while let Some(step) = next.filter(|step| path.insert(*step)) {
         next = before.get(step).copied();
     }

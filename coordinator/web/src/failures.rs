@@ -104,7 +104,8 @@ impl Failures {
 
     /// The most frequent first.
     pub(crate) async fn of_rows(member: &Member) -> Result<Self, ApiError> {
-        let (counts, mut kinds) = (member.counts(), Kinds::default());
+        let counts = member.counts();
+        let mut kinds = Kinds::default();
         for service in [RowState::Failed, RowState::Infra, RowState::Unscored] {
             for row in member.read(Rows::ByNumber(Some(service)), None, ROWS_MAX).await? {
                 // What a row printed before the fleet failed is not the error.

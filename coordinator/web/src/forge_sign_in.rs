@@ -43,7 +43,8 @@ pub(crate) struct Back {
 }
 
 pub(crate) async fn there(State(service): State<Arc<Service>>, query: Result<Query<There>, QueryRejection>) -> Answer {
-    let (Query(There { forge, next }), callback) = (query?, service.link("/signed-in"));
+    let Query(There { forge, next }) = query?;
+    let callback = service.link("/signed-in");
     let app = find(&service, &forge).await?;
     let mark = format!("{}.{}.{}", random::hex::<16>(), app.id, BASE64.encode(own_path(&next)));
     let cookie = cookie(STATE_COOKIE, &mark, STATE_SECS, callback.starts_with("https://"));
@@ -55,7 +56,8 @@ pub(crate) async fn back(
     headers: HeaderMap,
     query: Result<Query<Back>, QueryRejection>,
 ) -> Answer {
-    let (Query(Back { code, state: mark }), callback) = (query?, service.link("/signed-in"));
+    let Query(Back { code, state: mark }) = query?;
+    let callback = service.link("/signed-in");
     let own = read_cookie(&headers, STATE_COOKIE).filter(|own| *own == mark).unwrap_or_default();
     let [_, forge, next] = own.split('.').collect::<Vec<_>>()[..] else {
         return refuse(&service, "/", "This sign-in did not begin in this browser, or took too long.").await;
@@ -64,7 +66,8 @@ pub(crate) async fn back(
     if code.is_empty() {
         return refuse(&service, &next, "The forge has not let you sign in.").await;
     }
-    let (app, repositories) = (find(&service, forge).await?, service.all_repositories().await?);
+    let app = find(&service, forge).await?;
+    let repositories = service.all_repositories().await?;
     let person = match app.person((&code, &callback), repositories, service.secrets_key()?).await {
         Ok(person) if person.rights.is_empty() => {
             return refuse(&service, &next, &format!("{} may read none of the repositories here.", person.login)).await;

@@ -144,14 +144,17 @@ fn middles(before: &Before, columns: &[usize]) -> BTreeMap<(usize, usize), usize
 }
 
 fn path(from: usize, to: usize, columns: &[usize], middles: &BTreeMap<(usize, usize), usize>) -> String {
-    let (mut x, mut y) = (columns[from] * COLUMN + WIDTH, middles[&(columns[from], from)]);
+    let mut x = columns[from] * COLUMN + WIDTH;
+    let mut y = middles[&(columns[from], from)];
     let mut path = format!("M{x} {y}");
     for column in columns[from] + 1..=columns[to] {
         let is_last = column == columns[to];
-        let (next_x, next_y) = (column * COLUMN, middles[&(column, if is_last { to } else { from })]);
+        let next_x = column * COLUMN;
+        let next_y = middles[&(column, if is_last { to } else { from })];
         let bend = x.midpoint(next_x);
         let _ = write!(path, "C{bend} {y} {bend} {next_y} {next_x} {next_y}");
-        (x, y) = (next_x + WIDTH, next_y);
+        x = next_x + WIDTH;
+        y = next_y;
         if !is_last {
             let _ = write!(path, "H{x}");
         }

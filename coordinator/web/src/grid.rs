@@ -78,7 +78,8 @@ impl Grid {
     /// The rows after a number that have begun. `None` unless these steps have the same rows, and two dimensions.
     pub(crate) async fn of_rows(members: &[Member], after: u64) -> Result<Option<Self>, StoreError> {
         let Some(first) = members.first().map(|first| &first.rows) else { return Ok(None) };
-        let (repeat, data) = (first.repeat as usize, first.data.as_ref().map(|data| &data.lines));
+        let repeat = first.repeat as usize;
+        let data = first.data.as_ref().map(|data| &data.lines);
         let is_alike =
             |it: &Member| it.rows.repeat == first.repeat && it.rows.data.as_ref().map(|it| &it.lines) == data;
         if !(2..=RESULTS_MAX).contains(&(members.len() * repeat)) || !members.iter().all(is_alike) {
@@ -95,7 +96,8 @@ impl Grid {
                 lines.entry(repeats[0].id.number).or_insert_with(new).1[column] = Cell::of_repeats(repeats, repeat > 1);
             }
         }
-        let (has_more, last) = (lines.len() > wanted, lines.keys().take(wanted).next_back().copied());
+        let has_more = lines.len() > wanted;
+        let last = lines.keys().take(wanted).next_back().copied();
         let columns =
             members.iter().map(|it| if members.len() > 1 { label(&it.step).to_owned() } else { String::new() });
         Ok(last.map(|last| {
@@ -119,7 +121,8 @@ impl Cell {
     fn of_repeats(repeats: &[RowView], has_repeats: bool) -> Option<Self> {
         let (row, mut status) = repeats.iter().map(|row| (row, Status::of_row(row))).min_by_key(|(_, it)| it.class)?;
         let count = |verdict| repeats.iter().filter(|row| row.verdict == Some(verdict)).count();
-        let (passed, failed) = (count(Verdict::Passed), count(Verdict::Failed));
+        let passed = count(Verdict::Passed);
+        let failed = count(Verdict::Failed);
         if passed > 0 && failed > 0 {
             status.class = Class::Mixed;
         }

@@ -65,7 +65,8 @@ pub(crate) async fn show(
     path: Result<Path<(RunId, String)>, PathRejection>,
     asked: Result<Query<Asked>, QueryRejection>,
 ) -> Answer {
-    let (Path((run, typed)), Query(asked)) = (path?, asked?);
+    let Path((run, typed)) = path?;
+    let Query(asked) = asked?;
     let found = service.run_of(&caller, run).await?;
     let view = found.state().await?.view;
     let groups = by_name_in_file(&view.steps);

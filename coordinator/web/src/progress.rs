@@ -68,13 +68,14 @@ impl Progress {
         for outcome in steps.iter().filter_map(|step| step.outcome.as_ref()) {
             counts.add(Verdict::of(outcome), 1);
         }
-        let (status, total) =
-            (steps.iter().map(|step| Status::of_step(step)).min_by_key(|it| it.class)?, steps.len() as u64);
+        let status = steps.iter().map(|step| Status::of_step(step)).min_by_key(|it| it.class)?;
+        let total = steps.len() as u64;
         Some(Self::new(name.into(), status, Some(total), counts, total - counts.total()))
     }
 
     fn new(step: StepName, status: Status, total: Option<u64>, counts: Counts, open: u64) -> Self {
-        let (mut parts, mut x) = (Vec::new(), 0.0);
+        let mut parts = Vec::new();
+        let mut x = 0.0;
         for state in RowState::VARIANTS.iter().copied() {
             let count = match state {
                 RowState::Passed => counts.passed,
@@ -89,7 +90,8 @@ impl Progress {
             parts.extend((count > 0).then_some(Part { state, class: Class::of_state(state), count, x, width }));
             x += width;
         }
-        let (results, scored) = (counts.total(), counts.scored());
+        let results = counts.total();
+        let scored = counts.scored();
         let pass_rate = PassRate::of(counts.passed, scored);
         Self { step, status, total, counts, results, scored, pass_rate, has_interval: false, parts, left_ms: None }
     }

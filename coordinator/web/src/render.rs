@@ -166,7 +166,8 @@ impl<E: Into<ApiError>> From<E> for ErrorPage {
 
 impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
-        let (status, Self(error)) = (self.0.status(), self);
+        let status = self.0.status();
+        let Self(error) = self;
         if let ApiError::Service(ServiceError::Internal(message)) = &error {
             tracing::error!(message, "a page failed");
         }

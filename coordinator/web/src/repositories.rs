@@ -60,7 +60,8 @@ pub(crate) async fn show(
     id: Id,
     filter: Result<Query<Filter>, QueryRejection>,
 ) -> Answer {
-    let (repository, Query(filter)) = (service.repository(&caller, &id?.0).await?.repository, filter?);
+    let repository = service.repository(&caller, &id?.0).await?.repository;
+    let Query(filter) = filter?;
     let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
     let wanted = Wanted {
         label: Some(format!("{REPOSITORY}={}", repository.label())),
@@ -105,7 +106,8 @@ pub(crate) async fn event(
 ) -> Answer {
     let Path((id, event)) = path?;
     let repository = service.repository(&caller, &id).await?.repository;
-    let (event, mut statuses) = (repositories.event(&repository, event).await?, BTreeMap::new());
+    let event = repositories.event(&repository, event).await?;
+    let mut statuses = BTreeMap::new();
     for run in event.started.iter().filter_map(|started| started.run) {
         statuses.extend(service.store.summary(run).await?.map(|(summary, _)| (run, Status::of_run(&summary))));
     }
@@ -121,7 +123,8 @@ pub(crate) async fn start(
     form: Result<Form<BTreeMap<String, String>>, FormRejection>,
 ) -> Answer {
     caller.require(Scope::Submit)?;
-    let (Path(id), Form(mut fields)) = (id?, form?);
+    let Path(id) = id?;
+    let Form(mut fields) = form?;
     let parameter = |(name, value): (String, String)| Some((name.strip_prefix(PARAMETER)?.to_owned(), value));
     let request = StartRequest {
         file: fields.remove("file").ok_or_else(|| ServiceError::BadRequest("the form names no file".to_owned()))?,

@@ -60,7 +60,8 @@ pub(crate) async fn show(
     };
     let (rows, next) = results::list(&member, &filter, LINES).await?;
     let lines = rows.iter().map(|row| Line::of_row(row, member.rows.repeat > 1));
-    let (mut progress, mut summary) = (Progress::of_rows(&member, view), None);
+    let mut progress = Progress::of_rows(&member, view);
+    let mut summary = None;
     if member.rows.total.is_some_and(|total| total <= SUMMARIZED_MAX) {
         let of_all = results::summarize(&member, &service.blobs, &SummaryOptions::default()).await?;
         progress = progress.with_pass_rate(of_all.scores.pass_rate);

@@ -66,7 +66,9 @@ pub(crate) async fn show(
     let failures = Failures::of_steps(&service, &found, &view.steps.iter().collect::<Vec<_>>()).await?;
     let summaries = Summaries::of(&service, &view.steps).await;
     let groups = by_name_in_file(&view.steps);
-    let (mut with_rows, mut grids, mut rows) = (Vec::new(), Vec::new(), Vec::<&[&StepView]>::new());
+    let mut with_rows = Vec::new();
+    let mut grids = Vec::new();
+    let mut rows = Vec::<&[&StepView]>::new();
     for (name, steps) in &groups {
         let has_room = with_rows.iter().filter(|it| WithRows::has_grid(it)).count() < GRIDS_OF_ROWS_MAX;
         match WithRows::of(&found, (name, steps), MEMBERS_MAX, has_room.then_some(0)).await? {

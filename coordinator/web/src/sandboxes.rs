@@ -16,7 +16,8 @@ use crate::render::{Answer, page};
 const ROWS_MAX: usize = 500;
 
 pub(crate) async fn list(State(service): State<Arc<Service>>, Extension(caller): Extension<Caller>) -> Answer {
-    let (mut all, now) = (stored(&*service.store).await?, wall_ms());
+    let mut all = stored(&*service.store).await?;
+    let now = wall_ms();
     all.retain(|record| caller.sees(&record.tenant) && !record.is_forgotten(now));
     all.reverse();
     all.sort_by_key(|record| record.phase(now) == Phase::Ended);

@@ -70,7 +70,8 @@ pub(crate) async fn show(
     chosen: Result<Query<Chosen>, QueryRejection>,
     asked: Result<Query<Asked>, QueryRejection>,
 ) -> Answer {
-    let (Path((run, name)), Query(chosen)) = (path?, chosen?);
+    let Path((run, name)) = path?;
+    let Query(chosen) = chosen?;
     let found = service.run_of(&caller, run).await?;
     let (name, step) = step_of(&found, name).await?;
     if let Some(member) = Member::of(&found.store, run, &step) {
@@ -79,7 +80,8 @@ pub(crate) async fn show(
     let row = row_of(&found, &name).await?;
     let definition = step_definition(&found, &caller, &name).await?;
     let (step, why) = service.explain(&found, name).await?;
-    let (done, summary) = (found.done || found.summary.interrupted, found.summary);
+    let done = found.done || found.summary.interrupted;
+    let summary = found.summary;
     let earlier = match &row {
         Some(row) => earlier_rows(&service, &summary, row).await?,
         None => earlier(&service, &summary, &step.step).await?,
@@ -174,7 +176,8 @@ pub(crate) async fn files(
     path: Result<Path<(RunId, StepName)>, PathRejection>,
     after: Result<Query<After>, QueryRejection>,
 ) -> Answer {
-    let (Path((run, name)), Query(After { cursor })) = (path?, after?);
+    let Path((run, name)) = path?;
+    let Query(After { cursor }) = after?;
     let found = service.run_of(&caller, run).await?;
     let (name, step) = step_of(&found, name).await?;
     let packed = files_of(&step).ok_or(ServiceError::NotFound("output"))?;

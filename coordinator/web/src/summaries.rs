@@ -23,7 +23,9 @@ impl<'a> Summaries<'a> {
     pub(crate) async fn of(service: &Service, steps: &'a [StepView]) -> Self {
         let has_one = |step: &&StepView| step.outputs.as_ref().is_some_and(|outputs| outputs.summary.is_some());
         let all: Vec<&StepView> = steps.iter().filter(has_one).collect();
-        let (mut rest, mut shown, mut bytes) = (all.into_iter(), Vec::new(), 0);
+        let mut rest = all.into_iter();
+        let mut shown = Vec::new();
+        let mut bytes = 0;
         while shown.len() < SHOWN_MAX
             && bytes < SHOWN_BYTES
             && let Some(step) = rest.next()

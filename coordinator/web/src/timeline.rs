@@ -66,7 +66,8 @@ enum Phase {
 impl<'a> Timeline<'a> {
     /// Each of `groups` is a row: one step, or the instances of a large matrix.
     pub(crate) fn of(pipeline: &Pipeline, run: &RunView, groups: &[&[&'a StepView]], now: Millis) -> Self {
-        let (ready, critical) = (ready_times(pipeline, run), critical_path(pipeline, run, now));
+        let ready = ready_times(pipeline, run);
+        let critical = critical_path(pipeline, run, now);
         let mut groups: Vec<_> =
             groups.iter().map(|steps| (*steps, steps.iter().any(|it| critical.contains(&it.step)))).collect();
         let left_out = groups.len().saturating_sub(ROWS_MAX);
@@ -94,13 +95,15 @@ fn joined(mut rows: Vec<Row<'_>>) -> Option<Row<'_>> {
         return rows.pop();
     }
     let end_of = |row: &Row<'_>| row.bars.iter().map(|bar| bar.from_ms + bar.ms).max();
-    let (last, status) =
-        (rows.iter().max_by_key(|row| end_of(row))?, rows.iter().map(|row| &row.status).min_by_key(|it| it.class)?);
+    let last = rows.iter().max_by_key(|row| end_of(row))?;
+    let status = rows.iter().map(|row| &row.status).min_by_key(|it| it.class)?;
     let all = || rows.iter().flat_map(|row| &row.bars);
-    let (ready, end) = (all().map(|bar| bar.from_ms).min(), end_of(last));
+    let ready = all().map(|bar| bar.from_ms).min();
+    let end = end_of(last);
     let begun = all().filter(|bar| bar.phase != Phase::Waiting).map(|bar| bar.from_ms).min().or(end);
     let bar = |(phase, from, to): (Phase, Option<Millis>, Option<Millis>)| {
-        let (from_ms, ms) = (from?, to?.saturating_sub(from?));
+        let from_ms = from?;
+        let ms = to?.saturating_sub(from?);
         Some(Bar { phase, class: status.class, attempt: 0, from_ms, ms, x: 0.0, width: 0.0 })
     };
     Some(Row {
@@ -144,7 +147,8 @@ fn row(step: &StepView, mut ready: Option<Millis>, now: Millis) -> Row<'_> {
 }
 
 fn bars(attempt: &AttemptView, ready: Option<Millis>, now: Millis) -> Vec<Bar> {
-    let (dispatched, end) = (attempt.dispatched_at_ms, attempt.ended_at_ms.unwrap_or(now));
+    let dispatched = attempt.dispatched_at_ms;
+    let end = attempt.ended_at_ms.unwrap_or(now);
     let snapshot_ms = attempt.phases.map(|phases| phases.snapshot_ms).filter(|ms| *ms > 0);
     let begins = [
         (Phase::Waiting, Some(ready.unwrap_or(dispatched).min(dispatched))),
@@ -187,6 +191,7 @@ fn place(mut bars: Vec<&mut Bar>) {
     for (bar, idle) in bars.into_iter().zip(idle) {
         cut += idle.saturating_sub(idle_max);
         let least = if bar.phase == Phase::Shared { 1.0 } else { 0.2 };
-        (bar.x, bar.width) = (percent(bar.from_ms - first - cut), percent(bar.ms).max(least));
+        bar.x = percent(bar.from_ms - first - cut);
+        bar.width = percent(bar.ms).max(least);
     }
 }

@@ -93,7 +93,8 @@ async fn red_steps(service: &Service, newest_first: &[RunSummary]) -> Result<Vec
     let Some((found, branch)) = service.find(run.run).await?.zip(Branch::up_to(service, run).await?) else {
         return Ok(Vec::new());
     };
-    let (mut red, steps) = (Vec::new(), found.state().await?.view.steps);
+    let mut red = Vec::new();
+    let steps = found.state().await?.view.steps;
     let failed = steps.iter().filter(|step| step.fails_its_run() || step.failure_allowed);
     for step in failed.take(RED_MAX).collect::<Vec<_>>() {
         red.push(json!({ "run": run.run, "step": step.step, "red": branch.red(service, &step.step).await? }));

@@ -23,7 +23,9 @@ pub(crate) struct Figures {
 
 impl Figures {
     pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a RunSummary>) -> Self {
-        let (mut passed, mut judged, mut durations) = (0_usize, 0, Vec::new());
+        let mut passed = 0_usize;
+        let mut judged = 0;
+        let mut durations = Vec::new();
         for run in runs {
             let has_passed = run.outcome == Some(RunOutcome::Passed);
             passed += usize::from(has_passed);

@@ -43,7 +43,8 @@ type Destinations = Vec<Destination>;
 impl GuardArgs {
     /// A worker's configuration with these guards.
     pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
-        let (default, max) = (self.default_limits.unwrap_or_default(), self.max_limits.unwrap_or_default());
+        let default = self.default_limits.unwrap_or_default();
+        let max = self.max_limits.unwrap_or_default();
         if let Some((default, max)) = default.above(&max) {
             return Err(Failure::input(format!("--default-limits has `{default}`, and --max-limits only `{max}`")));
         }
@@ -51,7 +52,8 @@ impl GuardArgs {
         if config.direct && (runtime.is_some() || default.disk_bytes.or(max.disk_bytes).is_some()) {
             return Err(Failure::input("--runtime and a limit on the disk need a supervisor, and --direct has none"));
         }
-        let (allow, deny) = (self.network_allow.concat(), self.network_deny.concat());
+        let allow = self.network_allow.concat();
+        let deny = self.network_deny.concat();
         let egress = EgressConfig { allow, deny, proxies: proxies(), ..config.egress };
         // Another runtime takes two tasks of the host for each process, and has its own.
         let shares = config.slots.saturating_mul(if runtime.is_some() { 3 } else { 1 });

@@ -43,7 +43,8 @@ impl Feed {
     pub(crate) fn open(client: &Client, run: RunId, log_after: Option<String>) -> Self {
         let (sender, updates) = mpsc::channel(UPDATES_MAX);
         let mut tasks = JoinSet::new();
-        let (mut events, to) = (client.events(run), sender.clone());
+        let mut events = client.events(run);
+        let to = sender.clone();
         tasks.spawn(async move { while send(events.next_event().await.map(Update::Run), &to).await {} });
         let query = LogQuery { follow: true, ..LogQuery::default() };
         let mut log = client.logs(run, &query).after(log_after);

@@ -201,7 +201,9 @@ mod tests {
     #[tokio::test]
     async fn parts_and_an_older_coordinators_events_are_the_same_lines() {
         let lines = lines(&[("one\ntwo\n", Ending::Newline), ("\n", Ending::Newline)]);
-        let (step, attempt, n) = (lines.step.clone(), lines.attempt, lines.first);
+        let step = lines.step.clone();
+        let attempt = lines.attempt;
+        let n = lines.first;
         let packed = PackedLines { step, attempt, n, lines: 3, packed: pack(&lines.runs).into() };
         let parts = [LogPart::Lines(packed), LogPart::Idle, LogPart::End];
         let parts = parts.iter().flat_map(|part| parts::encode("1-0", part)).collect();

@@ -64,7 +64,8 @@ impl Client {
         against: RunId,
         cursor: Option<&str>,
     ) -> Result<ChangeList, ClientError> {
-        let (step, against) = (path_segment(step.as_str())?, against.to_string());
+        let step = path_segment(step.as_str())?;
+        let against = against.to_string();
         let query = query(&[("against", Some(&against)), ("cursor", cursor)]);
         self.get(format!("/v1/runs/{run}/steps/{step}/changes?limit={PAGE}&{query}")).await
     }
@@ -76,7 +77,8 @@ impl Client {
         (name, value): (&str, &str),
         limit: u32,
     ) -> Result<Vec<Record>, ClientError> {
-        let (step, query) = (path_segment(step.as_str())?, query(&[(name, Some(value))]));
+        let step = path_segment(step.as_str())?;
+        let query = query(&[(name, Some(value))]);
         let RowList { rows, .. } = self.get(format!("/v1/runs/{run}/steps/{step}/rows?limit={limit}&{query}")).await?;
         Ok(rows)
     }

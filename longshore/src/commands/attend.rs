@@ -75,8 +75,10 @@ fn forward_stdin(inputs: &mpsc::Sender<DebugInput>, has_terminal: bool) {
 
 /// Returns an exit code when a signal ends the session. SIGINT does that too if the command cannot get it.
 async fn forward_signals(inputs: &mpsc::Sender<DebugInput>, is_ready: &AtomicBool) -> Result<u8, Failure> {
-    let (mut interrupt, mut window) = (catch(SignalKind::interrupt())?, catch(SignalKind::window_change())?);
-    let (mut terminate, mut hangup) = (catch(SignalKind::terminate())?, catch(SignalKind::hangup())?);
+    let mut interrupt = catch(SignalKind::interrupt())?;
+    let mut window = catch(SignalKind::window_change())?;
+    let mut terminate = catch(SignalKind::terminate())?;
+    let mut hangup = catch(SignalKind::hangup())?;
     loop {
         tokio::select! {
             _ = terminate.recv() => return Ok(EXIT_TERMINATED),

@@ -13,7 +13,9 @@ use crate::runs;
 const SUBJECT_CHARS_MAX: usize = 80;
 
 pub(super) async fn run(args: &AuditArgs, output: Output) -> Result<u8, Failure> {
-    let (client, mut entries, mut cursor) = (runs::fleet(&args.remote)?, Vec::new(), Some(String::new()));
+    let client = runs::fleet(&args.remote)?;
+    let mut entries = Vec::new();
+    let mut cursor = Some(String::new());
     while let Some(after) = cursor.filter(|_| entries.len() < args.limit) {
         let page = client.audit(&after, args.limit - entries.len()).await?;
         entries.extend(page.entries);

@@ -49,7 +49,8 @@ fn report(restored: &Restored) -> String {
         not_revived,
         replaced,
     } = restored;
-    let (runs, files) = (counted(*runs, "run"), counted(copied.files, "file"));
+    let runs = counted(*runs, "run");
+    let files = counted(copied.files, "file");
     let mut text =
         format!("restored {runs} and {files} ({}), as of {}\n", bytes(copied.bytes), local_time(*backup_at_ms));
     if *lost_files > 0 {

@@ -24,7 +24,8 @@ const ROWS_STEP: &str = "batch";
 const PREPARE_STEP: &str = "prepare";
 
 pub(super) async fn run(args: BatchArgs, output: Output) -> Result<u8, Failure> {
-    let (run, dir) = (RunId::new(), Path::new(""));
+    let run = RunId::new();
+    let dir = Path::new("");
     let pipeline = submit::labelled(plan(&args, run, dir)?, &args.label)?;
     let code = match runs::named_fleet(&args.remote)? {
         Some(client) => {

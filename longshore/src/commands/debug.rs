@@ -20,7 +20,8 @@ pub(super) async fn run(args: DebugArgs) -> Result<u8, Failure> {
     let step = row.as_ref().map_or_else(|| find_step(&args.step, &view), Ok)?;
     require_one(step, "files")?;
     let request = DebugRequest { command: args.command, terminal: terminal::find(), no_rebuild: args.no_rebuild };
-    let ((inputs, to_send), (received, outputs)) = (mpsc::channel(BATCH_MAX), mpsc::channel(BATCH_MAX));
+    let (inputs, to_send) = mpsc::channel(BATCH_MAX);
+    let (received, outputs) = mpsc::channel(BATCH_MAX);
     let attending = attend(request.terminal.is_some(), inputs, outputs);
     let session = async {
         match &runs {

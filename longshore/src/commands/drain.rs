@@ -14,7 +14,8 @@ use crate::runs;
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(args: &DrainArgs, output: Output) -> Result<u8, Failure> {
-    let (id, draining) = (&args.worker, !args.undo);
+    let id = &args.worker;
+    let draining = !args.undo;
     let client = runs::fleet(&args.remote)?;
     let mut worker = client.drain(id, draining).await?;
     if worker.draining != draining {

@@ -67,7 +67,8 @@ fn text(Collected { garbage, caches, built_images, interrupted, .. }: &Collected
     }
     if !garbage.snapshots.is_empty() {
         let size = bytes(garbage.snapshots.values().filter_map(|snapshot| snapshot.bytes).sum());
-        let (all, least) = (garbage.snapshots.len() as u64 + garbage.more_snapshots, garbage.more_snapshots > 0);
+        let all = garbage.snapshots.len() as u64 + garbage.more_snapshots;
+        let least = garbage.more_snapshots > 0;
         parts.push(format!("{} ({}{size})", counted(all, "snapshot"), if least { "more than " } else { "" }));
     }
     for (names, noun) in [(caches, "cache"), (built_images, "built image")] {

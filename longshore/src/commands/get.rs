@@ -29,7 +29,9 @@ pub(super) async fn run(args: &GetArgs, output: Output) -> Result<u8, Failure> {
         None => select(&args.step, &view)?,
     };
     steps.iter().try_for_each(|(step, _)| require_one(step, "outputs"))?;
-    let (mut found, mut lacking, mut others) = (false, Vec::new(), Vec::new());
+    let mut found = false;
+    let mut lacking = Vec::new();
+    let mut others = Vec::new();
     for (step, below) in steps {
         let Some(files) = files_of(step) else {
             lacking.push(without_files(step));
@@ -96,7 +98,9 @@ fn without_files(step: &StepView) -> String {
 }
 
 fn report(step: &StepView, dir: &Path, unpacked: &Unpacked, output: Output) -> String {
-    let (step, dir, files) = (&step.step, dir.to_string_lossy(), unpacked.files);
+    let step = &step.step;
+    let dir = dir.to_string_lossy();
+    let files = unpacked.files;
     match output {
         Output::Text => format!("{step}: {}, {} in {dir}\n", counted(files, "file"), bytes(unpacked.bytes)),
         Output::Json => {

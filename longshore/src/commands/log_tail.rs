@@ -102,7 +102,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_unreadable_log_does_not_delay_the_command() {
-        let (step, text) = ("a".into(), "oh".to_owned());
+        let step = "a".into();
+        let text = "oh".to_owned();
         let gap = LogEvent::Gap { step, attempt: Attempt::FIRST, gap: Missing::EndUnknown, text };
         assert_eq!(tail_of(&[gap.clone(), LogEvent::End], true).await, Some(vec!["oh".to_owned()]));
         assert_eq!(tail_of(std::slice::from_ref(&gap), true).await, None, "it broke off");

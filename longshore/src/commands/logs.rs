@@ -91,7 +91,8 @@ impl LogPrinter {
     }
 
     fn prefix(&self, step: &StepName) -> Option<String> {
-        let (step, separator) = (step.as_str(), self.style.paint(Colour::Dim, "|"));
+        let step = step.as_str();
+        let separator = self.style.paint(Colour::Dim, "|");
         self.with_names.then(|| format!("{} {separator} ", self.style.paint(Colour::Cyan, step)))
     }
 }

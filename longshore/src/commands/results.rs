@@ -22,7 +22,8 @@ use crate::runs;
 
 pub(super) async fn run(args: &ResultsArgs, output: Output) -> Result<u8, Failure> {
     let (runs, run) = runs::find(&args.remote, &args.run).await?;
-    let (client, step) = (runs.client(run)?, args.step.as_deref());
+    let client = runs.client(run)?;
+    let step = args.step.as_deref();
     let view = client.run(run).await?;
     let steps = select(step, &view)?;
     if let Some(against) = &args.against {
@@ -95,7 +96,8 @@ async fn print_summaries(
     let style = Style::detect();
     screen::print(steps_table(summaries, style).as_bytes())?;
     for summary in summaries {
-        let (counts, mut not_passed) = (summary.scores.counts, Vec::new());
+        let counts = summary.scores.counts;
+        let mut not_passed = Vec::new();
         let counts =
             [(Verdict::Failed, counts.failed), (Verdict::Infra, counts.infra), (Verdict::Unscored, counts.unscored)];
         for (verdict, _) in counts.into_iter().filter(|(_, count)| *count > 0) {
@@ -113,7 +115,8 @@ async fn print_records(client: &Client, run: RunId, step: Option<&str>, format: 
         RecordFormat::Csv => "csv",
         RecordFormat::Junit => "junit",
     };
-    let (is_terminal, mut rest) = (Style::detect().is_terminal, Vec::new());
+    let is_terminal = Style::detect().is_terminal;
+    let mut rest = Vec::new();
     let mut pieces = pin!(client.records(run, step, format).await?);
     while let Some(piece) = pieces.try_next().await? {
         if is_terminal {
@@ -149,7 +152,8 @@ async fn compare(
         return Err(Failure::input(lacks(steps[0])).maybe_hint(hint));
     }
     for step in shared {
-        let (mut comparison, mut cursor) = (Comparison::new(step, against, output, Style::detect()), None);
+        let mut comparison = Comparison::new(step, against, output, Style::detect());
+        let mut cursor = None;
         loop {
             let page = client.changes(run, step, against, cursor.as_deref()).await?;
             screen::print(comparison.add(&page).as_bytes())?;

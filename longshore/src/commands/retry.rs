@@ -84,7 +84,8 @@ async fn retry_here(
     if has_passed && args.step.is_none() && !has_rows(&baseline.run, &[Verdict::Failed]) {
         return Err(Failure::input(format!("nothing to retry: every step of run {run} passed")));
     }
-    let (store, worker) = (state.history().run_store(run), state.owner(run));
+    let store = state.history().run_store(run);
+    let worker = state.owner(run);
     let past = longshore_coordinator::past(&store, run, &worker);
     let (found, past) = tokio::join!(find_engine(args.docker.as_deref()), past);
     let unreadable = |reason: String| Failure::infra(format!("the store of run {run} cannot be read: {reason}"));

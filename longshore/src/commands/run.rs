@@ -34,7 +34,8 @@ pub(super) async fn here(
     // Both may take a while, and neither leaves anything behind if the other one fails.
     let (found, prepared) =
         tokio::join!(find_engine(args.docker.as_deref()), pipeline_file::prepare(pipeline, dir, "run"));
-    let (prepared, found) = (prepared?, found?);
+    let prepared = prepared?;
+    let found = found?;
     let state = StateDir::open()?;
     let mut interrupts = Interrupts::catch()?;
     let session = Session::first(&state, run, &prepared.pipeline, &found.info.id)?;

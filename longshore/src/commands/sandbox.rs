@@ -114,7 +114,8 @@ async fn open(client: &Client, name: &str) -> Result<Sandbox, Failure> {
 async fn exec(client: &Client, at: ExecPlace, argv: Vec<String>) -> Result<u8, Failure> {
     let sandbox = open(client, &at.sandbox).await?;
     let exec = Exec { argv, user: at.user, workdir: at.workdir, terminal: terminal::find() };
-    let ((inputs, to_send), (received, outputs)) = (mpsc::channel(BATCH_MAX), mpsc::channel(BATCH_MAX));
+    let (inputs, to_send) = mpsc::channel(BATCH_MAX);
+    let (received, outputs) = mpsc::channel(BATCH_MAX);
     let (code, session) =
         tokio::join!(attend(exec.terminal.is_some(), inputs, outputs), client.exec(&sandbox, &exec, to_send, received));
     session.map_err(Failure::from).and(code)

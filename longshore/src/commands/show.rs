@@ -169,7 +169,8 @@ fn usage_table(run: &RunView) -> String {
         ("largest process", Align::Right),
     ]);
     for (step, usage) in used {
-        let (user, system) = (duration(usage.user_ms), duration(usage.system_ms));
+        let user = duration(usage.user_ms);
+        let system = duration(usage.system_ms);
         table.row([
             step.to_string(),
             user,
@@ -214,7 +215,8 @@ mod tests {
 
     #[test]
     fn p20_a_rebuild_is_listed_below_its_step() {
-        let (run, name) = (RunId::new(), "build".into());
+        let run = RunId::new();
+        let name = "build".into();
         let execution = ExecutionId::of_step(run, &name);
         let rebuild = RebuildView {
             name: "build~1".into(),

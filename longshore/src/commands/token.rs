@@ -26,7 +26,9 @@ pub(super) async fn run(args: TokenArgs, output: Output) -> Result<u8, Failure> 
             if output == Output::Json {
                 json::line("token", &new)
             } else {
-                let (id, tenant, scopes) = (&new.info.id, &new.info.grant.tenant, scopes_of(&new.info));
+                let id = &new.info.id;
+                let tenant = &new.info.grant.tenant;
+                let scopes = scopes_of(&new.info);
                 screen::note(&format!("longshore: token {id} of tenant {tenant} ({scopes}); it is not shown again"));
                 format!("{}\n", new.token)
             }
@@ -61,7 +63,9 @@ fn list(tokens: &[TokenInfo], output: Output) -> String {
             let mut table =
                 Table::new(["id", "name", "tenant", "scopes", "added", "expires"].map(|title| (title, Align::Left)));
             for token in tokens {
-                let (id, name, tenant) = (token.id.clone(), token.name.clone(), token.grant.tenant.clone());
+                let id = token.id.clone();
+                let name = token.name.clone();
+                let tenant = token.grant.tenant.clone();
                 let expires = token.expires_at_ms.map_or_else(|| "never".to_owned(), local_time);
                 table.row([id, name, tenant, scopes_of(token), local_time(token.created_at_ms), expires]);
             }

@@ -117,7 +117,8 @@ fn page(why: &Why, log_tail: &[String], in_full: bool, style: Style) -> String {
         let _ = writeln!(text, "  {}  {}", style.paint(Colour::Dim, &time), event_text(event, style));
     }
     for now in &why.now {
-        let (label, now) = (style.paint(Colour::Cyan, &format!("{:<10}", "now")), style.paint(Colour::Bold, now));
+        let label = style.paint(Colour::Cyan, &format!("{:<10}", "now"));
+        let now = style.paint(Colour::Bold, now);
         let _ = writeln!(text, "  {label}  {now}");
     }
     if !log_tail.is_empty() {

@@ -67,7 +67,8 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
     if let Some(registry) = &registry {
         longshore_worker::check_registry(registry).map_err(|reason| Failure::input(format!("--registry: {reason}")))?;
     }
-    let (disk_high, disk_low) = (args.disk_high, args.disk_low.unwrap_or(args.disk_high.saturating_sub(10)));
+    let disk_high = args.disk_high;
+    let disk_low = args.disk_low.unwrap_or(args.disk_high.saturating_sub(10));
     if disk_low >= disk_high {
         return Err(Failure::input(format!("--disk-low ({disk_low}) must be below --disk-high ({disk_high})")));
     }

@@ -22,7 +22,8 @@ pub(crate) async fn debug(
     outputs: mpsc::Sender<DebugOutput>,
 ) -> Result<(), Failure> {
     // It has a lock like a run without a store: if this process is killed, the next run removes its container.
-    let (id, note) = (RunId::new(), LockNote { engine: found.info.id, lasting: Vec::new() });
+    let id = RunId::new();
+    let note = LockNote { engine: found.info.id, lasting: Vec::new() };
     let lock = state.lock(id, &note).map_err(|error| unusable(state.root(), &error))?;
     let config = WorkerConfig { parked_max: Some(0), ..worker_config(state, id, 1, 0) };
     let served = async {

@@ -185,7 +185,8 @@ impl Embedded {
 fn coordinator_config(state: &StateDir, run: RunId, secrets: SecretSource) -> CoordinatorConfig {
     let history = state.history();
     let mut config = CoordinatorConfig::in_history(PREFIX, history, history.run_store(run));
-    (config.secrets, config.core.may_grow) = (secrets, false);
+    config.secrets = secrets;
+    config.core.may_grow = false;
     config
 }
 

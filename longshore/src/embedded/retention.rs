@@ -87,8 +87,11 @@ impl Cleanup<'_> {
 
     /// Cleans up now, or only says what that would delete. Needs the Engine only if something on it goes.
     pub(crate) async fn collect(&self, inventory: &mut Inventory, dry_run: bool) -> Result<Collected, Failure> {
-        let (history, retention, now) = (self.state.history(), limits(self.keep), wall_ms());
-        let (blobs, before) = (Blobs::without_uploads(&history.blobs()), retention.uploaded_before(now));
+        let history = self.state.history();
+        let retention = limits(self.keep);
+        let now = wall_ms();
+        let blobs = Blobs::without_uploads(&history.blobs());
+        let before = retention.uploaded_before(now);
         inventory.begin().await.map_err(|error| self.failed(&error))?;
         inventory.references.list(&blobs).await.map_err(|error| self.failed(&error))?;
         let (mut runs, mut all_read) = inventory.of_history(history).await.map_err(|error| self.failed(&error))?;
@@ -216,7 +219,8 @@ impl Cleanup<'_> {
         expired: &mut BTreeSet<RunId>,
         up: Option<&UpWriter>,
     ) -> Result<(), Failure> {
-        let (history, planned) = (self.state.history(), std::mem::take(expired));
+        let history = self.state.history();
+        let planned = std::mem::take(expired);
         for summary @ RunSummary { run, .. } in
             runs.iter().map(|run| &run.summary).filter(|run| planned.contains(&run.run))
         {
@@ -242,7 +246,8 @@ impl Cleanup<'_> {
 /// All snapshots on the Engine, also those of fleets and of other state directories.
 pub(crate) async fn snapshots(state: &StateDir, docker: Option<&str>) -> Result<Vec<ListedSnapshot>, Failure> {
     let here = find_engine(docker).await?.engine.snapshots().await.map_err(|error| engine_failure(&error))?;
-    let (mut inventory, failed) = (Inventory::default(), |error| unusable(state.root(), &error));
+    let mut inventory = Inventory::default();
+    let failed = |error| unusable(state.root(), &error);
     let (runs, _) = inventory.of_history(state.history()).await.map_err(failed)?;
     let is_at_work = |run: &&KeptRun| run.summary.outcome.is_none() && !run.summary.interrupted;
     let at_work: BTreeSet<RunId> = runs.iter().filter(is_at_work).map(|run| run.summary.run).collect();

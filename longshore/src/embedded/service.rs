@@ -121,9 +121,12 @@ fn coordinator_config(state: &StateDir, lock: &UpLock, args: &UpArgs) -> Result<
 }
 
 fn shared_cleanup(state: &StateDir, args: &UpArgs) -> SharedCleanup {
-    let (state, keep, docker) = (state.clone(), args.keep, args.docker.clone());
+    let state = state.clone();
+    let keep = args.keep;
+    let docker = args.docker.clone();
     SharedCleanup(Arc::new(move |own, inventory, dry_run| {
-        let (state, docker) = (state.clone(), docker.clone());
+        let state = state.clone();
+        let docker = docker.clone();
         let collect = async move {
             let cleanup = Cleanup { state: &state, keep, docker: docker.as_deref(), scope: Scope::OfUp(own) };
             let collected = cleanup.collect(inventory, dry_run).await;

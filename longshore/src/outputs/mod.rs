@@ -42,7 +42,8 @@ async fn download(client: &Client, run: RunId, step: &StepName, files: &OutputFi
             .hint("name another directory in TMPDIR")
     };
     let file = tokio::fs::File::from_std(tempfile::tempfile().map_err(unwritable)?);
-    let (mut file, mut hasher) = (BufWriter::with_capacity(BUFFER_BYTES, file), blake3::Hasher::new());
+    let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
+    let mut hasher = blake3::Hasher::new();
     let mut pieces = client.outputs(run, step).await?;
     while hasher.count() <= files.bytes
         && let Some(piece) = pieces.try_next().await?

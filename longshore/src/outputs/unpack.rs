@@ -30,7 +30,8 @@ pub(crate) struct Unpacked {
 /// Only `dir` is the user's choice and may be a link; `below` is a directory in it.
 pub(super) fn unpack(tar: impl Read, wanted: &Path, dir: &Path, below: Option<&str>) -> Result<Unpacked, String> {
     let below = Path::new(below.unwrap_or_default());
-    let (mut unpacked, mut target) = (Unpacked::default(), Target { dir, below, files: HashSet::new() });
+    let mut unpacked = Unpacked::default();
+    let mut target = Target { dir, below, files: HashSet::new() };
     for entry in tar::Archive::new(tar).entries().map_err(|error| error.to_string())? {
         let mut entry = entry.map_err(|error| error.to_string())?;
         let name = entry.path().map_err(|error| error.to_string())?.into_owned();
@@ -57,7 +58,8 @@ struct Target<'a> {
 
 impl Target<'_> {
     fn add(&mut self, name: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
-        let (kind, mode) = (entry.header().entry_type(), entry.header().mode()? & 0o777);
+        let kind = entry.header().entry_type();
+        let mode = entry.header().mode()? & 0o777;
         let link = entry.link_name()?.unwrap_or_default().into_owned();
         // Before anything of the user's is replaced.
         if kind.is_hard_link() && (link == name || !self.files.contains(&link)) {
@@ -146,7 +148,8 @@ mod tests {
     #[test]
     fn the_wanted_entries_keep_their_names_and_replace_what_is_there() {
         let dir = tempfile::tempdir().unwrap();
-        let (out, mine) = (dir.path().join("out"), dir.path().join("mine"));
+        let out = dir.path().join("out");
+        let mine = dir.path().join("mine");
         fs::create_dir_all(out.join("dist")).unwrap();
         fs::write(&mine, "mine").unwrap();
         symlink(&mine, out.join("dist/app")).unwrap();
@@ -168,7 +171,8 @@ mod tests {
 
     #[test]
     fn the_directory_of_an_instance_is_no_link() {
-        let (out, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let out = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         symlink(other.path(), out.path().join("n=1")).unwrap();
         let into = |below| unpack(&tar(&[("a", EntryType::Regular, "x")])[..], "".as_ref(), out.path(), Some(below));
         assert!(into("n=1").unwrap_err().contains("symbolic link") && !other.path().join("a").exists());

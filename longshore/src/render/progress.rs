@@ -113,9 +113,11 @@ impl Progress {
         }
         self.output.printer.begin_line(&mut out);
         if let Some(run) = &self.run {
-            let (failures, table, end) =
-                (self.failures(run, causes), steps_table(run, self.style), last_line(run, self.style));
-            let (rows, next) = (rows_table(run, self.style), next_commands(run, self.style));
+            let failures = self.failures(run, causes);
+            let table = steps_table(run, self.style);
+            let end = last_line(run, self.style);
+            let rows = rows_table(run, self.style);
+            let next = next_commands(run, self.style);
             out.extend(format!("{failures}{tests}\n{table}{rows}{next}{end}").into_bytes());
         }
         self.output.printer.flush(&mut out)

@@ -144,7 +144,9 @@ fn the_reason_of_an_error_is_shown_and_cannot_control_the_terminal() {
 
 /// The beginning of a line of `greet`.
 fn partial(text: &str) -> Update {
-    let (step, attempt, data) = ("greet".into(), Attempt::FIRST, LineData(text.into()));
+    let step = "greet".into();
+    let attempt = Attempt::FIRST;
+    let data = LineData(text.into());
     Update::Log(LogItem::Partial(PartialLine { step, attempt, stream: Stream::Stdout, at_ms: 1, data }))
 }
 

@@ -62,7 +62,8 @@ impl RowProgress {
 
     /// `solve  120/164 rows · 118 passed · 2 failed · 12/s · 3.7 s left`. `None` unless the step's rows run.
     pub(super) fn line(&self, step: &StepView, now: u64) -> Option<String> {
-        let (rows, pace) = (step.rows.as_deref()?, self.steps.get(&step.step)?);
+        let rows = step.rows.as_deref()?;
+        let pace = self.steps.get(&step.step)?;
         let total = rows.total?;
         let mut parts = vec![format!("{}/{} rows", number(total.saturating_sub(rows.left)), number(total))];
         parts.extend(counts(step, rows, self.style));
@@ -96,7 +97,8 @@ impl Pace {
 
     fn per_second(&self, now: u64, done: u64) -> Option<f64> {
         let (since, before) = *self.samples.front()?;
-        let (ms, results) = (now.saturating_sub(since), done.saturating_sub(before));
+        let ms = now.saturating_sub(since);
+        let results = done.saturating_sub(before);
         (ms >= SAMPLE_MS && results > 0).then(|| results as f64 * 1_000.0 / ms as f64)
     }
 }

@@ -57,7 +57,8 @@ pub(super) fn counts(step: &StepView, rows: &RowsView, style: Style) -> Vec<Stri
 
 /// `164 rows: 160 passed, 4 failed`. `None` if the rows were never read.
 pub(super) fn totals(step: &StepView, rows: &RowsView, style: Style) -> Option<String> {
-    let (total, counts) = (counted_rows(rows.total?), counts(step, rows, style));
+    let total = counted_rows(rows.total?);
+    let counts = counts(step, rows, style);
     Some(if counts.is_empty() { total } else { format!("{total}: {}", counts.join(", ")) })
 }
 
@@ -78,7 +79,8 @@ pub(crate) fn rows_table(run: &RunView, style: Style) -> String {
         cells.extend(verdicts.iter().map(|verdict| cell(*verdict, count(step, rows, *verdict), style)));
         cells.extend(is_going.then(|| number(if step.outcome.is_none() { rows.left } else { 0 })));
         cells.extend(has_cached.then(|| number(rows.counts.cached)));
-        let (passed, scored) = (rows.counts.of(Verdict::Passed), rows.counts.scored());
+        let passed = rows.counts.of(Verdict::Passed);
+        let scored = rows.counts.scored();
         cells.push(if scored == 0 { String::new() } else { percent(passed as f64 / scored as f64) });
         table.row(cells);
     }
@@ -113,7 +115,8 @@ pub(crate) fn containers_table(run: &RunView) -> String {
 
 /// What to type next about the rows of a run.
 pub(crate) fn next_commands(run: &RunView, style: Style) -> String {
-    let (id, is_settled) = (run.summary.run, run.summary.outcome.is_some());
+    let id = run.summary.run;
+    let is_settled = run.summary.outcome.is_some();
     let mut commands = Vec::new();
     if members(run).any(|(_, rows)| rows.total.is_some()) {
         commands.push(("results:", format!("longshore results {id}")));

@@ -140,7 +140,8 @@ fn means_table(scores: &Scores) -> String {
 
 /// What a reader must know to trust the rates.
 fn notes(summary: &Summary, style: Style) -> String {
-    let (Scores { counts, pass_at_k, .. }, mut notes) = (&summary.scores, Vec::new());
+    let Scores { counts, pass_at_k, .. } = &summary.scores;
+    let mut notes = Vec::new();
     if counts.scored() < counts.total() {
         notes.push(format!("rates and means count only the {} that passed or failed", counted_rows(counts.scored())));
     }
@@ -171,8 +172,9 @@ fn notes(summary: &Summary, style: Style) -> String {
         notes.push(format!("in {} a process was killed for lack of memory", counted_rows(summary.out_of_memory)));
     }
     for host in summary.hosts.iter().filter(|host| host.suspect) {
-        let (name, infra, all) =
-            (printable_cell(&host.host, NAME_CHARS_MAX), number(host.infra), number(host.attempts));
+        let name = printable_cell(&host.host, NAME_CHARS_MAX);
+        let infra = number(host.infra);
+        let all = number(host.attempts);
         notes.push(format!("on {name}, {infra} of {all} attempts ended as infra: far more than on the other hosts"));
     }
     let mut text: String = notes.iter().map(|note| style.paint(Colour::Yellow, note) + "\n").collect();

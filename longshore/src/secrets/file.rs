@@ -6,7 +6,8 @@ use longshore_protocol::secret::check_secret_name;
 
 /// The values by their names. An error has the number of the line, and none of its text.
 pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let (mut secrets, mut rest) = (BTreeMap::new(), text.trim_start());
+    let mut secrets = BTreeMap::new();
+    let mut rest = text.trim_start();
     while !rest.is_empty() {
         let wrong =
             |reason: &str| format!("line {}: {reason}", text[..text.len() - rest.len()].matches('\n').count() + 1);

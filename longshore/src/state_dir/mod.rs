@@ -281,7 +281,8 @@ mod tests {
     fn a_lock_that_nobody_holds_proves_that_its_process_is_dead() {
         let dir = tempfile::tempdir().unwrap();
         let state = StateDir::open_at(dir.path()).unwrap();
-        let (alive, killed) = (RunId::new(), RunId::new());
+        let alive = RunId::new();
+        let killed = RunId::new();
         let held = state.lock(alive, &note()).unwrap();
         drop(state.lock(killed, &note()).unwrap());
         assert!(is_running(&state, alive));
@@ -343,8 +344,10 @@ mod tests {
 
     #[test]
     fn a_run_of_this_directory_has_ended_when_its_lock_is_gone() {
-        let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (state, other) = (StateDir::open_at(dir.path()).unwrap(), StateDir::open_at(other.path()).unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
+        let state = StateDir::open_at(dir.path()).unwrap();
+        let other = StateDir::open_at(other.path()).unwrap();
         let run = RunId::new();
         let held = state.lock(run, &note()).unwrap();
         assert!(!state.has_ended(&state.owner(run)));
@@ -355,7 +358,8 @@ mod tests {
 
     #[test]
     fn owners_of_two_directories_differ_for_the_same_run() {
-        let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let one = tempfile::tempdir().unwrap();
+        let two = tempfile::tempdir().unwrap();
         let run = RunId::new();
         let owner = |dir: &Path| StateDir::open_at(dir).unwrap().owner(run);
         assert_ne!(owner(one.path()), owner(two.path()));

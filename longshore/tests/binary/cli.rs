@@ -308,7 +308,8 @@ fn health_tells_alive_from_ready_and_from_gone() {
         command.env("LONGSHORE_HEALTH", &address).env("http_proxy", "http://127.0.0.1:1");
         finish(command)
     };
-    let (alive, json) = (health(&["health", "--live"]), health(&["--output", "json", "health", "--live"]));
+    let alive = health(&["health", "--live"]);
+    let json = health(&["--output", "json", "health", "--live"]);
     let without_broker = health(&["health"]);
     child.kill().unwrap();
     child.wait().unwrap();

@@ -121,7 +121,8 @@ fn backup_and_restore(mut site: Site, empty_database: String) {
     site.sandbox.file("waits.yaml", "{name: waits, steps: [{name: a, pool: nobody, image: i, run: x}]}");
     let open = site.run(0, "submit waits.yaml");
     assert!(site.run(2, "backup src").contains("is no backup"));
-    let (first, again) = (&site.json("backup copy")[0], &site.json("backup copy")[0]);
+    let first = &site.json("backup copy")[0];
+    let again = &site.json("backup copy")[0];
     assert!(
         first["new_bytes"] == first["bytes"] && again["new_bytes"].as_u64() < first["bytes"].as_u64(),
         "{first} {again}"
@@ -132,7 +133,8 @@ fn backup_and_restore(mut site: Site, empty_database: String) {
     assert!(site.run(2, "restore copy --replace").contains("stop all workers and coordinators"));
     drop((worker, coordinator));
     // The worker has seen a later epoch than the backup has.
-    let (coordinator, worker) = (site.coordinator(), site.worker("worker", ADMIN));
+    let coordinator = site.coordinator();
+    let worker = site.worker("worker", ADMIN);
     assert_eq!(site.secret_in_a_step(), "16");
     drop((worker, coordinator));
     assert!(site.run(2, "restore copy").contains("add --replace"));
@@ -185,7 +187,8 @@ fn check(site: &mut Site, leaked: &str, code_with_it: i32, secret: &str) {
 }
 
 async fn new_database() -> String {
-    let (server, name) = (services::env("LONGSHORE_TEST_POSTGRES"), format!("t{}", RunId::new()).replace('-', ""));
+    let server = services::env("LONGSHORE_TEST_POSTGRES");
+    let name = format!("t{}", RunId::new()).replace('-', "");
     let mut connection = PgConnection::connect(&server).await.unwrap();
     sqlx::raw_sql(AssertSqlSafe(format!("CREATE DATABASE {name}"))).execute(&mut connection).await.unwrap();
     format!("{}/{name}", server.rsplit_once('/').unwrap().0)

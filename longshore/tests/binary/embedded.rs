@@ -264,7 +264,8 @@ fn a_third_ctrl_c_leaves_at_once_even_if_the_engine_hangs() {
 
 #[test]
 fn the_next_run_cleans_up_after_a_killed_one_and_touches_no_others() {
-    let (ours, others) = (Sandbox::new(), Sandbox::new());
+    let ours = Sandbox::new();
+    let others = Sandbox::new();
     for sandbox in [&ours, &others] {
         sandbox.file("long.yaml", &pipeline(&[("first", "timeout: 1m", "true"), ("long", "from: first", LONG)]));
         sandbox.file("short.yaml", &pipeline(&[("short", "timeout: 1m", "true")]));
@@ -414,7 +415,8 @@ fn remove_cached_snapshots(sandbox: &Sandbox) {
 
 #[test]
 fn a_cache_key_is_not_shared_with_another_image_or_command() {
-    let (first, second) = (Sandbox::new(), Sandbox::new());
+    let first = Sandbox::new();
+    let second = Sandbox::new();
     let key = format!("cache: {{key: {}}}", RunId::new());
     first.file("p.yaml", &pipeline(&[("deps", &key, "echo a > /deps")]));
     assert_eq!(exit_code(&finish(first.with_docker(&["run", "p.yaml"]))), 0);

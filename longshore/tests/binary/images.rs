@@ -47,7 +47,8 @@ fn run(sandbox: &Sandbox) -> (i32, usize) {
 
 #[test]
 fn a_step_runs_again_when_the_image_of_its_service_or_of_its_parents_has_new_content() {
-    let (sandbox, tag) = (Sandbox::new(), Tag::new());
+    let sandbox = Sandbox::new();
+    let tag = Tag::new();
     let service =
         format!("services: [{{name: db, image: {}, command: [httpd, -f, -h, /], ready: {{port: 80}}}}]", tag.name);
     sandbox.file(
@@ -69,7 +70,8 @@ fn a_step_runs_again_when_the_image_of_its_service_or_of_its_parents_has_new_con
 
 #[test]
 fn an_image_is_built_again_on_a_new_base_and_once_for_a_run_without_cache() {
-    let (sandbox, tag) = (Sandbox::new(), Tag::new());
+    let sandbox = Sandbox::new();
+    let tag = Tag::new();
     sandbox.file("image/Dockerfile", &format!("FROM {}\nRUN cat /proc/sys/kernel/random/uuid > /id\n", tag.name));
     sandbox.file(
         "p.yaml",
@@ -122,7 +124,8 @@ fn an_image_begins_with_another_built_one_and_copies_what_docker_build_would() {
         (last("app").strip_suffix(&id).expect("one image of `tools` serves both").to_owned(), id)
     };
     let files = "x build src . ./build ./build/a ./build/a/kept ./src ./src/main ./word ";
-    let (first, forced) = (seen(&[]), seen(&["--no-cache"]));
+    let first = seen(&[]);
+    let forced = seen(&["--no-cache"]);
     assert_eq!([&first.0, &forced.0], [&format!("one {files}"); 2]);
     assert_ne!(first.1, forced.1);
     sandbox.file("tools/Dockerfile", &base("two"));
@@ -132,7 +135,8 @@ fn an_image_begins_with_another_built_one_and_copies_what_docker_build_would() {
 
 #[test]
 fn a_dockerfile_is_built_however_it_was_saved() {
-    let (sandbox, text) = (Sandbox::new(), format!("FROM {BUSYBOX}\nCOPY . /all\n"));
+    let sandbox = Sandbox::new();
+    let text = format!("FROM {BUSYBOX}\nCOPY . /all\n");
     sandbox.file("cr/Dockerfile", &text.replace('\n', "\r"));
     let utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(sandbox.file("utf16/Dockerfile", ""), utf16).unwrap();

@@ -169,7 +169,8 @@ fn format_12_has_its_updated_sources_and_the_reason_for_its_miss() {
 #[test]
 fn a_missing_damaged_or_outdated_index_is_made_again() {
     let sandbox = opened("format-5");
-    let (listed, index) = (printed(&sandbox, &["ls"]), sandbox.state().join("index.json"));
+    let listed = printed(&sandbox, &["ls"]);
+    let index = sandbox.state().join("index.json");
     let saved = std::fs::read_to_string(&index).unwrap();
     std::fs::write(&index, saved.replace("services", "from-the-index")).unwrap();
     assert_eq!(printed(&sandbox, &["ls"]).matches("from-the-index").count(), 2, "no store is opened");

@@ -17,7 +17,8 @@ use crate::harness::{Sandbox, finish, stdout};
 #[test]
 fn a_broker_is_reached_by_tls_if_its_certificate_is_trusted() {
     let sandbox = Sandbox::new();
-    let (certificate, key) = (sandbox.path("certificate.pem"), sandbox.path("key.pem"));
+    let certificate = sandbox.path("certificate.pem");
+    let key = sandbox.path("key.pem");
     make_certificate(&certificate, &key);
     let broker = services::env("LONGSHORE_TEST_AMQP");
     let (user, plain) = broker.strip_prefix("amqp://").unwrap().split_once('@').unwrap();
@@ -45,7 +46,8 @@ fn a_broker_is_reached_by_tls_if_its_certificate_is_trusted() {
 
 /// Returns an `https://` address that leads to a coordinator, and the certificate to trust.
 pub fn behind_tls(runtime: &tokio::runtime::Runtime, sandbox: &Sandbox, coordinator: &str) -> (String, PathBuf) {
-    let (certificate, key) = (sandbox.path("certificate.pem"), sandbox.path("key.pem"));
+    let certificate = sandbox.path("certificate.pem");
+    let key = sandbox.path("key.pem");
     make_certificate(&certificate, &key);
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
     let address = format!("https://localhost:{}", listener.local_addr().unwrap().port());

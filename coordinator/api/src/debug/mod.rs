@@ -47,14 +47,16 @@ pub(crate) async fn open(
     path: Result<Path<(RunId, StepName)>, PathRejection>,
     request: Result<Lenient<DebugRequest>, ApiError>,
 ) -> Result<Response, ApiError> {
-    let (Path((run, step)), Lenient(request)) = (path?, request?);
+    let Path((run, step)) = path?;
+    let Lenient(request) = request?;
     let found = service.own_run_of(&caller, run).await?;
     let (step, view) = step_of(&found, step).await?;
     service.check_policy_again(run, &found.summary.tenant).await?;
     let snapshots = service.command(|reply| Request::Snapshots { reply }).await?;
     let entries = service.store.entries_of_step(run, &step).await?;
     let lineage = blocking(move || lineage(run, view.execution, &entries)).await.map_err(ServiceError::Internal)?;
-    let (workers, pool) = (candidates(&lineage, &service.workers(), &snapshots), lineage.step.spec.pool.clone());
+    let workers = candidates(&lineage, &service.workers(), &snapshots);
+    let pool = lineage.step.spec.pool.clone();
     let session = ExecutionId(Uuid::new_v4());
     // Before the worker is told, so that it finds the session.
     let side = sessions.open(session, &DebugOrder { request, lineage })?;

@@ -52,8 +52,10 @@ impl Drop for Side {
 impl Sessions {
     /// Returns the user's side.
     pub(super) fn open(&self, id: ExecutionId, order: &DebugOrder) -> Result<Side, ApiError> {
-        let ((to_worker, of_worker), (to_user, pipe)) = (mpsc::channel(1), mpsc::channel(1));
-        let (tenant, unattached) = (order.lineage.tenant.clone(), Some((lines(&[order]), of_worker)));
+        let (to_worker, of_worker) = mpsc::channel(1);
+        let (to_user, pipe) = mpsc::channel(1);
+        let tenant = order.lineage.tenant.clone();
+        let unattached = Some((lines(&[order]), of_worker));
         let mut all = self.0.lock();
         if all.len() == SESSIONS_MAX {
             return Err(ServiceError::Busy("too many debug sessions are open").into());

@@ -153,7 +153,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn lines_are_read_once_and_an_empty_page_never_hides_a_later_change() {
-        let (one, woken) = (Audience::new(), Instant::now());
+        let one = Audience::new();
+        let woken = Instant::now();
         let other = Arc::clone(&one);
         tokio::time::advance(Duration::from_millis(1)).await;
         assert_eq!(lines(&one, 1, woken, &[1]).await, [1]);

@@ -61,7 +61,8 @@ pub(crate) async fn lines(
 ) -> Result<Json<LogLines>, ApiError> {
     let limit = limit?.limit.unwrap_or(LINES).clamp(1, LINES_MAX);
     let OpenedLog { mut reader, total, closed, .. } = open(&service, &caller, path?.0, place?.0).await?;
-    let (mut events, mut bytes) = (Vec::new(), 0);
+    let mut events = Vec::new();
+    let mut bytes = 0;
     loop {
         let page = reader.next_lines().await?;
         if page.is_empty() {

@@ -163,7 +163,8 @@ impl<T: Item> LogStream<T> {
         followed: Followed,
         audiences: &Audiences<T>,
     ) -> Self {
-        let (last, now) = (reader.position(), Instant::now());
+        let last = reader.position();
+        let now = Instant::now();
         let audience =
             if wake.is_some() { audiences.join(&followed.selection, partials.is_some()) } else { Audience::new() };
         Self {
@@ -200,7 +201,8 @@ impl<T: Item> LogStream<T> {
     /// The next item, if it was read already.
     pub(super) fn ready(&mut self) -> Option<(Position, T)> {
         let (position, item) = self.next.pop_front()?;
-        (self.last, self.last_sent) = (position, Instant::now());
+        self.last = position;
+        self.last_sent = Instant::now();
         Some((position, item))
     }
 

@@ -68,7 +68,8 @@ pub(crate) async fn logs(
     wanted: Result<Query<Wanted>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let (Path(run), Query(mut wanted)) = (run?, wanted?);
+    let Path(run) = run?;
+    let Query(mut wanted) = wanted?;
     let found = service.run_of(&caller, run).await?;
     if let Some(step) = wanted.step.take() {
         wanted.step = Some(known_name(&*found.store, run, step).await?);

@@ -38,7 +38,8 @@ pub(crate) async fn receive(
             .note(&id, Topic::Delivery, &format!("a delivery of more than {limit} was refused; {CATCH_UP}"))
             .await;
     }
-    let (body, header) = (body?, |name| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes));
+    let body = body?;
+    let header = |name| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
     if !is_signed(&credentials.webhook_secret, header(SIGNATURE_HEADER), &body) {
         let hint = "if the forge has sent it, add the repository again";
         repositories

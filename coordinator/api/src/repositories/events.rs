@@ -23,7 +23,8 @@ pub(crate) async fn list(
     id: Id,
     page: Result<Query<Page>, QueryRejection>,
 ) -> Result<Json<TriggerList>, ApiError> {
-    let (repository, Query(Page { limit, cursor })) = (service.repository(&caller, &id?.0).await?.repository, page?);
+    let repository = service.repository(&caller, &id?.0).await?.repository;
+    let Query(Page { limit, cursor }) = page?;
     Ok(Json(repositories.events(&repository, limit, &cursor.unwrap_or_default()).await?))
 }
 

@@ -30,14 +30,16 @@ impl Guesses {
     }
 
     pub fn count(&self, address: IpAddr, token: &blake3::Hash, now: Millis) {
-        let (mut all, address) = (self.0.lock(), Some(sender(address)));
+        let mut all = self.0.lock();
+        let address = Some(sender(address));
         if all.len() >= ADDRESSES_MAX {
             all.retain(|_, (since, _)| now < *since + GUESSES_MS);
         }
         let address = address.filter(|_| all.len() < ADDRESSES_MAX || all.contains_key(&address));
         let (since, wrong) = all.entry(address).or_insert((now, Vec::new()));
         if now >= *since + GUESSES_MS {
-            (*since, *wrong) = (now, Vec::new());
+            *since = now;
+            *wrong = Vec::new();
         }
         let short = u64::from_le_bytes(*token.as_bytes().first_chunk().expect("a hash has 32 bytes"));
         if wrong.len() < GUESSES_MAX && !wrong.contains(&short) {
@@ -60,7 +62,8 @@ mod tests {
 
     #[test]
     fn different_wrong_tokens_of_one_sender_count_for_a_minute() {
-        let (guesses, address) = (Guesses::default(), |text: &str| text.parse().unwrap());
+        let guesses = Guesses::default();
+        let address = |text: &str| text.parse().unwrap();
         for number in 0..GUESSES_MAX {
             assert!(!guesses.are_used_up(address("2001:db8::1"), 0));
             guesses.count(address(&format!("2001:db8::{number}")), &blake3::hash(&number.to_le_bytes()), 0);

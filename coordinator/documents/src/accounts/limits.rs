@@ -29,7 +29,8 @@ impl TenantLimits {
     /// # Errors
     /// What is wrong with it, for people.
     pub fn add(&mut self, rule: &str) -> Result<(), String> {
-        let (mut limits, mut tenant) = (Limits::default(), None);
+        let mut limits = Limits::default();
+        let mut tenant = None;
         for part in rule.split(',') {
             let number = |text: &str| text.parse().map_err(|_| format!("`{text}` is not a whole number"));
             match part.split_once('=').map(|(key, value)| (key.trim(), value.trim())) {

@@ -32,7 +32,8 @@ impl WorkerPass {
         token: Option<String>,
         now: Millis,
     ) -> Result<(String, DocumentChanges), StoreError> {
-        let (id, mut changes) = (id(&worker, &key), DocumentChanges::new());
+        let id = id(&worker, &key);
+        let mut changes = DocumentChanges::new();
         let secret = match store.read::<Self>(Kind::WorkerPass, &id).await? {
             Some(known) if now + PASS_MS / 2 < known.expires_at_ms => known.secret,
             known => {

@@ -58,7 +58,8 @@ impl Uploads {
 impl Upload {
     /// It has at least so many bytes. The error is for people.
     pub fn grow_to(&mut self, bytes: u64) -> Result<(), String> {
-        let (Self { tenant, limit, .. }, more) = (&*self, bytes.saturating_sub(self.bytes));
+        let Self { tenant, limit, .. } = &*self;
+        let more = bytes.saturating_sub(self.bytes);
         if bytes > *limit {
             return Err(format!("this upload has {bytes} bytes or more, and the limit of tenant {tenant} is {limit}"));
         }
@@ -96,7 +97,8 @@ mod tests {
 
     #[test]
     fn uploads_count_together_until_a_run_names_them_or_an_hour_has_passed() {
-        let (uploads, hash) = (Uploads::default(), BlobHash::of(b"a"));
+        let uploads = Uploads::default();
+        let hash = BlobHash::of(b"a");
         let fits = |tenant, bytes, now| uploads.begin(tenant, 10_000, now).grow_to(bytes).is_ok();
         for ends in [true, false] {
             let mut first = uploads.begin("red", 10_000, 0);

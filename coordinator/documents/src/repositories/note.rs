@@ -13,7 +13,8 @@ const MESSAGE_CHARS_MAX: usize = 1_000;
 
 /// What sets its note, or removes it.
 pub fn note_changes(topic: Topic, repository: &str, message: Option<&str>) -> DocumentChanges {
-    let (at_ms, lasts) = (wall_ms(), topic.lasts());
+    let at_ms = wall_ms();
+    let lasts = topic.lasts();
     let document = message.map(|message| {
         let message = message.chars().take(MESSAGE_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c });
         let note = Note { topic: topic, message: message.collect(), at_ms, lasts };
@@ -32,7 +33,8 @@ pub struct Refusals(Mutex<HashMap<(String, Topic), Millis>>);
 impl Refusals {
     /// Whether one is to be noted now. Then the next ones are not.
     pub fn is_news(&self, repository: &str, topic: Topic) -> bool {
-        let (now, mut all) = (wall_ms(), self.0.lock());
+        let now = wall_ms();
+        let mut all = self.0.lock();
         all.retain(|_, noted| now < *noted + NOTE_INTERVAL_MS);
         let key = (repository.to_owned(), topic);
         !all.contains_key(&key) && all.insert(key, now).is_none()

@@ -112,8 +112,8 @@ impl Status {
     /// `None` for a run that has none. `outcome` is that of the moment, which the summary may be ahead of.
     pub fn of_run(run: &RunSummary, outcome: Option<RunOutcome>, steps: &[StepView]) -> Option<Self> {
         let took = run.took_ms().map(|ms| format!(" in {}", format::duration(ms))).unwrap_or_default();
-        let (failed, asking) =
-            (steps.iter().find(|step| step.fails_its_run()), steps.iter().find(|step| step.awaits_approval.is_some()));
+        let failed = steps.iter().find(|step| step.fails_its_run());
+        let asking = steps.iter().find(|step| step.awaits_approval.is_some());
         let (state, description) = match outcome {
             None => match asking {
                 Some(step) => (State::Running, format!("Waits for an approval: {}", step.step.base())),

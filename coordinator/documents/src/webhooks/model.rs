@@ -121,7 +121,8 @@ mod tests {
             "steps_total": 1, "steps_settled": 1,
         }));
         let payload = Payload { event: WebhookEvent::RunSettled, at_ms: 0, run: run.unwrap(), step: None };
-        let (mut stored, mut due_at) = (DocumentChanges::new(), Vec::new());
+        let mut stored = DocumentChanges::new();
+        let mut due_at = Vec::new();
         DueDelivery::new(&payload, 1).save(&webhook, &mut stored);
         let all = |stored: &DocumentChanges, wanted| -> Vec<String> {
             let of_kind = stored.iter().filter(|((kind, _), _)| *kind == wanted);

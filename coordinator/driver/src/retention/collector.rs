@@ -100,7 +100,9 @@ impl Collector {
             return collect(&self.own, &mut known.runs, dry_run).await;
         }
         // In this order: a blob is uploaded, then in use, then named by a record.
-        let (now, store, blobs) = (wall_ms(), &*self.own.shared.store, &self.own.shared.blobs);
+        let now = wall_ms();
+        let store = &*self.own.shared.store;
+        let blobs = &self.own.shared.blobs;
         let inventory = &mut known.runs;
         inventory.begin().await?;
         inventory.references.list(blobs).await?;

@@ -36,7 +36,9 @@ impl Inventory {
     pub(super) async fn of_store(&mut self, store: &dyn Store) -> Result<(Vec<KeptRun>, bool), StoreError> {
         self.read_layers(store).await?;
         let engines = Engines::read(store).await?;
-        let (mut runs, mut filter, mut all_read) = (Vec::new(), RunFilter::default(), true);
+        let mut runs = Vec::new();
+        let mut filter = RunFilter::default();
+        let mut all_read = true;
         loop {
             let page = store.list_runs(&filter, PAGE).await?;
             if page.is_empty() {
@@ -74,7 +76,9 @@ impl Inventory {
     /// As [`of_store`](Self::of_store), for the runs of a machine.
     pub async fn of_history(&mut self, history: &History) -> Result<(Vec<KeptRun>, bool), StoreError> {
         let listing = history.list(&RunFilter::default(), u32::MAX).await?;
-        let (mut runs, mut all_read, mut up) = (Vec::new(), listing.is_complete, None);
+        let mut runs = Vec::new();
+        let mut all_read = listing.is_complete;
+        let mut up = None;
         if !all_read {
             let stores: Vec<_> = listing.unreadable.iter().map(|run| history.run_store(*run)).collect();
             tracing::warn!(?stores, "no blob is deleted while a store cannot be read");

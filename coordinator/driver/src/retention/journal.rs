@@ -42,8 +42,10 @@ impl KeptRun {
         Engines(engines): &Engines,
         references: &mut References,
     ) -> Result<Self, StoreError> {
-        let (bytes, entries) = (store.run_bytes(summary.run).await?, store.entries_of(summary.run).await?);
-        let (mut kept, mut named) = (Self::new(summary, bytes, references), Named::default());
+        let bytes = store.run_bytes(summary.run).await?;
+        let entries = store.entries_of(summary.run).await?;
+        let mut kept = Self::new(summary, bytes, references);
+        let mut named = Named::default();
         kept.add_entries(&entries, engines, &mut named);
         references.add(&kept, named).await?;
         // After the journal: a row that closes meanwhile is then in both, not in neither (P32).
@@ -69,7 +71,9 @@ impl KeptRun {
     }
 
     fn add_entries(&mut self, entries: &[Entry], engines: &BTreeMap<WorkerId, EngineId>, named: &mut Named) {
-        let (id, mut names, mut ran_on) = (self.summary.run, BTreeMap::new(), BTreeMap::new());
+        let id = self.summary.run;
+        let mut names = BTreeMap::new();
+        let mut ran_on = BTreeMap::new();
         let mut base_bytes = BTreeMap::new();
         for entry in entries {
             match entry {
@@ -176,7 +180,8 @@ impl Named {
         if let Some(kept) = self.snapshots.get_mut(&transfer.snapshot) {
             kept.copies.insert(engine.clone());
         } else if transfer.snapshot.is_image() {
-            let (engine, bytes) = (engine.clone(), Some(transfer.bytes));
+            let engine = engine.clone();
+            let bytes = Some(transfer.bytes);
             let kept = KeptSnapshot { run, step: None, engine, copies: BTreeSet::new(), bytes };
             self.snapshots.insert(transfer.snapshot.clone(), kept);
         }

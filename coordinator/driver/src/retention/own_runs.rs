@@ -60,7 +60,8 @@ impl OwnRuns {
 
     /// Deletes a run's rows. Returns `false` if it was pinned or retried since the plan was made.
     pub async fn delete(&self, planned: &RunSummary) -> Result<bool, CleanupError> {
-        let (run, _no_pin) = (planned.run, self.deleting.lock().await);
+        let run = planned.run;
+        let _no_pin = self.deleting.lock().await;
         let has_changed = self.shared.store.summary(run).await?.is_some_and(|(now, _)| now != *planned);
         let is_pinned = match &self.shared.history {
             Some(history) => history.is_pinned(run),

@@ -55,7 +55,8 @@ impl Retention {
             Some(_) => references.sizes(&runs, self.count_snapshots).await?,
             None => vec![0; runs.len()],
         };
-        let (mut bytes, mut expired) = (0, Vec::new());
+        let mut bytes = 0;
+        let mut expired = Vec::new();
         for (newer, (run, own)) in runs.into_iter().zip(sizes).enumerate() {
             bytes += run.bytes + own;
             let is_old = self.keep_ms.is_some_and(|keep| run.changed_at_ms().saturating_add(keep) <= now_ms);
@@ -80,7 +81,8 @@ pub async fn garbage_of(
     references: &mut References,
 ) -> Result<Garbage, StoreError> {
     let gone: Vec<_> = runs.iter().filter(|run| deleted.contains(&run.summary.run)).collect();
-    let (bytes, summaries) = (gone.iter().map(|run| run.bytes).sum(), gone.iter().map(|run| run.summary.clone()));
+    let bytes = gone.iter().map(|run| run.bytes).sum();
+    let summaries = gone.iter().map(|run| run.summary.clone());
     let mut garbage = Garbage { runs: summaries.collect(), bytes, ..Garbage::default() };
     references.choose(runs.iter(), deleted).await?;
     let mut page = references.unused_snapshots(None).await?;

@@ -70,7 +70,8 @@ impl References {
 
     /// Notes some of what a run names.
     pub async fn add(&mut self, run: &KeptRun, named: Named) -> Result<(), StoreError> {
-        let (blobs, snapshots) = (Vec::from_iter(named.blobs), Vec::from_iter(named.snapshots));
+        let blobs = Vec::from_iter(named.blobs);
+        let snapshots = Vec::from_iter(named.snapshots);
         self.insert("INSERT OR IGNORE INTO named ", "", &blobs, |mut values, blob| {
             values.push_bind(blob.to_string()).push_bind(run.reading.0);
         })

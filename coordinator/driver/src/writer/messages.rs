@@ -46,7 +46,8 @@ impl Writer {
     /// A task moves the message, because the broker may be away and consumers must not wait (P1). The prefetch bounds
     /// the number of these tasks: each message stays unacknowledged until it is moved.
     fn dead_letter(&self, delivery: Delivery, reason: Unreadable) {
-        let (broker, topology) = (self.shared.broker.clone(), self.shared.topology.clone());
+        let broker = self.shared.broker.clone();
+        let topology = self.shared.topology.clone();
         let stop = self.tasks.stop.clone();
         self.tasks.tracker.spawn(async move {
             let moved = dead_letter(&*broker, &topology, delivery, &reason);

@@ -35,7 +35,8 @@ impl Writer {
                 view.last_line = self.last_lines.get(&execution).cloned().flatten();
             }
             let closed = changes.closed_rows.get(&execution);
-            let (journal, keeps) = (closed.map(|it| it.journal.clone()), closed.is_some_and(|it| it.keeps));
+            let journal = closed.map(|it| it.journal.clone());
+            let keeps = closed.is_some_and(|it| it.keeps);
             results.insert((run, view.of.clone(), view.id), ResultRow { run, view, journal, keeps });
         }
         changes.batch.results = results.into_values().collect();

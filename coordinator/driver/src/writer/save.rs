@@ -143,7 +143,8 @@ impl Writer {
     /// Starts to seal the logs whose open end is long enough for a chunk.
     fn seal_logs(&mut self) {
         for order in self.logs.to_seal() {
-            let (store, files) = (self.shared.store.clone(), self.shared.chunks.clone());
+            let store = self.shared.store.clone();
+            let files = self.shared.chunks.clone();
             let reports = self.tasks.reports.clone();
             let stop = self.tasks.stop.clone();
             self.tasks.tracker.spawn(async move {

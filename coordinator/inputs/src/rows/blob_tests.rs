@@ -38,7 +38,8 @@ async fn a_range_is_stored_and_read_in_windows() {
         let data = prepare(&blobs, &range, None).await.unwrap();
         assert_eq!((data.count, &data), (5000, &prepare(&blobs, &range, None).await.unwrap()));
         let (blob, bytes) = &data.lines;
-        let (mut offset, mut all) = (0, Vec::new());
+        let mut offset = 0;
+        let mut all = Vec::new();
         for count in [1, 3500, 1499, 0] {
             let lines = read_lines(&blobs, blob, offset, if offset == 0 { 1 } else { 3500 }, usize::MAX).await.unwrap();
             assert_eq!(lines.len(), count);

@@ -43,7 +43,8 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 fn saved(text: &str) -> Vec<Vec<u8>> {
     let utf16 = |text: &str, order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect::<Vec<u8>>();
-    let (marked, (first, second)) = (format!("\u{feff}{text}"), text.as_bytes().split_at(9));
+    let marked = format!("\u{feff}{text}");
+    let (first, second) = text.as_bytes().split_at(9);
     vec![
         text.into(),
         text.trim_end_matches('\n').into(),
@@ -146,7 +147,8 @@ fn a_row_is_whole_wherever_a_piece_of_the_file_ends() {
 #[test]
 fn what_is_wrong_is_refused_with_its_line() {
     let used = "for_each: {file: t, key: id}, env: {A: '${{ row.m.x }}'}";
-    let (keyed, plain) = ("for_each: {file: t, key: id}", "for_each: t");
+    let keyed = "for_each: {file: t, key: id}";
+    let plain = "for_each: t";
     let cases: &[(&str, &[u8], &str, &str)] = &[
         ("t", b"{\"id\":1}\n\n{\"id\":\"1\"}", keyed, "line 3: the key `1` is also that of a row in line 1"),
         ("t", b"{\"id\":1}\n{\"ID\":2}", keyed, "line 2: the row has no field `id`, only `ID`"),
@@ -238,7 +240,8 @@ fn an_endless_or_damaged_file_ends_with_a_message() {
 fn selected_rows_keep_their_numbers_and_those_of_one_image_run_together() {
     let file = "id,img\na,x\nb,y\nc,x\nd,z\ne,y\n";
     let of = |key: Option<&str>, only: &[&str], limit| {
-        let (only_keys, image_fields) = (only.iter().map(|key| (*key).to_owned()).collect(), vec!["img".to_owned()]);
+        let only_keys = only.iter().map(|key| (*key).to_owned()).collect();
+        let image_fields = vec!["img".to_owned()];
         let for_each =
             ForEach { key: key.map(str::to_owned), only_keys, limit, image_fields, ..for_each("for_each: t") };
         let shown = |lines: &Vec<RowLine>| {

@@ -64,7 +64,8 @@ impl Objects<'_, '_> {
     }
 
     fn list(&mut self, writer: &mut Writer<'_>) -> Result<(), RowsError> {
-        let (first_line, mut needs_comma) = (self.text.line(), false);
+        let first_line = self.text.line();
+        let mut needs_comma = false;
         self.text.consume(1);
         loop {
             match self.next_sign()? {

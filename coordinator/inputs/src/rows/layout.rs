@@ -98,7 +98,9 @@ impl Reading {
     }
 
     fn in_dialect(all: &[(u64, String)], dialect: Dialect, wanted: &[&str]) -> Self {
-        let (mut lines, mut records, mut error) = (all.iter(), Vec::new(), None);
+        let mut lines = all.iter();
+        let mut records = Vec::new();
+        let mut error = None;
         while records.len() < RECORDS_MAX
             && let Some(record) = dialect.next_record(&mut lines).map_err(|it| error = Some(it)).ok().flatten()
         {
@@ -143,7 +145,8 @@ fn check_title(above: &[Record], header: &Record, lines: &[(u64, String)]) -> Re
     if has_gap(header, lines) || above.iter().all(is_comment) {
         return Ok(());
     }
-    let (names, line) = (listed(first.names()), first.line);
+    let names = listed(first.names());
+    let line = first.line;
     let reason = format!(
         "it has {} cells, and line {line} only {names}. If that is a title, put a blank line above the header; if it is \
          the header, name every column, and put cells with separators in quotes",

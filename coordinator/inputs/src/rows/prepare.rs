@@ -70,7 +70,9 @@ async fn write(
     for_each: &ForEach,
     work: impl FnOnce(&ForEach, Room<'_>) -> Result<Written, RowsError> + Send + 'static,
 ) -> Result<Written, RowsError> {
-    let (scratch, bytes_max, for_each) = (blobs.scratch(), blobs.bytes_max(), for_each.clone());
+    let scratch = blobs.scratch();
+    let bytes_max = blobs.bytes_max();
+    let for_each = for_each.clone();
     blocking(move || work(&for_each, Room { scratch: &scratch, bytes_max, spend: &|_| Ok(()) })).await
 }
 
@@ -86,13 +88,15 @@ fn of_range(first: i64, last: i64, for_each: &ForEach, room: Room<'_>) -> Result
 }
 
 fn of_output(tar: impl Read, path: &Path, for_each: &ForEach, room: Room<'_>) -> Result<Written, RowsError> {
-    let (mut tar, mut others) = (tar::Archive::new(io::BufReader::new(tar)), Vec::new());
+    let mut tar = tar::Archive::new(io::BufReader::new(tar));
+    let mut others = Vec::new();
     // The files of a directory are copied, because they are read in another order than that of the tar.
     let mut copies = room.new_file()?;
     let mut shards = BTreeMap::new();
     for entry in tar.entries().map_err(RowsError::Read)? {
         let entry = entry.map_err(RowsError::Read)?;
-        let (name, kind) = (entry.path().map_err(RowsError::Read)?.into_owned(), entry.header().entry_type());
+        let name = entry.path().map_err(RowsError::Read)?.into_owned();
+        let kind = entry.header().entry_type();
         if name == path && kind.is_file() {
             return crate::rows::read(entry, path, for_each, room);
         }

@@ -22,10 +22,12 @@ pub(super) trait Lines {
 
 impl Lines for Text<'_> {
     fn next_line(&mut self) -> Result<Option<(u64, String)>, RowsError> {
-        let (number, mut line) = (self.line(), Vec::new());
+        let number = self.line();
+        let mut line = Vec::new();
         loop {
             let bytes = self.peek()?;
-            let (end, length) = (memchr::memchr2(b'\n', b'\r', bytes), bytes.len());
+            let end = memchr::memchr2(b'\n', b'\r', bytes);
+            let length = bytes.len();
             let taken = end.map_or(length, |end| end + 1);
             line.extend_from_slice(&bytes[..taken]);
             self.consume(taken);
@@ -86,7 +88,8 @@ impl Dialect {
         // Files that were joined have a mark each. Before anything but a quote, it may be the text of a cell.
         let mut at = if line.starts_with("\u{feff}\"") { BYTE_ORDER_MARK.len() } else { 0 };
         let mut has_quotes = false;
-        let (mut cells, mut bytes) = (Vec::new(), line.len());
+        let mut cells = Vec::new();
+        let mut bytes = line.len();
         while cells.len() <= CELLS_MAX {
             if self.is_padded {
                 at = line.len() - line[at..].trim_start_matches(' ').len();
@@ -97,7 +100,8 @@ impl Dialect {
                 has_quotes = true;
                 while !unquote(&line, &mut at, &mut cell) {
                     let unclosed = || RowsError::at(first_line, format!("a quote is never closed; {QUOTE_HINT}"));
-                    (line, at) = (lines.next_line()?.ok_or_else(unclosed)?.1, 0);
+                    line = lines.next_line()?.ok_or_else(unclosed)?.1;
+                    at = 0;
                     bytes += line.len();
                     if bytes > WRITTEN_BYTES_MAX {
                         let reason =

@@ -56,9 +56,13 @@ pub async fn read_lines_in_turn<'a>(
 ) -> Result<(Vec<StoredLine>, Option<MutexGuard<'a, ()>>), BlobError> {
     let mut turn = None;
     // `bytes` begin at `offset`, and `taken` of them are in `lines`.
-    let (mut lines, mut bytes, mut taken, mut is_at_end) = (Vec::new(), Vec::new(), 0, false);
+    let mut lines = Vec::new();
+    let mut bytes = Vec::new();
+    let mut taken = 0;
+    let mut is_at_end = false;
     while lines.is_empty() || (lines.len() < lines_max && taken < bytes_max) {
-        let (rest, at) = (&bytes[taken..], offset + taken as u64);
+        let rest = &bytes[taken..];
+        let at = offset + taken as u64;
         let damaged = |why: &str| {
             io::Error::new(io::ErrorKind::InvalidData, format!("the line at byte {at} of the rows {blob} {why}"))
         };
@@ -71,7 +75,8 @@ pub async fn read_lines_in_turn<'a>(
             if length > ROW_BYTES_MAX && turn.is_none() {
                 turn = Some(large_rows.lock().await);
             }
-            let (from, wanted) = (offset + bytes.len() as u64, bytes.len().clamp(FIRST_READ_BYTES, READ_BYTES_MAX));
+            let from = offset + bytes.len() as u64;
+            let wanted = bytes.len().clamp(FIRST_READ_BYTES, READ_BYTES_MAX);
             let more = blobs.read_range(blob, from, wanted).await?.ok_or_else(|| BlobError::missing(blob))?;
             is_at_end = more.len() < wanted;
             bytes.extend(more);

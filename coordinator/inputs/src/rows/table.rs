@@ -173,7 +173,8 @@ struct Columns<'a> {
 
 impl<'a> Columns<'a> {
     fn of(header: &'a Record, wanted: &[&str]) -> Result<Self, RowsError> {
-        let (names, mut seen) = (header.names().collect::<Vec<_>>(), BTreeSet::new());
+        let names = header.names().collect::<Vec<_>>();
+        let mut seen = BTreeSet::new();
         let all = listed(names.iter().copied());
         let reason = if names.iter().any(|name| name.contains('\0')) {
             "this is no text".to_owned()
@@ -193,7 +194,8 @@ impl<'a> Columns<'a> {
     }
 
     fn object(&self, record: &Record) -> Result<String, RowsError> {
-        let (cells, columns) = (&record.cells, self.names.len());
+        let cells = &record.cells;
+        let columns = self.names.len();
         let wrong = |reason: String| Err(RowsError::at(record.line, reason));
         if record.width() > columns {
             let hint = "put a cell in quotes if it contains the separator";

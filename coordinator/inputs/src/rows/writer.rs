@@ -222,9 +222,11 @@ impl<'a> Writer<'a> {
 fn grouped(((_, bytes), lines): &(Blob, File), places: &[(usize, u64)], scratch: &Path) -> io::Result<(Blob, File)> {
     let mut order: Vec<usize> = (0..places.len()).collect();
     order.sort_unstable_by_key(|at| places[*at]);
-    let (mut grouped, mut line) = (BlobFile::new(scratch)?, Vec::new());
+    let mut grouped = BlobFile::new(scratch)?;
+    let mut line = Vec::new();
     for at in order {
-        let (offset, end) = (places[at].1, places.get(at + 1).map_or(*bytes, |(_, next)| *next));
+        let offset = places[at].1;
+        let end = places.get(at + 1).map_or(*bytes, |(_, next)| *next);
         line.resize(usize::try_from(end - offset).map_err(io::Error::other)?, 0);
         lines.read_exact_at(&mut line, offset)?;
         grouped.write_all(&line)?;

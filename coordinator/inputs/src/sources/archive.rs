@@ -154,7 +154,8 @@ fn decompressed<'a>(mut tar: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>
 fn unpack(tar: impl Read, root: &Path, bytes_max: u64) -> io::Result<u64> {
     let left = Cell::new(HEADER_BYTES_MAX);
     let mut archive = tar::Archive::new(Limited { reader: tar, left: &left });
-    let (mut bytes, mut directories) = (0_u64, BTreeMap::new());
+    let mut bytes = 0_u64;
+    let mut directories = BTreeMap::new();
     for entry in archive.entries()? {
         let mut entry = entry.map_err(|error| match error.kind() {
             // The library would quote the bytes that it took for a header.
@@ -170,7 +171,8 @@ fn unpack(tar: impl Read, root: &Path, bytes_max: u64) -> io::Result<u64> {
             return Err(io::Error::other(format!("its files have more than {bytes_max} bytes")));
         }
         left.set(entry.size() + HEADER_BYTES_MAX);
-        let (mode, mtime) = (entry.header().mode().unwrap_or(0o755), entry.header().mtime().unwrap_or(0));
+        let mode = entry.header().mode().unwrap_or(0o755);
+        let mtime = entry.header().mtime().unwrap_or(0);
         directories.extend(parents.into_iter().map(|parent| (parent, (0o755, mtime))));
         add(&mut entry, root).map_err(|error| without_paths(&name, &error))?;
         if entry.header().entry_type().is_dir() {

@@ -38,7 +38,8 @@ fn plan(tar: &[u8], base: &str, scratch: &Path, keys: &str) -> Result<Pipeline, 
 
 #[test]
 fn the_same_archive_gives_the_same_packs_and_leaves_no_files() {
-    let (scratch, tar) = (tempfile::tempdir().unwrap(), tar(&[("src/deep/a", "a"), ("src/l", "->/usr"), ("ci/p", "")]));
+    let scratch = tempfile::tempdir().unwrap();
+    let tar = tar(&[("src/deep/a", "a"), ("src/l", "->/usr"), ("ci/p", "")]);
     let keys = "sources: [{path: ../src, target: /src}]";
     let first = plan(&tar, "ci", scratch.path(), keys).unwrap();
     assert!(first.steps[0].sources[0].blob.is_some());
@@ -48,10 +49,12 @@ fn the_same_archive_gives_the_same_packs_and_leaves_no_files() {
 
 #[test]
 fn no_path_and_no_link_reads_outside() {
-    let (scratch, mine) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let scratch = tempfile::tempdir().unwrap();
+    let mine = tempfile::tempdir().unwrap();
     fs::write(mine.path().join("secret"), "a\\hidden [").unwrap();
     let outside = mine.path().to_str().unwrap();
-    let (to_dir, to_file) = (format!("->{outside}"), format!("->{outside}/secret"));
+    let to_dir = format!("->{outside}");
+    let to_file = format!("->{outside}/secret");
     let tar = tar(&[
         ("out", &to_dir),
         ("links/file", &to_file),
@@ -84,7 +87,8 @@ fn no_path_and_no_link_reads_outside() {
 
 #[test]
 fn what_is_no_usable_archive_is_refused_with_its_cause() {
-    let (scratch, mine) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let scratch = tempfile::tempdir().unwrap();
+    let mine = tempfile::tempdir().unwrap();
     let large = "x".repeat(usize::try_from(LIMIT).unwrap());
     for (archive, cause) in [
         (tar(&[("out", &format!("->{}", mine.path().display())), ("out/written", "x")]), "leads outside"),
@@ -128,7 +132,8 @@ fn small_files_that_ask_for_much_work_are_refused() {
 
 #[test]
 fn a_file_of_rows_is_read_only_within_the_archive_and_its_budget() {
-    let (scratch, outside) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let scratch = tempfile::tempdir().unwrap();
+    let outside = tempfile::NamedTempFile::new().unwrap();
     fs::write(&outside, "{}").unwrap();
     let outside = outside.path().to_str().unwrap();
     let tar = tar(&[("t.jsonl", "{}\n{}"), ("bad.jsonl", "{}\n1"), ("link", &format!("->{outside}"))]);

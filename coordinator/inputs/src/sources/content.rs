@@ -49,7 +49,8 @@ fn read_as_packed(path: &Path, entry: &Entry) -> Option<Vec<u8>> {
 /// The hash of a build context, which is part of the names of built images. Reads a pack from its start, and leaves it there.
 /// What a build copies is root's, so it counts whether others may read.
 pub(super) fn of_context(mut pack: &File) -> io::Result<BlobHash> {
-    let (mut hasher, mut repositories) = (blake3::Hasher::new(), BTreeMap::<PathBuf, Repository>::new());
+    let mut hasher = blake3::Hasher::new();
+    let mut repositories = BTreeMap::<PathBuf, Repository>::new();
     for entry in tar::Archive::new(BufReader::new(pack)).entries()? {
         let entry = entry?;
         let path = entry.path()?.into_owned();
@@ -58,7 +59,8 @@ pub(super) fn of_context(mut pack: &File) -> io::Result<BlobHash> {
             repositories.entry(git.to_owned()).or_default().add(&name, entry.size(), entry)?;
             continue;
         }
-        let (kind, mode) = (entry.header().entry_type(), entry.header().mode()?);
+        let kind = entry.header().entry_type();
+        let mode = entry.header().mode()?;
         let usual: u32 = match kind {
             EntryType::Symlink => 0o777,
             _ if mode & 0o100 != 0 => 0o755,

@@ -78,11 +78,14 @@ impl Repository {
 /// Path, mode, object and stage of each entry, as `gitformat-index(5)` lays them out.
 fn staged(index: &[u8], id_bytes: usize) -> Option<blake3::Hasher> {
     let (header, mut rest) = index.strip_prefix(b"DIRC\0\0\0")?.split_at_checked(5)?;
-    let (version, count) = (header[0], u32::from_be_bytes(header[1..].try_into().ok()?));
-    let (mut hasher, mut path) = (blake3::Hasher::new(), Vec::new());
+    let version = header[0];
+    let count = u32::from_be_bytes(header[1..].try_into().ok()?);
+    let mut hasher = blake3::Hasher::new();
+    let mut path = Vec::new();
     for _ in 0..count {
         let before = rest.len();
-        let (stat, id) = (rest.split_off(..STAT_BYTES)?, rest.split_off(..id_bytes)?);
+        let stat = rest.split_off(..STAT_BYTES)?;
+        let id = rest.split_off(..id_bytes)?;
         let flags = rest.split_off(..2)?[0];
         rest.split_off(..if flags & EXTENDED == 0 { 0 } else { 2 })?;
         // Version 4 says how much of the path before is not shared.

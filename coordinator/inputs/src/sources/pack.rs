@@ -78,7 +78,8 @@ impl Packed {
 pub(super) fn pack(base: &Directory, dir: &Path, dockerfile: Option<&str>) -> Result<Packed, SourceError> {
     let mut packer = Packer::new(base, dir)?;
     if let Some(file) = dockerfile {
-        (packer.context_rules, packer.dockerfile) = (DockerIgnore::read(base, dir, file)?, Some(dir.join(file)));
+        packer.context_rules = DockerIgnore::read(base, dir, file)?;
+        packer.dockerfile = Some(dir.join(file));
     }
     packer.add_all()?;
     let set_aside = packer.set_dockerfile_aside()?;

@@ -57,8 +57,10 @@ fn the_same_files_give_the_same_pack() {
         }
         dir
     };
-    let (one, two) = (make(&["b", "a", "sub/c"]), make(&["sub/c", "a", "b"]));
-    let (mut first, second) = (pack(one.path()).unwrap(), pack(two.path()).unwrap());
+    let one = make(&["b", "a", "sub/c"]);
+    let two = make(&["sub/c", "a", "b"]);
+    let mut first = pack(one.path()).unwrap();
+    let second = pack(two.path()).unwrap();
     assert_eq!(first.hash, second.hash);
     let found = entries(&mut first);
     assert_eq!(found.keys().collect::<Vec<_>>(), ["a", "b", "sub", "sub/c"]);
@@ -240,7 +242,8 @@ fn a_wrong_line_of_an_ignore_file_is_refused() {
 /// The names in a build context, and that of its Dockerfile.
 fn context(dir: &Path, file: &str) -> (String, String) {
     let mut packed = super::pack(&Directory::own(dir.to_owned()), dir, Some(file)).unwrap();
-    let (found, dockerfile) = (entries(&mut packed), packed.dockerfile.unwrap());
+    let found = entries(&mut packed);
+    let dockerfile = packed.dockerfile.unwrap();
     assert_eq!(found[dockerfile.trim_start_matches("./")].1, "FROM x");
     (found.into_keys().collect::<Vec<_>>().join(" "), dockerfile)
 }

@@ -22,7 +22,8 @@ const BYTES_MAX: u64 = 64 << 30;
 /// Fills in the rows of each step with a file, and returns their blobs. Steps that want the same of a file, as the
 /// instances of a matrix do, share one reading. Blocks on the disk.
 pub(super) fn read_all(pipeline: &mut Pipeline, base: &Directory) -> Result<Vec<Packed>, SourceError> {
-    let (mut known, mut packs) = (BTreeMap::new(), BTreeMap::new());
+    let mut known = BTreeMap::new();
+    let mut packs = BTreeMap::new();
     for for_each in pipeline.steps.iter_mut().filter_map(|step| step.for_each.as_deref_mut()) {
         let ForEach { source: RowSource::File { path }, key, layout, fields, image_fields, only_keys, limit, .. } =
             for_each.clone()

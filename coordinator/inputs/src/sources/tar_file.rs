@@ -97,7 +97,8 @@ impl TarFile {
         let written = buffered.get_mut();
         written.file.set_len(bytes)?;
         written.file.seek(SeekFrom::Start(bytes))?;
-        (written.hasher, written.bytes) = (hasher, bytes);
+        written.hasher = hasher;
+        written.bytes = bytes;
         Ok(())
     }
 }

@@ -70,7 +70,8 @@ impl Address {
     /// If it is on the web: the address of its forge, which may have a path, and `OWNER/NAME`.
     pub(crate) fn on_forge(&self) -> Option<(String, String)> {
         let mut parts = self.path.trim_end_matches(".git").rsplitn(3, '/');
-        let (name, owner) = (parts.next()?, parts.next()?);
+        let name = parts.next()?;
+        let owner = parts.next()?;
         let forge = format!("{}{}", self.root, parts.next().unwrap_or_default());
         self.is_web().then(|| (forge.trim_end_matches('/').to_owned(), format!("{owner}/{name}")))
     }

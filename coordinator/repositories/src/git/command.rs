@@ -196,7 +196,8 @@ impl Git {
     /// Adds the remote as the next argument. Its token is in no argument, where every user could read it, and follows
     /// no redirect.
     pub(super) fn remote(mut self, Remote { address, authorization }: &Remote) -> Self {
-        let (url, mut settings) = (address.url(), Vec::new());
+        let url = address.url();
+        let mut settings = Vec::new();
         if let Some(SecretValue(header)) = authorization {
             settings.push(("http.extraHeader", format!("Authorization: {header}")));
             settings.push(("http.followRedirects", "false".to_owned()));
@@ -276,7 +277,8 @@ impl Git {
         self.command.envs(bundle.as_ref().map(|file| ("GIT_SSL_CAINFO", file.path())));
         let mut child = self.command.spawn().map_err(|_| missing())?;
         let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
-        let (stdout, stderr) = (child.stdout.take().ok_or_else(missing)?, child.stderr.take().ok_or_else(missing)?);
+        let stdout = child.stdout.take().ok_or_else(missing)?;
+        let stderr = child.stderr.take().ok_or_else(missing)?;
         let stdin = child.stdin.take();
         let send = async {
             if let Some(mut stdin) = stdin {

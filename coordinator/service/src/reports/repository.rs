@@ -41,24 +41,30 @@ pub async fn repository_tests(
     let Overview { default_branch, .. } = store.read(Kind::Overview, &repository.id).await?.unwrap_or_default();
     let labelled = RunFilter::labelled([(REPOSITORY, repository.label())]);
     let runs = store.list_runs(&RunFilter { tenant: Some(repository.tenant.clone()), ..labelled }, RUNS).await?;
-    let (mut all, mut looked_at, mut steps) = (Vec::new(), 0, 0);
+    let mut all = Vec::new();
+    let mut looked_at = 0;
+    let mut steps = 0;
     for run in &runs {
         if steps >= STEPS_MAX || all.len() >= LISTS_MAX {
             break;
         }
-        (looked_at, steps) = (looked_at + 1, steps + run.steps);
+        looked_at = looked_at + 1;
+        steps = steps + run.steps;
         for step in store.run(run.run).await?.into_iter().flat_map(|state| state.view.steps) {
             let reports = step.attempts.into_iter().rev().filter_map(|attempt| attempt.tests);
             all.extend(reports.map(|report| Reported { run, step: step.step.clone(), report: *report }));
         }
     }
     all.truncate(LISTS_MAX);
-    let (slowest, flaky) = (slowest(blobs, &all, &default_branch).await, flaky(blobs, &all).await);
+    let slowest = slowest(blobs, &all, &default_branch).await;
+    let flaky = flaky(blobs, &all).await;
     Ok(RepositoryTests { runs: looked_at, flaky, slowest })
 }
 
 async fn slowest(blobs: &Blobs, newest_first: &[Reported<'_>], branch: &str) -> Vec<SlowTest> {
-    let (mut lists, mut seen, mut slowest) = (Lists::new(blobs), HashSet::new(), Vec::new());
+    let mut lists = Lists::new(blobs);
+    let mut seen = HashSet::new();
+    let mut slowest = Vec::new();
     for Reported { run, step, report } in newest_first {
         let is_tip = run.labels.get(BRANCH).is_some_and(|own| own == branch) && !run.labels.contains_key(REPEATS);
         if is_tip && seen.insert((run.labels.get(FILE), step)) {
@@ -79,7 +85,8 @@ async fn flaky(blobs: &Blobs, newest_first: &[Reported<'_>]) -> Vec<FlakyTest> {
     for it in newest_first.iter().filter(|it| seen.insert(&it.report.blob)) {
         by_commit.entry(([COMMIT, FILE].map(|key| it.run.labels.get(key)), &it.step)).or_default().push(it);
     }
-    let (mut lists, mut found) = (Lists::new(blobs), IndexMap::<Key, FlakyTest>::new());
+    let mut lists = Lists::new(blobs);
+    let mut found = IndexMap::<Key, FlakyTest>::new();
     for tries in by_commit.values() {
         for (case, of) in flaky_among(&mut lists, tries).await {
             let new = |case| FlakyTest { run: of.run.run, step: of.step.clone(), case, times: 0 };
@@ -95,7 +102,8 @@ async fn flaky(blobs: &Blobs, newest_first: &[Reported<'_>]) -> Vec<FlakyTest> {
 /// Among the lists of one step on one commit: the tests that a runner calls flaky, and those that fail in one list and
 /// pass in another. One that is missing there has not passed: its runner may have stopped early.
 async fn flaky_among<'a>(lists: &mut Lists<'_>, tries: &[&'a Reported<'a>]) -> Vec<(TestCase, &'a Reported<'a>)> {
-    let (mut suspects, mut failed_in) = (IndexMap::new(), HashMap::<Key, HashSet<usize>>::new());
+    let mut suspects = IndexMap::new();
+    let mut failed_in = HashMap::<Key, HashSet<usize>>::new();
     let has_others = tries.len() > 1;
     let tries = || tries.iter().copied().filter(|it| it.report.counts.failed <= FAILURES_MAX).enumerate();
     for (n, of) in tries().filter(|(_, it)| has_others || it.report.counts.flaky > 0) {

@@ -34,7 +34,8 @@ pub async fn run_tests(
     let reports: Vec<_> = steps.iter().filter_map(|step| Some((&step.step, report_of(step)?))).collect();
     let has_failures = reports.iter().any(|(_, report)| report.counts.failed > 0);
     let pushes = if has_failures { earlier_pushes(store, run).await? } else { Vec::new() };
-    let (mut lists, mut cases) = (Lists::new(blobs), Vec::new());
+    let mut lists = Lists::new(blobs);
+    let mut cases = Vec::new();
     let mut room = if pushes.is_empty() { CASES_MAX as u64 } else { COMPARED_MAX };
     let mut notable: Vec<_> = reports.iter().filter(|(_, it)| it.counts.failed > 0 || it.counts.flaky > 0).collect();
     notable.sort_by_key(|(_, report)| report.counts.failed == 0);

@@ -30,7 +30,8 @@ impl Columns {
     pub(super) async fn of(members: &VecDeque<Member>, blobs: &Blobs) -> Result<Self, ResultsError> {
         let mut columns = Self::default();
         for member in members {
-            let (mut records, mut seen) = (Records::new(member.clone(), blobs.clone()).with_whole_rows(), 0);
+            let mut records = Records::new(member.clone(), blobs.clone()).with_whole_rows();
+            let mut seen = 0;
             while let Some(page) = records.next_page().await? {
                 for record in &page {
                     columns.add(record);
@@ -165,7 +166,8 @@ mod tests {
     fn a_value_without_a_column_is_in_the_column_other() {
         let mut record = Record::empty("s".into(), RowId { number: 1, repeat: 1 }, "k".to_owned(), BTreeMap::new());
         record.values.insert("early".to_owned(), json!(1));
-        let (mut columns, mut out) = (Columns::default(), String::new());
+        let mut columns = Columns::default();
+        let mut out = String::new();
         columns.add(&record);
         record.values.insert("late".to_owned(), json!("x"));
         columns.line(&record, &mut out);

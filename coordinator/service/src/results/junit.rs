@@ -14,7 +14,9 @@ pub(super) const END: &str = "</testsuites>\n";
 /// While the step runs it has no counts, because they would not be those of the cases that follow.
 pub(super) fn suite(member: &Member) -> String {
     let counts = member.outcome.as_ref().map(|_| member.counts()).map(|counts| {
-        let (tests, failures, skipped) = (counts.total(), counts.failed, counts.skipped);
+        let tests = counts.total();
+        let failures = counts.failed;
+        let skipped = counts.skipped;
         let errors = counts.infra + counts.unscored + counts.cancelled;
         format!(r#" tests="{tests}" failures="{failures}" errors="{errors}" skipped="{skipped}""#)
     });
@@ -28,7 +30,9 @@ pub(super) fn case(record: &Record, repeat: u32, out: &mut String) {
 
 fn write_case(record: &Record, repeat: u32, out: &mut String) -> fmt::Result {
     let which = if repeat > 1 { format!(" (repeat {})", record.repeat) } else { String::new() };
-    let (step, key, seconds) = (Escaped(record.step.as_str()), Escaped(&record.key), record.seconds.unwrap_or(0.0));
+    let step = Escaped(record.step.as_str());
+    let key = Escaped(&record.key);
+    let seconds = record.seconds.unwrap_or(0.0);
     write!(out, r#"    <testcase classname="{step}" name="{key}{which}" time="{seconds}">"#)?;
     if !record.values.is_empty() {
         out.push_str("<properties>");
@@ -39,7 +43,8 @@ fn write_case(record: &Record, repeat: u32, out: &mut String) -> fmt::Result {
         out.push_str("</properties>");
     }
     let ending = record.ending();
-    let (message, text) = (Escaped(&ending), Escaped(record.last_line.as_deref().unwrap_or_default()));
+    let message = Escaped(&ending);
+    let text = Escaped(record.last_line.as_deref().unwrap_or_default());
     match record.verdict {
         Some(Verdict::Passed) => {}
         Some(Verdict::Skipped) => write!(out, r#"<skipped message="{message}"/>"#)?,

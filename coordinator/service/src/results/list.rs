@@ -58,7 +58,8 @@ pub async fn list(
     };
     let is_sifted = filter.state.is_some() && matches!(rows, Rows::ByKey(_) | Rows::WithKeys(..));
     let examined = if is_sifted { EXAMINED_MAX.max(limit) } else { limit };
-    let (descending, after) = (filter.descending, filter.after.as_ref());
+    let descending = filter.descending;
+    let after = filter.after.as_ref();
     let query = ResultQuery { step: &member.step, rows, descending, after, limit: examined + 1 };
     let mut found = member.store.results(member.run, query).await?;
     let mut next = cut(&mut found, examined);

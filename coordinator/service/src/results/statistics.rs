@@ -29,7 +29,8 @@ impl Clusters {
         if self.n == self.rows {
             return PassRate::of(self.c, self.n);
         }
-        let (rows, n) = (self.rows as f64, self.n as f64);
+        let rows = self.rows as f64;
+        let n = self.n as f64;
         let rate = self.c as f64 / n;
         if self.rows == 1 || self.c == 0 || self.c == self.n {
             // There is no variance to go by, so repeats add nothing.
@@ -71,7 +72,8 @@ mod tests {
     #[test]
     fn repeats_narrow_the_interval_only_as_far_as_they_differ() {
         let width = |rate: PassRate| rate.high - rate.low;
-        let (once, independent) = (PassRate::of(50, 100).unwrap(), PassRate::of(500, 1000).unwrap());
+        let once = PassRate::of(50, 100).unwrap();
+        let independent = PassRate::of(500, 1000).unwrap();
         let alike = rate_of((0..100).map(|row| (10, row % 2 * 10)));
         assert!((width(once)..1.01 * width(once)).contains(&width(alike)), "{alike:?}");
         let mixed = rate_of((0..100).map(|row| (10, 2 + row % 2 * 6)));

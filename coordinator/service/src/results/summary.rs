@@ -133,7 +133,8 @@ impl<'a> Sums<'a> {
     }
 
     fn finish(self, member: &Member) -> Result<Summary, ResultsError> {
-        let (step, scores) = (member.step.clone(), self.all.finish());
+        let step = member.step.clone();
+        let scores = self.all.finish();
         let pending = member.rows.total.unwrap_or(0).saturating_sub(scores.counts.total());
         if let (Some(field), Some(known)) = (self.by, self.first_fields)
             && pending == 0

@@ -68,7 +68,8 @@ impl Tally {
                 *count += 1;
                 // A sum could overflow.
                 *mean += value / *count as f64 - *mean / *count as f64;
-                (*min, *max) = (min.min(value), max.max(value));
+                *min = min.min(value);
+                *max = max.max(value);
             } else if self.means.len() < MEANS_MAX {
                 self.means.insert(name.clone(), Mean { mean: value, min: value, max: value, count: 1 });
             }

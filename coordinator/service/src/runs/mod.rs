@@ -72,7 +72,8 @@ impl Service {
         let filter = RunFilter { tenant, name, search, state, labels: label.into_iter().chain(also).collect(), before };
         let (mut runs, last) = page(limit, |limit| self.list_runs(&filter, limit), Cursor::at).await?;
         runs.retain(|run| caller.sees_run(run));
-        let (next, next_cursor) = (last.map(|last| last.run), last.map(|last| last.to_string()));
+        let next = last.map(|last| last.run);
+        let next_cursor = last.map(|last| last.to_string());
         Ok(RunList { runs, next, next_cursor, warnings: Vec::new() })
     }
 

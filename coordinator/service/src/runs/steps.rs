@@ -54,7 +54,8 @@ pub async fn step_definition(
 fn without_values(mut step: PlannedStep) -> PlannedStep {
     let of_services = step.spec.features.services.iter_mut().flat_map(|service| service.env.values_mut());
     step.spec.env.values_mut().chain(of_services).for_each(|value| "…".clone_into(value));
-    (step.deferred, step.spec.features.build) = (None, None);
+    step.deferred = None;
+    step.spec.features.build = None;
     step
 }
 
@@ -91,7 +92,8 @@ impl Service {
 
     /// Explains one step from the journal and, if this process leads, from the core.
     pub async fn explain(&self, found: &FoundRun, step: StepName) -> Result<(StepView, Why), ServiceError> {
-        let (run, (step, view)) = (found.summary.run, step_of(found, step).await?);
+        let run = found.summary.run;
+        let (step, view) = step_of(found, step).await?;
         // The core is asked before the journal is read, so that its answer is never newer than the journal.
         let leads = found.is_own && self.live.as_ref().is_some_and(|live| *live.leading.borrow());
         let present = if leads && view.outcome.is_none() {

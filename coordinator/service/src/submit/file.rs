@@ -70,7 +70,8 @@ impl Service {
         file: PipelineFile,
         warnings: &Warnings,
     ) -> Result<(bool, RunSummary), ServiceError> {
-        let (request_hash, run) = (hash(&file)?, ticket.run);
+        let request_hash = hash(&file)?;
+        let run = ticket.run;
         if let Some(known) = self.repeated(&ticket).await? {
             return Ok((false, self.summary_if_same(&ticket, known, request_hash).await?));
         }
@@ -84,7 +85,9 @@ impl Service {
             }
             None => None,
         };
-        let (scratch, text, named) = (self.blobs.scratch(), file.text.clone(), file.options.archive.clone());
+        let scratch = self.blobs.scratch();
+        let text = file.text.clone();
+        let named = file.options.archive.clone();
         let bytes_max = self.blobs.bytes_max();
         let (planned, sources) = blocking(move || {
             // The work goes on if the client goes away.
@@ -149,7 +152,8 @@ impl PipelineFile {
         };
         let Planned { pipeline, warnings, paths } = parse_for(&submission, FILE_NAME, &self.text)
             .map_err(|errors| ServiceError::InvalidFile(format!("{errors:#}")))?;
-        let (name, labels) = (submission.name.unwrap_or(pipeline.name), pairs("label", &self.lists.label)?);
+        let name = submission.name.unwrap_or(pipeline.name);
+        let labels = pairs("label", &self.lists.label)?;
         let mut pipeline = Pipeline { name, labels: labels.into_iter().collect(), no_cache, ..pipeline };
         let sources = uploaded.pack(&mut pipeline)?;
         Ok((Planned { pipeline, warnings, paths }, sources))

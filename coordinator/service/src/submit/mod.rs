@@ -70,10 +70,12 @@ impl Service {
         pipeline: Pipeline,
         pipeline_hash: String,
     ) -> Result<(bool, RunSummary), ServiceError> {
-        let (tenant, run) = (&ticket.tenant, ticket.run);
+        let tenant = &ticket.tenant;
+        let run = ticket.run;
         // Clients other than ours may send anything.
         validate(&pipeline).map_err(ServiceError::InvalidPipeline)?;
-        let (limits, usage) = (self.limits.of(tenant), Usage::of(&pipeline));
+        let limits = self.limits.of(tenant);
+        let usage = Usage::of(&pipeline);
         if self.history.as_ref().is_some_and(|history| history.is_of_another_process(run)) {
             return Err(ServiceError::RunExists(run));
         }
@@ -85,7 +87,8 @@ impl Service {
             blobs = check_blobs(self, tenant, &pipeline).await?;
         }
         let deed = (Action::Submit, Some(run), pipeline.name.clone());
-        let (key, hash) = (ticket.key.clone(), pipeline_hash.clone());
+        let key = ticket.key.clone();
+        let hash = pipeline_hash.clone();
         let submit =
             Box::new(Submit { run, key, tenant: tenant.clone(), pipeline, pipeline_hash: hash, usage, limits });
         let (is_new, taken) = match self.audited(&ticket.by, deed, |reply| Request::Submit { submit, reply }).await? {

@@ -31,7 +31,8 @@ pub struct Copied {
 
 /// Copies what `to` lacks. Returns the names of all.
 pub(super) async fn save(from: &Place, to: &Path) -> io::Result<(Copied, BTreeSet<PathBuf>)> {
-    let (mut copied, mut names) = (Copied::default(), BTreeSet::new());
+    let mut copied = Copied::default();
+    let mut names = BTreeSet::new();
     let is_there = |name: &Path, bytes| name != OWNER && to.join(name).metadata().is_ok_and(|file| file.len() == bytes);
     let dir = from.dir.join(BLOB_DIR);
     for (name, bytes) in list(&dir)? {
@@ -117,7 +118,8 @@ fn copy(from: &Path, to: &Path, name: &Path) -> io::Result<()> {
 
 /// Where a file is written, and the name that it gets when it is whole.
 fn draft_of(dir: &Path, name: &Path) -> io::Result<(PathBuf, PathBuf)> {
-    let (draft, place) = (dir.join("draft"), dir.join(name));
+    let draft = dir.join("draft");
+    let place = dir.join(name);
     fs::create_dir_all(place.parent().unwrap_or(dir)).map_err(at(&place))?;
     unless_missing(fs::remove_file(&draft))?;
     Ok((draft, place))

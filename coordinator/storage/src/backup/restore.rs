@@ -165,7 +165,8 @@ async fn restore_sqlite(
     let new = work.path().join(SQLITE_FILE);
     fs::copy(dump.join(SQLITE_FILE), &new).map_err(at(dump))?;
     let contents = SqliteStore::restore(&new, decide).await?;
-    let (place, aside) = (dir.join(SQLITE_FILE), format!("replaced-{}.db", wall_ms()));
+    let place = dir.join(SQLITE_FILE);
+    let aside = format!("replaced-{}.db", wall_ms());
     let replaced = place.exists().then(|| dir.join(&aside));
     // With its write-ahead log, which would damage the new file.
     for end in ["", "-wal", "-shm"] {

@@ -129,7 +129,8 @@ pub(crate) fn files(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
 /// Gives the blobs and sealed logs of one directory their names in another, and syncs those. Blocks.
 pub(crate) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
     for (name, _) in files(from)?.into_iter().filter(|(name, _)| name != OWNER) {
-        let (file, place) = (from.join(&name), to.join(&name));
+        let file = from.join(&name);
+        let place = to.join(&name);
         link(&file, &place);
         if !place.exists() {
             let draft = tempfile::NamedTempFile::new_in(to)?;

@@ -144,7 +144,8 @@ impl Blobs {
         hash: &BlobHash,
         work: impl FnOnce(&Path, &BlobHash) -> T + Send + 'static,
     ) -> T {
-        let (dir, hash) = (self.dir.clone(), hash.clone());
+        let dir = self.dir.clone();
+        let hash = hash.clone();
         blocking(move || work(&dir, &hash)).await
     }
 
@@ -222,7 +223,8 @@ impl Blobs {
         if let Some(bucket) = &self.bucket {
             bucket.remove(blob, before_ms).await?;
         }
-        let (dir, blob) = (self.dir.clone(), blob.clone());
+        let dir = self.dir.clone();
+        let blob = blob.clone();
         Ok(blocking(move || dir::remove(&dir, &blob, before_ms)).await?)
     }
 }

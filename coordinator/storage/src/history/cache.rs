@@ -38,7 +38,8 @@ impl History {
         // Twice, so that nothing is remembered for each record: a million rows may have one each.
         let runs: io::Result<_> =
             blocking(move || records(&dir)?.filter_map(|it| it.map(|(_, run)| run).transpose()).collect()).await;
-        let (gone, dir) = (self.deleted_among(runs?, None).await, self.records_dir());
+        let gone = self.deleted_among(runs?, None).await;
+        let dir = self.records_dir();
         blocking(move || {
             records(&dir)?.try_for_each(|record| match record? {
                 (_, Some(run)) if !gone.contains(&run) => Ok(()),

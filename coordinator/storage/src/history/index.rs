@@ -81,10 +81,13 @@ impl History {
 
     /// Reads the stores that have changed. Returns the runs of those that cannot be read.
     async fn refresh(&self, index: &mut Index) -> io::Result<Vec<RunId>> {
-        let (history, known) = (self.clone(), index.rows.take());
+        let history = self.clone();
+        let known = index.rows.take();
         let look = move || Ok::<_, io::Error>((history.versions()?, known.unwrap_or_else(|| history.load_index())));
         let (versions, mut known) = blocking(look).await?;
-        let (mut rows, mut unreadable, mut has_changed) = (BTreeMap::new(), Vec::new(), false);
+        let mut rows = BTreeMap::new();
+        let mut unreadable = Vec::new();
+        let mut has_changed = false;
         for (run, version) in versions {
             if let Some(row) = known.remove(&run).filter(|row| version.is_some() && row.version == version) {
                 rows.insert(run, row);
@@ -106,7 +109,8 @@ impl History {
             }
         }
         if has_changed || !known.is_empty() {
-            let (history, json) = (self.clone(), to_json(&rows));
+            let history = self.clone();
+            let json = to_json(&rows);
             if let Err(error) = blocking(move || history.save_index(&json)).await {
                 tracing::debug!(%error, "cannot save the index of runs");
             }

@@ -23,7 +23,8 @@ impl StoppedUp {
         let old = history.up_dir().join(".old-blobs");
         if let Some(blobs) = history.blobs_of_format_4() {
             share_tables(history).await?;
-            let (shared, old) = (history.blobs(), old.clone());
+            let shared = history.blobs();
+            let old = old.clone();
             blocking(move || {
                 link_all(&blobs, &shared)?;
                 remove_dir(&old)?;
@@ -76,7 +77,8 @@ async fn share_tables(history: &History) -> Result<(), StoreError> {
     let store = SqliteStore::open_to_read(&history.up_store())?;
     let read = tokio::try_join!(store.pinned(), store.all_cache_records());
     store.close().await;
-    let ((pins, records), history) = (read?, history.clone());
+    let (pins, records) = read?;
+    let history = history.clone();
     let write = move || {
         pins.into_iter().try_for_each(|run| history.pin(run, true))?;
         let mut new = records.iter().filter(|record| !history.record_file(&record.key).exists());

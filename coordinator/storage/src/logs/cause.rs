@@ -157,7 +157,8 @@ mod tests {
     use super::*;
 
     fn cause(pieces: &[&str]) -> Option<Cause> {
-        let (mut finder, mut first) = (Finder::default(), 1);
+        let mut finder = Finder::default();
+        let mut first = 1;
         for piece in pieces {
             finder.read(first, piece);
             first += newlines(piece.as_bytes());

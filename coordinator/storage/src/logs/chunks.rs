@@ -109,9 +109,12 @@ impl ChunkFiles {
         let _permit = self.seals.acquire().await.ok();
         let rows = store.open_rows(&order.claim, order.first_line, order.end_line).await?;
         let mut chunks = Vec::new();
-        let (mut rows_of_chunk, mut lines, mut raw_bytes) = (Chunk::default(), 0, 0);
+        let mut rows_of_chunk = Chunk::default();
+        let mut lines = 0;
+        let mut raw_bytes = 0;
         let mut first_line = order.first_line;
-        let (mut before, mut after) = (order.before, order.before);
+        let mut before = order.before;
+        let mut after = order.before;
         for row in rows {
             for run in unpack(&row)? {
                 lines += run.count();
@@ -125,7 +128,8 @@ impl ChunkFiles {
                 let chunk = ChunkRow { claim: order.claim.clone(), first_line, lines, before, bytes };
                 chunks.push((chunk, Sealed { after, raw_bytes }));
                 first_line += lines;
-                (lines, raw_bytes) = (0, 0);
+                lines = 0;
+                raw_bytes = 0;
                 before = after;
             }
         }
@@ -189,7 +193,9 @@ impl ChunkFiles {
         decode: impl FnOnce(Vec<u8>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, ChunkError> {
         let name = name(run, execution, attempt, first_line);
-        let (file, dir, has_bucket) = (self.shown(&name), self.blob_dir.clone(), self.bucket.is_some());
+        let file = self.shown(&name);
+        let dir = self.blob_dir.clone();
+        let has_bucket = self.bucket.is_some();
         let downloaded = match &self.bucket {
             Some(bucket) => bucket.read_whole(&name).await.transpose(),
             None => None,

@@ -42,7 +42,8 @@ impl Excerpts {
         }
         let found = find_cause(&reader).await;
         // The last lines can do without it.
-        let (is_final, cause) = (is_closed && found.is_ok(), found.ok().flatten());
+        let is_final = is_closed && found.is_ok();
+        let cause = found.ok().flatten();
         let count = if cause.is_some() { LAST_LINES_AFTER_CAUSE } else { LAST_LINES };
         let excerpt = joined(cause, last_lines(reader(), count).await?);
         if is_final {

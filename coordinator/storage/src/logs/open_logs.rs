@@ -108,7 +108,8 @@ impl OpenLogs {
     pub fn add(&mut self, claim: &AttemptId, runs: Vec<Segment>) -> Option<Added> {
         let end = self.open.get_mut(&key(claim))?;
         let before = end.stored;
-        let (mut gap, mut ended_partial) = (false, false);
+        let mut gap = false;
+        let mut ended_partial = false;
         for run in runs {
             let stored = end.stored.of(run.stream);
             if run.offset > stored {
@@ -199,7 +200,8 @@ impl OpenLogs {
         for due in std::mem::take(&mut self.due) {
             if let Some(end) = self.open.get_mut(&due).or(self.closed.get_mut(&due)) {
                 end.sealing = true;
-                let (first_line, end_line) = (end.sealed_lines + 1, end.lines + 1);
+                let first_line = end.sealed_lines + 1;
+                let end_line = end.lines + 1;
                 orders.push(SealOrder { claim: claim(due), first_line, end_line, before: end.sealed });
             }
         }

@@ -20,7 +20,8 @@ const TITLE_CHARS_MAX: usize = 200;
 
 /// Finds the lines with this text, whatever its case and its colours. `reader` is at line `from`.
 pub async fn search(reader: LogReader, from: u64, text: &str) -> Result<LogMatches, ChunkError> {
-    let (wanted, mut lines) = (text.to_lowercase(), Vec::new());
+    let wanted = text.to_lowercase();
+    let mut lines = Vec::new();
     let (end, more) = scan(reader, from, |first, bytes| {
         let text = plain(bytes).to_lowercase();
         if text.contains(&wanted) {
@@ -34,7 +35,9 @@ pub async fn search(reader: LogReader, from: u64, text: &str) -> Result<LogMatch
 
 /// Finds the groups, the first error and the lines that were drawn over. `reader` is at line `from`.
 pub async fn outline(reader: LogReader, from: u64) -> Result<LogOutline, ChunkError> {
-    let (mut marks, mut finder, mut screen) = (Vec::new(), Finder::default(), Screen::new());
+    let mut marks = Vec::new();
+    let mut finder = Finder::default();
+    let mut screen = Screen::new();
     let (end, more) = scan(reader, from, |first, bytes| {
         let text = &plain(bytes);
         screen.read(first, bytes);
@@ -75,7 +78,8 @@ async fn scan(
     from: u64,
     mut found: impl FnMut(u64, &[u8]) -> bool + Send,
 ) -> Result<(u64, bool), ChunkError> {
-    let (mut next, mut bytes) = (from, 0);
+    let mut next = from;
+    let mut bytes = 0;
     loop {
         let page = reader.next_parts().await?;
         if page.is_empty() {

@@ -180,7 +180,8 @@ pub async fn probe(address: &PostgresAddress) -> Result<String, StoreError> {
 async fn check_sessions(address: &PostgresAddress) -> Result<(), StoreError> {
     let mut one = PgConnection::connect_with(&address.0).await?;
     let mut other = PgConnection::connect_with(&address.0).await?;
-    let (mut ours, mut others) = (BTreeSet::new(), BTreeSet::new());
+    let mut ours = BTreeSet::new();
+    let mut others = BTreeSet::new();
     for _ in 0..SESSION_ROUNDS {
         ours.extend([session(&mut one).await?, session(&mut one).await?]);
         others.insert(session(&mut other).await?);

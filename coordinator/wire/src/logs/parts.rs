@@ -176,7 +176,8 @@ mod tests {
         let expected: Vec<(String, LogPart)> =
             [(1, &parts[0]), (3, &parts[2]), (4, &parts[3])].map(|(n, part)| (format!("{n}-0"), part.clone())).into();
         for size in 1..=sent.len() {
-            let (mut decoder, mut got) = (Decoder::default(), Vec::new());
+            let mut decoder = Decoder::default();
+            let mut got = Vec::new();
             for piece in sent.chunks(size) {
                 decoder.push(piece);
                 while let Some(part) = decoder.next_part().unwrap() {

@@ -127,12 +127,14 @@ mod tests {
 
     /// The text written for these events, each a piece of its own. `…` marks an unfinished line.
     fn written(with_names: bool, events: &[(&str, Stream, &str)]) -> String {
-        let (mut text, mut all) = (Text::default(), String::new());
+        let mut text = Text::default();
+        let mut all = String::new();
         for (step, stream, words) in events {
             let (step, prefix) = (StepName::from(*step), with_names.then(|| format!("{step} | ")));
             let mut out = Vec::new();
             if let Some(words) = words.strip_suffix('…') {
-                let (stream, data) = (*stream, LineData(words.into()));
+                let stream = *stream;
+                let data = LineData(words.into());
                 let line = PartialLine { step, attempt: Attempt::FIRST, stream, at_ms: 1, data };
                 text.partial(&line, prefix.as_deref(), &mut out);
             } else {

@@ -66,7 +66,8 @@ impl Trigger {
     }
 
     pub fn labels(&self, repository: &Repository, file: &str, step_statuses: bool) -> BTreeMap<String, String> {
-        let (number, context) = (self.pull.as_ref().map(|pull| pull.number.to_string()), self.context(file));
+        let number = self.pull.as_ref().map(|pull| pull.number.to_string());
+        let context = self.context(file);
         let id = self.id.to_string();
         let order = self.order.to_string();
         let labels = [

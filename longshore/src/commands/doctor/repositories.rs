@@ -11,7 +11,8 @@ const NAME: &str = "repositories";
 /// One for each note. None without repositories; the coordinator's own check says if it cannot be asked.
 pub(super) async fn check(remote: &Remote) -> Vec<Check> {
     let Ok(Some(client)) = runs::fleet_if_any(remote) else { return Vec::new() };
-    let (all, mut checks) = (client.repositories().await.unwrap_or_default(), Vec::new());
+    let all = client.repositories().await.unwrap_or_default();
+    let mut checks = Vec::new();
     for view in &all {
         let found = |message: &str| format!("{}: {}", view.repository.name, printable(message));
         for note in &view.notes {

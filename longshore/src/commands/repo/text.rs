@@ -54,7 +54,8 @@ pub(super) fn whole(view: &RepositoryView, events: &[Trigger]) -> String {
         let _ = write!(text, "\n{} {}  {}", if note.lasts { '✗' } else { '!' }, local_time(note.at_ms), note.message);
     }
     for event in waiting {
-        let (name, commit) = (&repository.name, &event.commit);
+        let name = &repository.name;
+        let commit = &event.commit;
         let _ = write!(text, "\n{} by {} waits: longshore repo approve {name} {commit}", subject(event), event.author);
     }
     text.push_str(if notes.is_empty() && waiting.is_empty() { "" } else { "\n" });

@@ -19,7 +19,8 @@ impl EngineProxy {
         let seen = Arc::clone(&hangs);
         std::thread::spawn(move || {
             for client in listener.incoming() {
-                let (client, server) = (client.unwrap(), UnixStream::connect(&engine).unwrap());
+                let client = client.unwrap();
+                let server = UnixStream::connect(&engine).unwrap();
                 forward(client.try_clone().unwrap(), server.try_clone().unwrap(), Arc::clone(&seen));
                 forward(server, client, Arc::clone(&seen));
             }

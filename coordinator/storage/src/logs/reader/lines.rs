@@ -56,7 +56,9 @@ impl LogReader {
                     return Ok(());
                 }
                 if runs.count > 0 {
-                    let (run, step, line) = (self.selection.run, &row.step, row.first_line);
+                    let run = self.selection.run;
+                    let step = &row.step;
+                    let line = row.first_line;
                     tracing::error!(%run, %step, line, "a chunk has fewer lines than its rows");
                 }
                 push_lost(at, log, skip, page);
@@ -94,13 +96,15 @@ fn push_lines(
 
 /// Adds a gap for the lines of a row after its first `skip`. Joins it with a gap that ends right before them.
 fn push_lost(row: RowPlace, log: LogName<'_>, skip: u64, page: &mut Page) {
-    let (mut first, mut count) = (row.first_line + skip, row.lines - skip);
+    let mut first = row.first_line + skip;
+    let mut count = row.lines - skip;
     if let Some((_, LogEvent::Gap { step, attempt, gap: Missing::Lines { first: from, count: before }, .. })) =
         page.last()
         && (step, *attempt) == log
         && from + before == first
     {
-        (first, count) = (*from, before + count);
+        first = *from;
+        count = before + count;
         page.pop();
     }
     let position = Position { change: row.change, lines: row.lines };

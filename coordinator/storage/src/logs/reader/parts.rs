@@ -80,7 +80,8 @@ impl LogReader {
     /// Adds what a row holds after its first `skip` lines.
     async fn push_part(&mut self, row: StoredRow, skip: u64, page: &mut Page) -> Result<(), ChunkError> {
         let log = (&row.step, row.attempt);
-        let (first, lines) = (row.first_line + skip, row.lines.saturating_sub(skip));
+        let first = row.first_line + skip;
+        let lines = row.lines.saturating_sub(skip);
         let position = Position { change: row.change, lines: row.lines.max(1) };
         let part = match row.content {
             StoredContent::LeftOut => {

@@ -105,7 +105,8 @@ impl SqlStore {
         for log in logs {
             // Saves the queries for the logs of steps that wait in a queue, perhaps ten thousand.
             if log.2 == 0 {
-                let (stored, open_before) = (log.1, log.1);
+                let stored = log.1;
+                let open_before = log.1;
                 open.push(OpenLog { claim: log.0, stored, lines: 0, open_from: 1, open_before, open_bytes: 0 });
                 continue;
             }
@@ -125,7 +126,8 @@ impl SqlStore {
         .await?;
         let open_from = chunk.map_or(1, |(first, lines)| count(first + lines));
         let rows = self.open_rows(&claim, open_from, u64::MAX).await?;
-        let (mut open_before, mut open_bytes) = (stored, 0);
+        let mut open_before = stored;
+        let mut open_bytes = 0;
         for data in &rows {
             for run in unpack(data)? {
                 let start = open_before.of_mut(run.stream);

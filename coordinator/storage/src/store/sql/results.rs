@@ -57,7 +57,8 @@ fn select(query: &mut QueryBuilder<Db>, columns: &'static str, run: RunId, wante
         }
         Rows::ByKey(prefix) => {
             // SQLite starts at one bound only, so a cursor replaces the bound on its side.
-            let (after, end) = (wanted.after.map(|after| after.key.as_str()), format!("{prefix}{}", char::MAX));
+            let after = wanted.after.map(|after| after.key.as_str());
+            let end = format!("{prefix}{}", char::MAX);
             if wanted.descending || after.is_none_or(|after| after < prefix) {
                 query.push(" AND key >= ").push_bind(prefix.to_owned());
             }
