@@ -41,7 +41,7 @@ crates() { cargo tree --locked --prefix none --format '{p} {f}' "$@" | sed 's/ (
 one_build() {
     local all package other
     all=$(crates --workspace --exclude longshore-sim)
-    for package in '' longshore{,-protocol,-supervisor,-engine,-worker-docker,-worker,-pipeline,-core,-coordinator,-fake-engine,-tests}; do
+    for package in '' longshore{,-protocol,-supervisor,-engine,-worker-docker,-worker,-pipeline,-core,-coordinator{,-wire,-service,-sandboxes},-fake-engine,-tests}; do
         if [ "$package" ]; then other=$(crates --package "$package"); else other=$(crates --edges no-dev); fi
         other=$(comm -23 <(echo "$other") <(echo "$all"))
         if [ "$other" ]; then
@@ -51,6 +51,26 @@ one_build() {
         fi
     done
     echo 'features: the same for the binary and the tests of each crate'
+}
+
+# Checks that the coordinator's front ends stay siblings, and that HTTP stays out of the layers below them.
+layers() {
+    local crate forbidden below
+    while read -r crate forbidden; do
+        below=$(crates --edges normal --package "longshore-coordinator-$crate")
+        if grep -E "^(longshore-coordinator-)?($forbidden) " <<<"$below"; then
+            echo "coordinator/$crate must not depend on that (docs/internals/architecture.md)"
+            return 1
+        fi
+    done <<END
+api web|ci|sandboxes
+web api|ci|sandboxes
+e2b api|web|ci
+ci axum|sandboxes
+sandboxes axum|ci
+client axum|storage
+END
+    echo 'layers: no front end imports another'
 }
 
 # Checks that `make test-sim` can still break the rules on purpose. Without fuzz: a hunk whose surroundings have changed
@@ -92,5 +112,6 @@ cargo deny --color never check --hide-inclusion-graph bans licenses sources
 simulated_sources
 no_simulation
 one_build
+layers
 breaches_apply
 advisories
