@@ -13,15 +13,18 @@ use crate::problem::Problem;
 use crate::rules::evidence::passed_steps;
 use crate::watcher::Watcher;
 
-/// Runs that one search reads. Repeats of older commits may stand before the newest event's run.
+/// The number of runs that one search reads. Repeated runs of older commits may be listed before the run of the newest
+/// event.
 const LISTED: u32 = 10;
 
-/// Runs that one search keeps. Each costs a diff, and one too few only makes a step run that could have been skipped.
+/// The number of runs that one search keeps. Each run costs a diff. Keeping too few is safe: at worst, a step runs that
+/// could have been skipped.
 const KEPT: usize = 2;
 
 impl Watcher<'_> {
-    /// The last runs of the trigger's own ref; then those of the commit at which it left its base, those of the base, and
-    /// for a file that runs on no branch those of other pull requests. A stranger's run proves nothing to others.
+    /// Collects the latest runs of, in this order: the trigger's own ref, its merge base, its base branch, and other
+    /// pull requests (for a file that runs on no branch). The run of an untrusted pull request never counts for other
+    /// refs.
     pub(crate) async fn baselines(&self, trigger: &Trigger, file: &str) -> Result<Vec<Baseline>, Problem> {
         let mut runs = self.runs_of_ref(trigger, file).await?;
         let base = trigger.pull.as_ref().map_or(&self.overview.default_branch, |pull| &pull.base);
@@ -44,8 +47,9 @@ impl Watcher<'_> {
         Ok(baselines)
     }
 
-    /// Whether the file's last run on the trigger's branch, or else on the default branch, leaves the files under
-    /// `paths` in doubt: it has not passed, or they have changed since. A file that has never run raises no doubt.
+    /// Whether a pipeline file must run although the push changed nothing under `paths`. It must if its last run did
+    /// not pass, or if files under `paths` have changed since that run. The last run is taken from the trigger's
+    /// branch, or else from the default branch. Returns `false` if the file has never run.
     pub(crate) async fn is_in_doubt(&self, trigger: &Trigger, file: &str, paths: &Patterns) -> Result<bool, Problem> {
         let mut runs = self.runs_of_ref(trigger, file).await?;
         if runs.is_empty() {
@@ -67,7 +71,7 @@ impl Watcher<'_> {
         self.last_runs(file, None, &labels).await
     }
 
-    /// The newest event's run comes first.
+    /// Returns the latest runs of a pipeline file that have these labels, newest event first.
     async fn last_runs(
         &self,
         file: &str,

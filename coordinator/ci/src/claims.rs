@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use longshore_core::journal::Millis;
-use longshore_documents::repositories::{Status, Tip, range};
+use longshore_documents::repositories::{Status, TipKey, Tips};
 use longshore_protocol::process::wall_ms;
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use longshore_storage::store::runs::RunFilter;
 use longshore_wire::repositories::labels::{self, COMMIT, REPOSITORY};
 
@@ -16,52 +16,48 @@ use crate::rules::claims::Claims;
 /// How long a commit's claims are kept after its last status.
 const KEEP_MS: Millis = 90 * 24 * 60 * 60 * 1000;
 
-/// Runs of one commit that are read if it has no claims.
+/// The maximum number of runs that are read to reconstruct the claims to a commit's statuses.
 const RUNS_MAX: u32 = 100;
 
 impl Reporter<'_> {
-    /// What the commit is to show after this status. Save `changes` once the forge has that.
+    /// Combines a status with those of other refs at the same commit, and returns the status to show. Save `changes`
+    /// once the Git host has accepted the result.
     pub(crate) async fn combine(&self, status: &Status, changes: &mut DocumentChanges) -> Result<Status, Problem> {
-        // An earlier release has queued it.
+        // A status that was queued before storage format 12 has no origin.
         if status.origin.reference.is_empty() {
             return Ok(status.clone());
         }
-        let context = blake3::hash(status.context.as_bytes()).to_hex();
-        let id = self.prefix_of_claims(&status.commit) + &context[..32];
-        let mut claims = match self.service.store.read(Kind::StatusClaims, &id).await? {
+        let key = ClaimsKey { repository: &self.repository.id, commit: &status.commit, context: &status.context };
+        let mut claims = match self.service.store.get::<StatusClaims>(key).await? {
             Some(claims) => claims,
             None => self.claims_of_earlier_release(&status.commit).await?.remove(&status.context).unwrap_or_default(),
         };
         let others = claims.references().filter(|reference| *reference != status.origin.reference);
         for reference in others.map(str::to_owned).collect::<Vec<_>>() {
-            let tip: Option<Tip> =
-                self.service.store.read(Kind::Tip, &Tip::id(&self.repository.id, &reference)).await?;
+            let tip =
+                self.service.store.get::<Tips>(TipKey { repository: &self.repository.id, name: &reference }).await?;
             if tip.is_none_or(|tip| tip.missing) {
                 claims.abandon(&reference);
             }
         }
         let shown = claims.add(status.clone());
-        changes.insert((Kind::StatusClaims, id), Some(Document::of(&claims, Some(wall_ms() + KEEP_MS))));
+        changes.extend(StatusClaims::put(key, &claims, Some(wall_ms() + KEEP_MS)));
         Ok(shown)
     }
 
-    /// For the status of a file: the statuses that its steps [inherit](Claims::inherit).
+    /// If `status` is for a whole pipeline file, returns the statuses that its steps [inherit](Claims::inherit).
     pub(crate) async fn inherited_by_steps(&self, status: &Status) -> Result<Vec<Status>, Problem> {
         if status.step.is_some() {
             return Ok(Vec::new());
         }
-        let prefix = self.prefix_of_claims(&status.commit);
-        let stored: Vec<Claims> = self.service.store.read_all(range(Kind::StatusClaims, &prefix, u32::MAX)).await?;
+        let prefix = StatusClaims::prefix(&self.repository.id, &status.commit);
+        let stored = self.service.store.list::<StatusClaims>(&prefix).await?;
         let mut all = self.claims_of_earlier_release(&status.commit).await?;
         all.extend(stored.into_iter().filter_map(|claims| Some((claims.context()?.to_owned(), claims))));
         Ok(all.values().filter_map(|claims| claims.inherit(status)).collect())
     }
 
-    fn prefix_of_claims(&self, commit: &str) -> String {
-        format!("{}{commit}/", self.repository.prefix())
-    }
-
-    /// Runs from before format 12 have stored no claims. Returns theirs, by the names of the statuses.
+    /// Reconstructs the claims of runs from before storage format 12, which stored none. The keys are status names.
     async fn claims_of_earlier_release(&self, commit: &str) -> Result<BTreeMap<String, Claims>, Problem> {
         let filter = RunFilter::labelled([(COMMIT, commit), (REPOSITORY, self.repository.label())]);
         let runs = self.service.store.list_runs(&filter, RUNS_MAX).await?;
@@ -79,5 +75,32 @@ impl Reporter<'_> {
             }
         }
         Ok(all)
+    }
+}
+
+/// Identifies one status of one commit.
+#[derive(Clone, Copy)]
+struct ClaimsKey<'a> {
+    repository: &'a str,
+    commit: &'a str,
+    context: &'a str,
+}
+
+/// The claims to each status of each commit.
+struct StatusClaims;
+
+impl Collection for StatusClaims {
+    const KIND: Kind = Kind::StatusClaims;
+    type Value = Claims;
+    type Key<'a> = ClaimsKey<'a>;
+
+    fn id(key: ClaimsKey<'_>) -> String {
+        Self::prefix(key.repository, key.commit) + &blake3::hash(key.context.as_bytes()).to_hex()[..32]
+    }
+}
+
+impl StatusClaims {
+    fn prefix(repository: &str, commit: &str) -> String {
+        format!("{repository}/{commit}/")
     }
 }

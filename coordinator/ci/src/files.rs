@@ -6,19 +6,19 @@ use longshore_wire::repositories::PIPELINES_DIR;
 
 use crate::upstream::{Upstream, UpstreamError};
 
-/// Each may be a run and a status for every push.
+/// The number of pipeline files is limited because each can cause a run and a status on every push.
 const FILES_MAX: usize = 50;
 
 pub(crate) struct File {
-    /// In its directory.
+    /// The file's name within the pipelines directory.
     pub(crate) name: String,
     pub(crate) text: String,
-    /// `None` without `on`. The error is for its author, a line for each.
+    /// The parsed `on` section, or `None` if the file has none. The error has one line per problem, for the author.
     pub(crate) triggers: Result<Option<Triggers>, String>,
 }
 
 impl File {
-    /// From the repository's root.
+    /// The file's path relative to the repository's root.
     pub(crate) fn path(&self) -> String {
         format!("{PIPELINES_DIR}/{}", self.name)
     }
@@ -28,14 +28,15 @@ impl File {
         self.triggers.as_ref().ok()?.as_ref()?.untouched_paths(event)
     }
 
-    /// By name. The first one beyond the limit stands for the rest.
+    /// Reads a commit's pipeline files, sorted by name. If there are too many, the first file beyond the limit gets an
+    /// error and the rest are ignored.
     pub(crate) async fn all(upstream: &dyn Upstream, commit: &str) -> Result<Vec<Self>, UpstreamError> {
         let mut files: Vec<Self> = Vec::new();
         let listed = upstream.files_in(commit, PIPELINES_DIR).await?.into_iter();
         for (name, id) in listed.filter(|(name, _)| stem(name).is_some()).take(FILES_MAX + 1) {
             let text = match id {
                 _ if files.len() == FILES_MAX => Err(format!("a commit has at most {FILES_MAX} pipeline files")),
-                // One would hide the other's status.
+                // Both files would report under the same status name, and overwrite each other's result.
                 _ if files.iter().any(|other| stem(&other.name) == stem(&name)) => {
                     Err("another file has this name with another ending".to_owned())
                 }
@@ -59,7 +60,7 @@ impl File {
     }
 }
 
-/// `None` for a README, a script and their like.
+/// The name of a pipeline file without its extension. `None` for other files, such as a README or a script.
 fn stem(name: &str) -> Option<&str> {
     let (stem, ending) = name.rsplit_once('.')?;
     ["yaml", "yml", "json"].iter().any(|known| ending.eq_ignore_ascii_case(known)).then_some(stem)

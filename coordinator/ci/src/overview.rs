@@ -1,12 +1,13 @@
-//! Keeps what the default branch has, and fires its schedules. A schedule's next time is saved with its trigger, so it
-//! fires once. All times that have passed while nobody led make one trigger.
+//! Maintains the overview of the default branch's pipeline files, and fires their schedules. A schedule's next time is
+//! saved together with its trigger, so it fires exactly once. All times that were missed while there was no leader
+//! result in a single trigger.
 
 use longshore_core::journal::Millis;
-use longshore_documents::repositories::save_overview;
+use longshore_documents::repositories::Overviews;
 use longshore_pipeline::{EventName, Schedule};
 use longshore_protocol::process::wall_ms;
 use longshore_repositories::forges::ForgeError;
-use longshore_storage::store::documents::DocumentChanges;
+use longshore_storage::store::documents::{Collection as _, DocumentChanges};
 use longshore_wire::repositories::trigger::Trigger;
 use longshore_wire::repositories::{Overview, PipelineInfo, Timer};
 
@@ -25,7 +26,7 @@ impl Watcher<'_> {
         let Some(commit) = self.tips.get(&branch).filter(|tip| !tip.missing).map(|tip| tip.object.clone()) else {
             return self.set_overview(Overview { commit: None, pipelines: Vec::new(), ..overview }, changes).await;
         };
-        // The next fetch brings it, or the branch's next commit.
+        // If the mirror lacks the commit, the next fetch brings either that commit or a newer one.
         if overview.commit.as_ref() != Some(&commit) && self.upstream.commit(&commit).await?.is_some() {
             let files = File::all(self.upstream, &commit).await?;
             overview.pipelines = files.into_iter().map(|file| self.info(file, now)).collect();
@@ -47,7 +48,7 @@ impl Watcher<'_> {
     /// Updates the default branch and the visibility.
     pub(crate) async fn ask_about(&mut self) -> Result<(), Problem> {
         let mut overview = self.overview.clone();
-        // Strangers must lose sight of a public repository's runs as soon as it becomes private.
+        // Anonymous visitors must lose access to a public repository's runs as soon as it becomes private.
         let asked = self.upstream.describe(self.repository.public).await;
         match &asked {
             Ok(described) => {
@@ -67,21 +68,21 @@ impl Watcher<'_> {
         self.overview.pipelines.iter().flat_map(|info| &info.timers).filter_map(|timer| timer.due_at_ms).min()
     }
 
-    /// Saves it with these changes, if it differs.
+    /// Saves the overview together with `changes`. Saves nothing if the overview is unchanged.
     pub(crate) async fn set_overview(
         &mut self,
         overview: Overview,
         mut changes: DocumentChanges,
     ) -> Result<(), Problem> {
         if overview != self.overview {
-            save_overview(&overview, &self.repository.id, &mut changes);
+            changes.extend(Overviews::put(&self.repository.id, &overview, None));
             self.service.save(changes).await?;
             self.overview = overview;
         }
         Ok(())
     }
 
-    /// A schedule that was there before keeps its time.
+    /// Describes a pipeline file for the overview. An unchanged schedule keeps its next due time.
     fn info(&self, File { name, triggers, .. }: File, now: Millis) -> PipelineInfo {
         let before = self.overview.pipelines.iter().find(|info| info.file == name);
         let timer = |schedule: Schedule| {

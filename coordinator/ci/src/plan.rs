@@ -1,10 +1,11 @@
-//! Plans the files of a trigger in a checkout of its commit, and submits them. What a run may do follows from its trigger,
-//! never from its file.
+//! Plans a trigger's pipeline files in a checkout of its commit, and submits their runs. A run's permissions come from
+//! its trigger, never from its pipeline file.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use longshore_documents::repositories::scope::{check_unscoped, scope_caches, scoped};
+use longshore_documents::repositories::{SecretKey, SecretRules};
 use longshore_inputs::sources::{Archive, Uploaded};
 use longshore_pipeline::{Event, Git, Pipeline, Submission, Triggers, parse_for};
 use longshore_protocol::BlobHash;
@@ -13,8 +14,7 @@ use longshore_repositories::git::{CheckedOut, GitError};
 use longshore_service::ServiceError;
 use longshore_service::caller::Caller;
 use longshore_service::submit::Ticket;
-use longshore_storage::store::documents::Kind;
-use longshore_wire::repositories::secret_rule::SecretRule;
+use longshore_service::submit::file::PlannedFile;
 use longshore_wire::repositories::trigger::Trigger;
 
 use crate::files::File;
@@ -22,10 +22,10 @@ use crate::problem::Problem;
 use crate::rules::event::FileResult;
 use crate::watcher::Watcher;
 
-/// Each is a request to the forge, twice.
+/// The number of step statuses is limited because each is sent to the Git host twice.
 const STEP_STATUSES_MAX: usize = 100;
 
-/// The checkout that an event's last file has used. The next file uses it too if it wants the same.
+/// The checkout for an event's previous pipeline file. The next file reuses it if its `checkout` settings are equal.
 struct Checkout {
     submodules: bool,
     history: bool,
@@ -33,7 +33,8 @@ struct Checkout {
 }
 
 impl Watcher<'_> {
-    /// What has come of each file. After an error, a repeat submits only those that have no run yet.
+    /// Submits the pipeline files, and returns the result for each. A retry after an error submits only the files that
+    /// have no run yet.
     pub(crate) async fn submit_all(
         &self,
         trigger: &Trigger,
@@ -51,7 +52,7 @@ impl Watcher<'_> {
                     FileResult::Submitted { warnings: Vec::new() }
                 }
                 Ok(Some(on)) => {
-                    let submitted = self.submit(ticket, (trigger, event), (&file, on), &mut checkout).await;
+                    let submitted = self.submit(ticket, trigger, event, &file, on, &mut checkout).await;
                     submitted.or_else(|problem| for_author(problem, &file))?
                 }
                 Ok(None) => continue,
@@ -65,8 +66,10 @@ impl Watcher<'_> {
     async fn submit(
         &self,
         ticket: Ticket,
-        (trigger, event): (&Trigger, &Event),
-        (file, on): (&File, &Triggers),
+        trigger: &Trigger,
+        event: &Event,
+        file: &File,
+        on: &Triggers,
         checkout: &mut Option<Checkout>,
     ) -> Result<FileResult, Problem> {
         let archive = self.archive(trigger, on, checkout).await?;
@@ -94,7 +97,8 @@ impl Watcher<'_> {
                 Ok(planned)
             })
             .await?;
-        // A push that the file's `paths` exclude is here because its last run did not pass.
+        // Only a pull request can skip the whole file here. A push that the file's `paths` exclude gets this far only
+        // if the file's last run left its result in doubt.
         let excluded_by = on.untouched_paths(event).filter(|_| trigger.pull.is_some()).cloned();
         let changed = event.changed.clone().filter(|_| excluded_by.is_some() || !planned.paths.is_empty());
         let baselines = if changed.is_some() { self.baselines(trigger, &file.name).await? } else { Vec::new() };
@@ -118,7 +122,8 @@ impl Watcher<'_> {
         planned.pipeline.labels = trigger.labels(self.repository, &file.name, step_statuses);
         self.keep_apart(&mut planned.pipeline, trigger).await?;
         let hash = BlobHash::of(ticket.run.0.as_bytes()).to_string();
-        self.service.submit_planned(ticket, (planned.pipeline, sources), (&file.path(), &file.text), hash).await?;
+        let planned_file = PlannedFile { pipeline: planned.pipeline, sources, name: &file.path(), text: &file.text };
+        self.service.submit_planned(ticket, planned_file, hash).await?;
         Ok(FileResult::Submitted { warnings: planned.warnings })
     }
 
@@ -143,7 +148,8 @@ impl Watcher<'_> {
         Ok(archive.map_err(GitError::from)?.refusing(unfetched.clone()))
     }
 
-    /// Two repositories with the same file do not cancel each other's runs, and a fork holds up only itself.
+    /// Scopes concurrency groups and caches. Two repositories with the same file then cannot cancel each other's runs,
+    /// and a pull request from a fork can delay only its own runs.
     async fn keep_apart(&self, pipeline: &mut Pipeline, trigger: &Trigger) -> Result<(), ServiceError> {
         check_unscoped(pipeline).map_err(ServiceError::InvalidPipeline)?;
         let repository = &self.repository.id;
@@ -165,8 +171,8 @@ impl Watcher<'_> {
     async fn gets_limited_secret(&self, pipeline: &Pipeline) -> Result<bool, ServiceError> {
         let secrets = pipeline.steps.iter().flat_map(|step| &step.spec.features.secrets);
         for name in secrets.map(|secret| &secret.name).collect::<BTreeSet<_>>() {
-            let id = SecretRule::id(&self.repository.tenant, name);
-            let rule: Option<SecretRule> = self.service.store.read(Kind::SecretRule, &id).await?;
+            let key = SecretKey { tenant: &self.repository.tenant, name };
+            let rule = self.service.store.get::<SecretRules>(key).await?;
             if rule.is_some_and(|rule| rule.allows(&pipeline.labels)) {
                 return Ok(true);
             }
@@ -175,7 +181,7 @@ impl Watcher<'_> {
     }
 }
 
-/// The result of a failure that the commit has caused. Any other is tried again.
+/// Turns a failure that the commit caused into a result for its author. Other failures stay errors, and are retried.
 fn for_author(problem: Problem, file: &File) -> Result<FileResult, Problem> {
     match problem {
         Problem::Own(ServiceError::InvalidFile(lines)) => Ok(FileResult::Broken(lines)),

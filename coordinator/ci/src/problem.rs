@@ -1,4 +1,4 @@
-//! What holds a repository up, and when it is tried again.
+//! The failures that delay a repository's work, and when that work is retried.
 
 use std::time::Duration;
 
@@ -13,14 +13,15 @@ use tokio::time::Instant;
 
 use crate::upstream::UpstreamError;
 
-/// The first wait. It doubles each time, up to the second: a forge that is back has its statuses within that.
+/// The backoff starts at `WAIT_FIRST` and doubles up to `WAIT_MAX`. So a Git host gets its statuses within `WAIT_MAX`
+/// after it recovers.
 const WAIT_FIRST: Duration = Duration::from_millis(500);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Each try downloads as much as the limit allows.
+/// An oversized repository is retried rarely, because each attempt downloads up to the size limit.
 const WAIT_TOO_LARGE: Duration = Duration::from_hours(1);
 
-/// Something that may be over later.
+/// A failure that may be temporary.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Problem {
     #[error(transparent)]
@@ -46,13 +47,13 @@ impl From<StoreError> for Problem {
     }
 }
 
-/// One kind of work: its note while it fails, and its next try.
+/// Tracks the backoff for one kind of work, and keeps a note for the operator while that work is failing.
 pub(crate) struct Retries {
     topic: Topic,
-    /// What the store has; `None` until we know.
+    /// The message of the stored note, which is empty if there is no note. `None` if the stored state is unknown.
     noted: Option<String>,
     wait: Duration,
-    /// `None` unless it has failed.
+    /// When to retry. `None` unless the last attempt failed.
     pub(crate) next: Option<Instant>,
 }
 
@@ -61,12 +62,12 @@ impl Retries {
         Self { topic, noted: None, wait: WAIT_FIRST, next: None }
     }
 
-    /// Whether news are no reason to try earlier.
+    /// Whether the next retry is more than `WAIT_MAX` away. New events do not shorten such a long backoff.
     pub(crate) fn must_wait_long(&self) -> bool {
         self.next.is_some_and(|next| Instant::now() + WAIT_MAX < next)
     }
 
-    /// Takes the result of a try.
+    /// Records the result of an attempt: schedules the retry, and sets or deletes the note.
     pub(crate) async fn after(&mut self, tried: Result<(), Problem>, service: &Service, repository: &Repository) {
         let wait = match &tried {
             Ok(()) => None,

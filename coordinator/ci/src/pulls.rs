@@ -1,10 +1,10 @@
-//! Makes a trigger of a pull request that has a new commit or another base.
+//! Creates a trigger for each pull request that has a new commit or a new base branch.
 
-use longshore_documents::repositories::{Tip, range};
+use longshore_documents::repositories::{Tip, WaitingTriggers};
 use longshore_pipeline::{EventName, label_value};
 use longshore_repositories::forges::PullRequest;
 use longshore_repositories::git::{Commit, GitError, is_object_id};
-use longshore_storage::store::documents::{DocumentChanges, Kind};
+use longshore_storage::store::documents::DocumentChanges;
 use longshore_wire::repositories::trigger::{Pull, Trigger};
 
 use crate::problem::Problem;
@@ -13,7 +13,7 @@ use crate::rules::pulls::{Facts, is_current, judge};
 use crate::watcher::Watcher;
 
 impl Watcher<'_> {
-    /// `changes` are saved with what follows.
+    /// Catches up with the current state of one pull request, and saves `changes` in the same transaction.
     pub(crate) async fn follow_pull(&mut self, number: u64, changes: DocumentChanges) -> Result<(), Problem> {
         match self.upstream.pull(number).await?.filter(PullRequest::is_open) {
             Some(pull) => self.follow_open(&pull, changes).await,
@@ -23,9 +23,10 @@ impl Watcher<'_> {
 
     pub(crate) async fn compare_pulls(&mut self) -> Result<(), Problem> {
         let open = self.upstream.open_pulls().await?;
-        // A list of several pages can miss one, so the forge is asked for each.
+        // A paginated list can miss a pull request, so each known pull request that is not listed is requested
+        // separately.
         let known = self.tips.keys().filter_map(|name| Tip::pull_of(name));
-        // One that fails holds up no other.
+        // An error with one pull request does not delay the others.
         let mut result = Ok(());
         for number in known.filter(|number| open.iter().all(|pull| pull.number != *number)).collect::<Vec<_>>() {
             result = result.and(self.follow_pull(number, [].into()).await);
@@ -56,9 +57,9 @@ impl Watcher<'_> {
         };
         let trigger = match if is_object_id(commit) { self.find_commit(commit).await } else { Ok(None) } {
             Ok(Some(_)) => Trigger { pull: Some(self.judge(pull).await?), ..trigger },
-            // A stranger's commit must not hold the repository up.
+            // An oversized commit from an untrusted user must not block the repository.
             Err(Problem::Git(GitError::TooLarge(reason))) => trigger.dismissed(reason),
-            // Gitea names a commit before the repository has it. It delivers again when it has.
+            // Gitea can announce a commit before it can be fetched, and sends another delivery once it can.
             Ok(None) => return self.set_tips(Vec::new(), changes).await,
             Err(problem) => return Err(problem),
         };
@@ -68,7 +69,7 @@ impl Watcher<'_> {
     }
 
     async fn judge(&self, pull: &PullRequest) -> Result<Pull, Problem> {
-        // Also for a fork: its base may be a branch that the mirror does not have yet.
+        // Fetch even for a fork, because the mirror may not have the base branch yet.
         let refs = self.fetch().await?;
         let is_on_own_branch = match refs.get(&format!("refs/heads/{}", pull.head.branch)) {
             Some(tip) if pull.is_within_repository() => self.upstream.leads_to(&pull.head.commit, tip).await?,
@@ -86,23 +87,23 @@ impl Watcher<'_> {
         }))
     }
 
-    /// The pull request has moved on, or is closed. What has waited for an approval never runs.
+    /// Withdraws a pull request's events that are waiting for approval, after it was updated or closed. They never run.
     async fn withdraw_waiting(&mut self, name: &str, changes: &mut DocumentChanges) -> Result<(), Problem> {
         let Some(tip) = self.tips.get(name) else { return Ok(()) };
-        let prefix = Trigger::waiting_prefix(&self.repository.id, &tip.object);
-        let waiting: Vec<Trigger> = self.service.store.read_all(range(Kind::WaitingTrigger, &prefix, u32::MAX)).await?;
+        let prefix = WaitingTriggers::prefix(&self.repository.id, &tip.object);
+        let waiting = self.service.store.list::<WaitingTriggers>(&prefix).await?;
         for old in waiting.into_iter().filter(|old| old.reference == name) {
             self.conclude(old, Conclusion::Withdrawn, changes);
         }
         Ok(())
     }
 
-    /// Fetches a commit unless the mirror has it. `None` if the remote has none either.
+    /// Fetches a commit unless the mirror has it. `None` if the remote does not have the commit either.
     pub(crate) async fn find_commit(&self, id: &str) -> Result<Option<Commit>, Problem> {
         if let Some(commit) = self.upstream.commit(id).await? {
             return Ok(Some(commit));
         }
-        // First, so that a refusal of everything is not taken for a missing commit.
+        // Fetch the branches first, so that denied access is not mistaken for a missing commit.
         self.fetch().await?;
         if self.upstream.commit(id).await?.is_none() {
             self.upstream.fetch_commit(id).await?;

@@ -1,4 +1,5 @@
-//! Makes a trigger of a branch or a tag that has moved. Its tip moves in the same transaction, so each move makes one.
+//! Creates a trigger for each branch or tag that has moved. The stored tip is updated in the same transaction, so each
+//! move creates exactly one trigger.
 
 use longshore_documents::repositories::{Tip, note_changes};
 use longshore_pipeline::EventName;
@@ -33,7 +34,8 @@ impl Watcher<'_> {
         }
     }
 
-    /// Moves a tip to where a delivery says; without one, to where the ref is now. `changes` are saved with it.
+    /// Moves a ref's tip to the `delivered` commit, or else to the ref's current position. `changes` are saved in the
+    /// same transaction.
     pub(crate) async fn follow_ref(
         &mut self,
         name: &str,
@@ -86,7 +88,7 @@ fn shown(name: &str) -> String {
     name.replacen("refs/heads/", "the branch ", 1).replacen("refs/tags/", "the tag ", 1)
 }
 
-/// The id of an object, for people.
+/// Abbreviates an object id for messages.
 pub(crate) fn short(id: &str) -> &str {
     id.get(..10).unwrap_or(id)
 }

@@ -1,80 +1,82 @@
-//! The task that sends the statuses of one repository, in the order of its outbox. One leaves that only when the forge
-//! has it, or will never take it.
+//! Sends the commit statuses of one repository, in the order of its outbox. A status stays in the outbox until the Git
+//! host accepts it or rejects it for good.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use longshore_core::view::StepView;
-use longshore_documents::repositories::{DueStatus, State, Status, note_changes, range};
+use longshore_documents::repositories::{CommitState, DueStatus, DueStatuses, Status, note_changes};
+use longshore_driver::queue::{Consumer, NextPass};
 use longshore_protocol::RunId;
 use longshore_repositories::forges::ForgeError;
 use longshore_service::Service;
-use longshore_storage::store::documents::{DocumentChanges, DocumentRange, Kind};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges};
 use longshore_wire::repositories::Repository;
 use longshore_wire::repositories::note::Topic;
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::sleep;
 
 use crate::problem::{Problem, Retries};
 use crate::refs::short;
 use crate::upstream::{Upstream, UpstreamError};
 
-/// Statuses in one read.
+/// The number of statuses that are read from the store at once.
 const AT_ONCE: u32 = 100;
 
-/// When so many commits have failed in one round, it is not their fault.
+/// If the statuses of this many commits fail in one pass, the Git host itself is assumed to be failing.
 const FAILED_COMMITS_MAX: usize = 10;
 
-/// Failed steps whose logs a check quotes. More usually have one cause.
+/// A GitHub check quotes the logs of at most this many failed steps. Further failures usually have the same cause.
 const FAILURES_MAX: usize = 3;
 
-/// How long a check waits for the end of such a log: that usually takes a moment.
+/// How often, and at which interval, the reporter checks whether a failed step's log is complete.
 const LOG_LOOKS: u32 = 50;
 const LOG_INTERVAL: Duration = Duration::from_millis(100);
 
-/// More than a check has room for.
+/// No further summaries are read beyond this size, which is more than a GitHub check can show.
 const SUMMARIES_BYTES_MAX: usize = 64 * 1024;
 
-/// An idle outbox is looked at this often.
+/// An idle outbox is still checked this often.
 const LOOK_AGAIN: Duration = Duration::from_mins(5);
 
 pub(crate) struct Reporter<'a> {
     pub(crate) service: &'a Service,
     pub(crate) repository: &'a Repository,
     pub(crate) upstream: &'a dyn Upstream,
+    retries: Retries,
 }
 
-impl Reporter<'_> {
-    pub(crate) async fn run(self) {
-        let Some(live) = &self.service.live else { return };
-        let mut queued = live.feed.subscribe_documents(Kind::DueStatus, &self.repository.id);
-        let mut retries = Retries::new(Topic::Statuses);
-        loop {
-            queued.mark_unchanged();
-            retries.after(self.send_all().await, self.service, self.repository).await;
-            match retries.next {
-                Some(next) => sleep_until(next).await,
-                None => drop(timeout(LOOK_AGAIN, queued.changed()).await),
-            }
-        }
+impl Consumer for Reporter<'_> {
+    fn pass(&mut self) -> BoxFuture<'_, NextPass> {
+        Box::pin(async {
+            let sent = self.send_all().await;
+            self.retries.after(sent, self.service, self.repository).await;
+            self.retries.next.map_or_else(|| NextPass::within(LOOK_AGAIN), NextPass::NotBefore)
+        })
+    }
+}
+
+impl<'a> Reporter<'a> {
+    pub(crate) fn new(service: &'a Service, repository: &'a Repository, upstream: &'a dyn Upstream) -> Self {
+        Self { service, repository, upstream, retries: Retries::new(Topic::Statuses) }
     }
 
-    /// A status on which the forge fails holds up only those of its commit.
+    /// Sends the whole outbox. If the Git host fails on one status, only the statuses of that commit are delayed.
     async fn send_all(&self) -> Result<(), Problem> {
         let prefix = self.repository.prefix();
         let mut after = String::new();
         let mut failed = BTreeSet::new();
         let mut result = Ok(());
         loop {
-            let next = DocumentRange { after: &after, ..range(Kind::DueStatus, &prefix, AT_ONCE) };
-            let due: Vec<DueStatus> = self.service.store.read_all(next).await?;
+            let due = self.service.store.page::<DueStatuses>(&prefix, &after, AT_ONCE).await?;
             let Some(last) = due.last() else { return result };
             let end = last.id[prefix.len()..].to_owned();
             for DueStatus { id, status } in due {
                 if failed.contains(&status.commit) {
                     continue;
                 }
-                match self.send(id, &status).await {
+                match self.send(&id, &status).await {
                     Ok(()) => {}
                     Err(Problem::Forge(error @ ForgeError::Failed(_))) if failed.len() < FAILED_COMMITS_MAX => {
                         failed.insert(status.commit);
@@ -83,19 +85,20 @@ impl Reporter<'_> {
                     Err(problem) => return Err(problem),
                 }
             }
-            // From the start, if all have left: an event's status may have come since, and must go before its run's.
+            // If everything was sent, read from the start again. An event's status may have been queued meanwhile, and
+            // must be sent before the status of its run.
             after = if failed.is_empty() { String::new() } else { end };
         }
     }
 
-    async fn send(&self, id: String, status: &Status) -> Result<(), Problem> {
+    async fn send(&self, id: &str, status: &Status) -> Result<(), Problem> {
         for inherited in self.inherited_by_steps(status).await? {
             self.report(&inherited, DocumentChanges::new()).await?;
         }
-        self.report(status, DocumentChanges::from([((Kind::DueStatus, id), None)])).await
+        self.report(status, DueStatuses::delete(id)).await
     }
 
-    /// Tells the forge of a status, and then saves `changes`.
+    /// Sends a status to the Git host, and then saves `changes`.
     async fn report(&self, status: &Status, mut changes: DocumentChanges) -> Result<(), Problem> {
         let status = &self.combine(status, &mut changes).await?;
         let repository = &self.repository.id;
@@ -106,7 +109,7 @@ impl Reporter<'_> {
                 let message = format!("the forge no longer has commit {commit}, which gets no status");
                 changes.extend(note_changes(Topic::Gone, repository, Some(&message)));
             }
-            // As GitHub does after 1,000 of one name on one commit.
+            // For example, GitHub rejects more than 1,000 statuses with the same name on one commit.
             Err(UpstreamError::Forge(error @ ForgeError::Rejected(_))) => {
                 let message = format!("commit {commit} did not get its status `{}`: {error}", status.context);
                 changes.extend(note_changes(Topic::Refused, repository, Some(&message)));
@@ -116,10 +119,10 @@ impl Reporter<'_> {
         Ok(self.service.save(changes).await?)
     }
 
-    /// Why the steps of a status have failed, then what they have written, as Markdown.
+    /// Returns the Markdown for a status: log excerpts of the failed steps, then the summaries that steps wrote.
     async fn summaries(&self, status: &Status) -> String {
         let mut text = String::new();
-        let run = status.run.filter(|_| self.upstream.shows_summaries() && status.state != State::Running);
+        let run = status.run.filter(|_| self.upstream.shows_summaries() && status.state != CommitState::Running);
         let Some(run) = run else { return text };
         let steps = self.service.store.run(run).await.ok().flatten().map(|state| state.view.steps).unwrap_or_default();
         let steps = steps.iter().filter(|step| status.step.as_ref().is_none_or(|only| *only == step.step));
@@ -131,7 +134,7 @@ impl Reporter<'_> {
                 .unwrap_or_default()
                 .lines;
             let _ = writeln!(text, "### `{}` failed\n", step.step.as_str().replace('`', "'"));
-            // No text can end an indented block.
+            // The log goes into an indented code block, because its text could close a fenced block.
             text.extend(lines.iter().flat_map(|line| ["    ", &line.text, "\n"]).chain(["\n"]));
         }
         for step in steps {
@@ -144,7 +147,8 @@ impl Reporter<'_> {
         text
     }
 
-    /// A step settles before its last output has arrived (P14), and nothing announces that here.
+    /// Polls briefly until the step's log is complete. A step can settle before its last output has arrived (P14), and
+    /// the reporter is not notified of that output.
     async fn with_whole_log(&self, run: RunId, mut step: StepView) -> StepView {
         for _ in 0..LOG_LOOKS {
             if step.attempts.last().is_none_or(|attempt| attempt.log_closed) {

@@ -1,12 +1,12 @@
-//! Takes triggers from their queue, and starts a run for each file that wants one.
+//! Takes triggers from their queue, and starts a run for each pipeline file whose `on` matches.
 
 use std::collections::BTreeSet;
 
-use longshore_documents::repositories::{note_changes, range, save_trigger};
+use longshore_documents::repositories::{DueTriggers, EventOrders, note_changes, save_trigger};
 use longshore_pipeline::label_value;
 use longshore_protocol::process::{blocking, wall_ms};
 use longshore_repositories::git::{Commit, GitError};
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges};
 use longshore_wire::repositories::ForgeKind;
 use longshore_wire::repositories::note::Topic;
 use longshore_wire::repositories::trigger::Trigger;
@@ -23,11 +23,12 @@ impl Watcher<'_> {
         save_trigger(&Trigger { order: self.next_order(changes), ..trigger }, &self.repository.id, changes);
     }
 
-    /// A trigger that cannot start yet holds up only those of its ref.
+    /// Starts the queued triggers. A trigger that cannot start yet delays only later triggers of the same ref.
     pub(crate) async fn start_queued(&mut self) -> Result<(), Problem> {
         let prefix = self.repository.prefix();
-        let mut queued: Vec<Trigger> = self.service.store.read_all(range(Kind::DueTrigger, &prefix, u32::MAX)).await?;
-        // Their ids follow the clocks of the leaders. In that order an older commit's run could cancel a newer one's.
+        let mut queued = self.service.store.list::<DueTriggers>(&prefix).await?;
+        // The store sorts by id, and ids depend on the clocks of different leaders. In that order, the run of an older
+        // commit could cancel the run of a newer commit.
         queued.sort_by_key(|trigger| trigger.order);
         let mut held_up = BTreeSet::new();
         let mut result = Ok(());
@@ -45,7 +46,7 @@ impl Watcher<'_> {
 
     async fn start(&mut self, mut trigger: Trigger) -> Result<(), Problem> {
         let mut changes = DocumentChanges::new();
-        // A person or an earlier release has queued it.
+        // A trigger has no order yet if it was started manually, or queued before storage format 12.
         if trigger.order == 0 {
             trigger.order = self.next_order(&mut changes);
         }
@@ -79,7 +80,8 @@ impl Watcher<'_> {
             _ => None,
         };
         let event = event::describe(&self.repository.name, trigger, changed);
-        // Thousands of paths may meet thousands of patterns, here and in `decide`.
+        // This call and `decide` run on a blocking thread: they may match thousands of paths against thousands of
+        // patterns.
         let (excluded, files, event) = blocking(move || (event::excluded_by_paths(&files, &event), files, event)).await;
         let mut in_doubt = BTreeSet::new();
         for (file, paths) in excluded {
@@ -96,7 +98,8 @@ impl Watcher<'_> {
         })
     }
 
-    /// Finds the commit of what a person has typed, and saves it: a repeat must have the same.
+    /// Resolves the branch or tag of a manual trigger, and returns whether it exists. The commit is saved, so that a
+    /// retry uses the same commit.
     async fn resolve(&self, trigger: &mut Trigger) -> Result<bool, Problem> {
         let refs = self.fetch().await?;
         let names = ["", "refs/heads/", "refs/tags/"].map(|prefix| format!("{prefix}{}", trigger.reference));
@@ -104,7 +107,7 @@ impl Watcher<'_> {
         let mut changes = DocumentChanges::new();
         trigger.reference = name.clone();
         trigger.commit = object.clone();
-        save_trigger(&trigger, &self.repository.id, &mut changes);
+        save_trigger(trigger, &self.repository.id, &mut changes);
         Ok(self.service.save(changes).await.map(|()| true)?)
     }
 
@@ -116,16 +119,18 @@ impl Watcher<'_> {
         for (n, status) in statuses.into_iter().enumerate().filter(|_| self.repository.forge != ForgeKind::Git) {
             changes.extend(status.queue_for_event(id, order, n, wall_ms()));
         }
-        // Nothing would take it off the list of approvals if its pull request has moved on already.
+        // If the pull request already has a newer commit, do not offer this trigger for approval, because nothing would
+        // ever withdraw it.
         trigger.refused &= self.tips.get(&trigger.reference).is_some_and(|tip| tip.object == trigger.commit);
         save_trigger(&trigger, id, changes);
     }
 
-    /// A number above all earlier ones of this repository. The stored counter keeps that true when the clock is set
-    /// back, and the clock when the counter was lost with a removed repository or a restore.
+    /// Returns an order number above all earlier ones of this repository. The stored counter guarantees this when the
+    /// clock is set back. The clock guarantees it when the counter was lost, by removing the repository or restoring a
+    /// backup.
     fn next_order(&mut self, changes: &mut DocumentChanges) -> u64 {
         self.last_order = wall_ms().max(self.last_order + 1);
-        changes.insert((Kind::EventOrder, self.repository.id.clone()), Some(Document::of(&self.last_order, None)));
+        changes.extend(EventOrders::put(&self.repository.id, &self.last_order, None));
         self.last_order
     }
 }

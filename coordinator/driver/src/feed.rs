@@ -1,4 +1,5 @@
-//! Wakes the API's streams when something of their run was saved, and shows unfinished lines, which are not stored.
+//! Wakes the readers of runs and the consumers of [queues](crate::queue) after a transaction. Also holds unfinished log
+//! lines, which are not stored.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,14 +12,27 @@ use longshore_storage::store::log_rows::Selection;
 use longshore_wire::logs::event::PartialLine;
 use parking_lot::Mutex;
 
-/// The streams that follow a run. It only signals *that* something was saved: they read the store.
+/// Notifies subscribers of saved changes. A notification carries no data: the subscriber reads the store.
 #[derive(Debug, Default)]
 pub struct Feed {
     runs: Mutex<HashMap<RunId, watch::Sender<()>>>,
-    /// Who waits for documents, by their kind and the first part of their ids.
-    documents: Mutex<BTreeMap<(Kind, String), watch::Sender<()>>>,
+    /// The consumers that are waiting for documents.
+    documents: Mutex<BTreeMap<Subject, watch::Sender<()>>>,
     /// Unfinished lines, by log.
     partials: Mutex<BTreeMap<LogKey, Vec<Partial>>>,
+}
+
+/// The documents for which a [consumer](crate::queue::Consumer) is woken.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    /// Any repository that is added, changed or removed.
+    Repositories,
+    /// New deliveries for the outgoing webhook with this id.
+    Deliveries(String),
+    /// New events, and new deliveries from the Git host, for the repository with this id.
+    Events(String),
+    /// New commit statuses for the repository with this id.
+    Statuses(String),
 }
 
 type LogKey = (RunId, ExecutionId, Attempt);
@@ -26,27 +40,28 @@ type LogKey = (RunId, ExecutionId, Attempt);
 /// The beginning of a line that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partial {
-    /// Whose line it is. `line.step` does not say: a rebuild's log has a name of its own.
+    /// The execution that printed the line. `line.step` is not enough, because a rebuild's log has its own name.
     pub execution: ExecutionId,
     /// Where the line begins in its stream.
     pub offset: u64,
-    /// What there is of it.
+    /// The part of the line that has arrived.
     pub line: PartialLine,
 }
 
 impl Feed {
-    /// Call this *before* the first look at the store. Then whatever is saved between the look and the wait still
-    /// counts as a change.
+    /// Subscribes to the changes of a run. Call this *before* reading the store, so that no change is missed between
+    /// the read and the wait.
     pub fn subscribe(&self, run: RunId) -> watch::Receiver<()> {
         let mut runs = self.runs.lock();
-        // Otherwise the entries of runs that no longer change would stay for ever. Not each time: every sandbox has one.
+        // Drop entries without subscribers, or those of finished runs would stay forever. Do so only when the map is
+        // full, because every sandbox has an entry and the scan can be long.
         if runs.len() == runs.capacity() {
             runs.retain(|_, sender| !sender.is_closed());
         }
         runs.entry(run).or_insert_with(|| watch::Sender::new(())).subscribe()
     }
 
-    /// Wakes those who follow these runs: something of them was saved.
+    /// Wakes the subscribers of runs whose changes were just saved.
     pub fn saved(&self, changed: impl IntoIterator<Item = RunId>) {
         let mut runs = self.runs.lock();
         for run in changed {
@@ -58,30 +73,32 @@ impl Feed {
         }
     }
 
-    /// Likewise for the list of repositories, and for a repository's triggers or statuses.
-    pub fn subscribe_documents(&self, kind: Kind, repository: &str) -> watch::Receiver<()> {
+    /// Subscribes to saved documents. Call this before reading the store, so that no change is missed.
+    pub(crate) fn subscribe_documents(&self, subject: Subject) -> watch::Receiver<()> {
         let mut all = self.documents.lock();
         all.retain(|_, sender| !sender.is_closed());
-        all.entry((kind, repository.to_owned())).or_insert_with(|| watch::Sender::new(())).subscribe()
+        all.entry(subject).or_insert_with(|| watch::Sender::new(())).subscribe()
     }
 
-    /// Wakes those who have work because of these documents.
+    /// Wakes the consumers that have new work because of these changes.
     pub(crate) fn documents_saved(&self, changes: &DocumentChanges) {
         for ((kind, id), document) in changes {
-            let repository = id.split('/').next().unwrap_or_default();
-            let (kind, repository) = match (kind, document) {
-                (Kind::Repository, _) => (Kind::Repository, ""),
-                (Kind::ForgeDelivery | Kind::DueTrigger, Some(_)) => (Kind::DueTrigger, repository),
-                (Kind::DueStatus, Some(_)) => (Kind::DueStatus, repository),
+            let owner = || id.split('/').next().unwrap_or_default().to_owned();
+            let subject = match (kind, document) {
+                (Kind::Repository, _) => Subject::Repositories,
+                (Kind::DueDelivery, Some(_)) => Subject::Deliveries(owner()),
+                (Kind::ForgeDelivery | Kind::DueTrigger, Some(_)) => Subject::Events(owner()),
+                (Kind::DueStatus, Some(_)) => Subject::Statuses(owner()),
                 _ => continue,
             };
-            if let Some(sender) = self.documents.lock().get(&(kind, repository.to_owned())) {
+            if let Some(sender) = self.documents.lock().get(&subject) {
                 sender.send_replace(());
             }
         }
     }
 
-    /// Shows the unfinished lines of a log. INVARIANT: everything before them is readable, and nothing of them is.
+    /// Publishes the unfinished lines of a log. INVARIANT: all earlier output can be read from the store, and no part
+    /// of these lines can.
     pub fn show(&self, claim: &AttemptId, step: &StepName, partials: &[Segment]) {
         if partials.is_empty() {
             return self.hide(claim);
@@ -105,7 +122,7 @@ impl Feed {
         self.partials.lock().remove(&key(claim));
     }
 
-    /// Hides all unfinished lines: this process no longer leads, and receives no more of them.
+    /// Hides all unfinished lines. Call this when the process loses leadership, and so stops receiving output.
     pub fn hide_all(&self) {
         self.partials.lock().clear();
     }

@@ -1,13 +1,16 @@
 //! The one writer of the fleet's state, and the tasks around it.
 //!
-//! Everything that happens goes the same way: a batch of inputs → core → one transaction → effects → acks.
+//! Every input takes the same path: a batch of inputs → core → one transaction → effects → acknowledgements.
 //!
-//! 1. [`term`] leads for one term (P21): [`recover`] reads what the last term left, [`tasks`] starts the tasks;
+//! 1. [`term`] leads for one term (P21): [`recover`] loads the stored state, [`tasks`] starts the tasks;
 //! 2. [`inputs`] collects a batch: API [`request`]s, worker [`deliveries`], results of the tasks;
-//! 3. [`writer`] passes each input to the core, saves what follows in one transaction, then publishes and acks;
-//! 4. around it, [`outbox`] publishes messages (P3), [`lease_clock`] sends ticks (P8), [`job_queues`] looks for lost
+//! 3. [`writer`] passes each input to the core, saves the results in one transaction, then publishes and acks;
+//! 4. meanwhile, [`outbox`] publishes messages (P3), [`lease_clock`] sends ticks (P8), [`job_queues`] looks for lost
 //!    jobs (P6), [`log_copies`] reads logs for followers (P26), [`row_reader`] reads rows (P32),
 //!    [`webhook_sender`] posts events, and [`feed`] wakes the streams of the API.
+//!
+//! The crates above use [`leadership`] to run tasks while this coordinator leads, and [`queue`] to process queues of
+//! documents.
 
 pub mod clock_jumps;
 mod comparisons;
@@ -25,6 +28,7 @@ mod open_rows;
 mod open_steps;
 mod outbox;
 mod pool_gauges;
+pub mod queue;
 mod recover;
 pub mod request;
 pub mod retention;
@@ -55,26 +59,40 @@ pub use self::error::TermError;
 use self::feed::Feed;
 pub use self::term::lead;
 
-/// Today there is one shard, with one leader.
+/// There is only one shard, with one leader.
 const SHARD: Shard = Shard(0);
 
-/// What the parts of the driver share. It outlives a term.
+/// The resources and settings that all parts of the driver share. They outlive a term.
 #[derive(Clone)]
 pub struct Shared {
+    /// The message broker between the coordinator and the workers.
     pub broker: Arc<dyn Broker>,
+    /// The names of the broker's exchanges and queues.
     pub topology: Topology,
+    /// The database.
     pub store: Arc<dyn Store>,
+    /// The content-addressed storage for sources and outputs.
     pub blobs: Blobs,
+    /// The files that hold the logs of steps.
     pub chunks: ChunkFiles,
+    /// The run history that this coordinator shares with other processes on its machine, if any.
     pub history: Option<History>,
+    /// The source of the secrets that steps request.
     pub secrets: Arc<SecretSource>,
+    /// Wakes readers after each transaction.
     pub feed: Arc<Feed>,
+    /// The settings of the pure core.
     pub core: CoreConfig,
+    /// How often the lease clock ticks (P8).
     pub tick: Duration,
+    /// How long a worker's lease lasts without a heartbeat.
     pub lease: Duration,
+    /// Whether webhook deliveries are sent. If not, they stay in their queues.
     pub deliver_webhooks: bool,
+    /// Whether only workers with a pass get secrets and blobs, and only for their own attempts (P33).
     pub strict_workers: bool,
-    /// While the disk is full, a new term leaves the messages of workers in the broker.
+    /// `true` while the disk is full. A new term then leaves the workers' messages in the broker.
     pub paused: watch::Receiver<bool>,
+    /// Publishes the current list of workers.
     pub workers: watch::Sender<Vec<WorkerView>>,
 }

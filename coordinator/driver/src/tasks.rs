@@ -19,23 +19,22 @@ use crate::outbox::{NewestRows, Publisher};
 use crate::webhook_sender::WebhookSender;
 use crate::{Shared, lease_clock};
 
-/// The writer's side of the channels to the tasks, and what it needs to start more.
+/// The writer's side of the channels to the tasks, and what it needs to start more tasks.
 pub(crate) struct TaskHandles {
     pub(crate) tracker: Tasks,
     pub(crate) stop: CancellationToken,
-    /// For tasks that report to the writer.
+    /// The channel on which tasks send their results to the writer.
     pub(crate) reports: mpsc::Sender<TaskResult>,
     /// The newest rows of the outbox, for the publisher.
     pub(crate) newest_rows: watch::Sender<NewestRows>,
-    /// When the last transaction began that renewed the epoch, for the publisher (P21).
+    /// Tells the publisher the start time of the last transaction that renewed the epoch (P21).
     pub(crate) renewed: watch::Sender<Option<Instant>>,
-    /// The highest tick that came back, for the lease clock.
+    /// Tells the lease clock the highest tick that has come back through the broker.
     pub(crate) tick_returned: watch::Sender<u64>,
-    /// Orders to look at job queues (P6).
+    /// Requests to measure the lengths of job queues (P6).
     pub(crate) length_requests: mpsc::Sender<Vec<LengthRequest>>,
-    /// The webhooks, and a sign that their queues have grown, for their sender.
+    /// The current list of webhooks, for the webhook sender.
     pub(crate) webhooks: watch::Sender<Vec<StoredWebhook>>,
-    pub(crate) deliveries_queued: watch::Sender<()>,
 }
 
 /// The running tasks.
@@ -63,7 +62,7 @@ pub(crate) fn start(
     let (renewed, renewed_seen) = watch::channel(None);
     let (begun, begins) = oneshot::channel();
     let (tick_returned, tick_returned_seen) = watch::channel(0);
-    // One round of looks at a time, and one set of consumers ever.
+    // A capacity of one is enough: queues are measured one round at a time, and the consumers are sent only once.
     let (length_requests, looks_ordered) = mpsc::channel(1);
     let (connected, connecting) = mpsc::channel(1);
     let spawn = |task: Pin<Box<dyn Future<Output = ()> + Send>>| {
@@ -78,10 +77,9 @@ pub(crate) fn start(
     let topology = shared.topology.clone();
     spawn(Box::pin(report_lengths(broker, topology, looks_ordered, reports.clone())));
     let (webhooks, webhooks_seen) = watch::channel(Vec::new());
-    let (deliveries_queued, queued) = watch::channel(());
     if shared.deliver_webhooks {
-        // Need not wait for the first transaction: a delivery may be sent twice.
-        let sender = WebhookSender { store: shared.store.clone(), queued, reports: reports.clone() };
+        // The sender need not wait for the term's first transaction, because duplicate deliveries are allowed.
+        let sender = WebhookSender { store: shared.store.clone(), feed: shared.feed.clone(), reports: reports.clone() };
         spawn(Box::pin(sender.run(webhooks_seen)));
     }
     let handles = TaskHandles {
@@ -93,7 +91,6 @@ pub(crate) fn start(
         tick_returned,
         length_requests,
         webhooks,
-        deliveries_queued,
     };
     Started { handles, deliveries: Deliveries::new(connecting), reports: reports_received, begun }
 }

@@ -1,35 +1,37 @@
-//! Sends the deliveries of [webhooks](longshore_documents::webhooks). Each has its own queue, so a receiver that is down delays no
-//! other.
+//! Sends the deliveries of [webhooks](longshore_documents::webhooks). Each webhook has its own queue, so a receiver
+//! that is down does not delay the others.
 
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use longshore_documents::webhooks::{DueDelivery, Receiver, StoredWebhook};
+use futures_util::future::{BoxFuture, join_all};
+use longshore_documents::webhooks::{DueDeliveries, DueDelivery, Receiver, StoredWebhook};
 use longshore_protocol::process::{wall_ms, watch};
 use longshore_storage::store::documents::DocumentChanges;
 use longshore_storage::store::{Store, StoreError};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
 
+use crate::feed::{Feed, Subject};
 use crate::inputs::TaskResult;
+use crate::queue::{self, Consumer, NextPass};
 
-/// Requests to one receiver at a time: one slow answer does not hold up the others, and a small server copes.
+/// The limit of concurrent requests to one receiver. One slow response does not block the other requests, and a small
+/// server can handle the load.
 const AT_ONCE: u32 = 16;
 
-/// An idle queue is looked at this often: the wall clock may have been set, or the store was away.
+/// An idle queue is still checked this often, in case the wall clock was changed or the store was unavailable.
 const LOOK_AGAIN: Duration = Duration::from_secs(30);
 
 pub(crate) struct WebhookSender {
     pub(crate) store: Arc<dyn Store>,
-    /// Changes when the writer has saved new deliveries.
-    pub(crate) queued: watch::Receiver<()>,
+    pub(crate) feed: Arc<Feed>,
     pub(crate) reports: mpsc::Sender<TaskResult>,
 }
 
 impl WebhookSender {
-    /// Serves the webhooks until the term ends. A change of their list drops the tries under way: they are repeated.
+    /// Serves the webhooks until the term ends. When the list of webhooks changes, requests in flight are dropped and
+    /// then retried.
     pub(crate) async fn run(self, mut webhooks: watch::Receiver<Vec<StoredWebhook>>) {
         loop {
             let hooks = webhooks.borrow_and_update().clone();
@@ -46,29 +48,19 @@ impl WebhookSender {
     }
 
     async fn serve(&self, hook: &StoredWebhook) {
-        let receiver = Receiver::new(hook);
-        let mut queued = self.queued.clone();
-        loop {
-            queued.mark_unchanged();
-            let wait = self.send_due(hook, &receiver).await.unwrap_or_else(|error| {
-                tracing::warn!(%error, webhook = hook.webhook.id, "cannot read the queue of a webhook");
-                LOOK_AGAIN
-            });
-            if !wait.is_zero() && matches!(timeout(wait, queued.changed()).await, Ok(Err(_))) {
-                return;
-            }
-        }
+        let mut consumer = HookQueue { sender: self, hook, receiver: Receiver::new(hook) };
+        queue::serve(&self.feed, Subject::Deliveries(hook.webhook.id.clone()), &mut consumer).await;
     }
 
-    /// Tries the first deliveries that are due. Returns how long there is nothing more to do.
-    async fn send_due(&self, hook: &StoredWebhook, receiver: &Receiver<'_>) -> Result<Duration, StoreError> {
+    /// Sends the oldest deliveries that are due, and returns when to check the queue again.
+    async fn send_due(&self, hook: &StoredWebhook, receiver: &Receiver<'_>) -> Result<NextPass, StoreError> {
         let prefix = hook.webhook.prefix();
-        let mut first: Vec<DueDelivery> = self.store.read_all(DueDelivery::first(&prefix, AT_ONCE)).await?;
+        let mut first = self.store.page::<DueDeliveries>(&prefix, "", AT_ONCE).await?;
         let now = wall_ms();
         let wait = |due: &DueDelivery| Duration::from_millis(due.delivery.due_at_ms.unwrap_or(0).saturating_sub(now));
         let next = first.first().map_or(LOOK_AGAIN, wait);
         if !next.is_zero() {
-            return Ok(next.min(LOOK_AGAIN));
+            return Ok(NextPass::within(next.min(LOOK_AGAIN)));
         }
         first.retain(|due| wait(due).is_zero());
         let tries = join_all(first.iter().map(|due| receiver.post(due))).await;
@@ -78,7 +70,25 @@ impl WebhookSender {
         }
         let (reply, saved) = oneshot::channel();
         let is_saved = self.reports.send(TaskResult::Documents { changes, reply }).await.is_ok() && saved.await.is_ok();
-        // If not, the term has ended, and this task is about to.
-        Ok(if is_saved { Duration::ZERO } else { LOOK_AGAIN })
+        // If the results were not saved, the term has ended and this task is about to be cancelled.
+        Ok(if is_saved { NextPass::Now } else { NextPass::within(LOOK_AGAIN) })
+    }
+}
+
+/// The consumer of one webhook's queue.
+struct HookQueue<'a> {
+    sender: &'a WebhookSender,
+    hook: &'a StoredWebhook,
+    receiver: Receiver<'a>,
+}
+
+impl Consumer for HookQueue<'_> {
+    fn pass(&mut self) -> BoxFuture<'_, NextPass> {
+        Box::pin(async {
+            self.sender.send_due(self.hook, &self.receiver).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, webhook = self.hook.webhook.id, "cannot read the queue of a webhook");
+                NextPass::within(LOOK_AGAIN)
+            })
+        })
     }
 }

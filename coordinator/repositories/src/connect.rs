@@ -1,41 +1,42 @@
-//! Connects a repository, removes it, and sets up the sign-in with its forge. Only an admin says where requests go.
+//! Connects and removes repositories, and sets up sign-in with their Git hosts. Only an admin may do this, because it
+//! decides to which addresses the coordinator sends requests.
 
 use std::fmt::Display;
 use std::time::Duration;
 
 use longshore_documents::random;
 use longshore_documents::repositories::{
-    Credentials, HookState, POLL_BESIDE_WEBHOOK_MS, POLL_MS, StoredRepository, Tip, note_changes, range, save_overview,
-    save_trigger,
+    Credentials, DueTriggers, EventOrders, HookState, HookStates, Notes, Overviews, POLL_BESIDE_WEBHOOK_MS, POLL_MS,
+    RemovedRepositories, StoredRepositories, StoredRepository, Tip, Tips, WaitingTriggers, note_changes, save_trigger,
 };
 use longshore_driver::request::Request;
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::secret::SecretValue;
 use longshore_service::ServiceError;
+use longshore_service::audit::Audited;
 use longshore_service::caller::Caller;
 use longshore_service::tokens::check_tenant;
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges};
 use longshore_wire::audit::Action;
 use longshore_wire::repositories::note::{Note, Topic};
 use longshore_wire::repositories::requests::{
     RemovedRepository, RepositoryRequest, RepositoryView, SignInRequest, SignInSet,
 };
-use longshore_wire::repositories::trigger::Trigger;
 use longshore_wire::repositories::{ForgeKind, Overview, Repository, id_of};
 use tokio::time::timeout;
 
 use crate::Repositories;
-use crate::forges::{Connection, Delivery, Expected, Forge, SignInApp};
+use crate::forges::{Connection, Delivery, Expected, Forge, ForgeDeliveries, SignInApp, SignInApps, detect_kind};
 use crate::git::{self, Address, Refs};
 use crate::identity::Record;
 
-/// Each has two tasks, and a mirror.
+/// The number of repositories is limited because each needs a watcher, a reporter and a mirror.
 const REPOSITORIES_MAX: usize = 1_000;
 
-/// From a second to a day.
+/// The allowed polling intervals: from a second to a day.
 const POLL_MS_RANGE: std::ops::RangeInclusive<u64> = 1_000..=24 * 60 * 60_000;
 
-/// For all questions to a remote that is being added.
+/// The total timeout for checking a remote that is being added.
 const PROBE_MAX: Duration = Duration::from_mins(5);
 
 impl Repositories {
@@ -51,7 +52,7 @@ impl Repositories {
         let namesake = self.service.all_repositories().await?.into_iter().find(|it| it.is_called(&typed));
         let kind = match request.forge.or(namesake.as_ref().map(|it| it.forge).filter(|kind| *kind != ForgeKind::Git)) {
             Some(kind) => kind,
-            None => Connection::detect(&address, &request.access).await.map_err(cannot("be read"))?,
+            None => detect_kind(&address, &request.access).await.map_err(cannot("be read"))?,
         };
         let connection = Connection::new(address, kind, request.access.clone(), Expected::Any, &self.forge_budgets)
             .map_err(ServiceError::BadRequest)?;
@@ -64,8 +65,7 @@ impl Repositories {
 
         let _alone = self.repository_edits.lock().await;
         let record = self.record_for(&typed, &connection.address().name(), identity, request.reuse_name).await?;
-        let before: Option<StoredRepository> =
-            self.service.store.read(Kind::Repository, &id_of(record.label())).await?;
+        let before = self.service.store.get::<StoredRepositories>(&id_of(record.label())).await?;
         let is_new = before.is_none();
         let was_plain = before.as_ref().is_some_and(|it| it.repository.forge == ForgeKind::Git);
         if is_new && self.service.all_repositories().await?.len() >= REPOSITORIES_MAX {
@@ -73,27 +73,27 @@ impl Repositories {
         }
         let connected = before.as_ref().map(|it| &it.repository);
         let repository = self.describe(caller, &request, &connection, kind, &record, connected)?;
-        // The same as before, or deliveries that are on their way would be refused.
+        // Keep the existing webhook secret, or deliveries in flight would be rejected.
         let old = before.as_ref().and_then(|stored| stored.credentials(Some(key)).ok());
         let webhook_secret = old.map_or_else(|| SecretValue(random::hex::<32>()), |old| old.webhook_secret);
         let mut changes = DocumentChanges::new();
         if is_new {
             changes = self.leftovers(&repository).await?;
-            changes.insert((Kind::RemovedRepository, repository.id.clone()), None);
-            save_overview(&overview, &repository.id, &mut changes);
+            changes.extend(RemovedRepositories::delete(&repository.id));
+            changes.extend(Overviews::put(&repository.id, &overview, None));
         }
         if let Some(forge) = &connection.forge {
             changes.extend(self.register_hooks(forge, &repository, connected, &webhook_secret).await?);
         }
-        // What it has when we first see it is no event.
+        // Refs that already exist when we first see them start no runs.
         for (name, object) in refs.iter().filter(|(name, _)| is_new || (was_plain && Tip::pull_of(name).is_some())) {
             Tip::new(name, object).save(&repository.id, &mut changes);
         }
         let stored =
             StoredRepository::new(repository.clone(), &Credentials { access: request.access, webhook_secret }, key);
-        changes.insert((Kind::Repository, repository.id.clone()), Some(Document::of(&stored, None)));
-        let deed = (Action::AddRepository, None, repository.name.clone());
-        self.service.audited(caller, deed, |reply| Request::Documents { changes, reply }).await?;
+        changes.extend(StoredRepositories::put(&repository.id, &stored, None));
+        let entry = Audited { action: Action::AddRepository, run: None, subject: repository.name.clone() };
+        self.service.audited(caller, entry, |reply| Request::Documents { changes, reply }).await?;
         Ok((is_new, self.view_of(caller, repository).await?))
     }
 
@@ -104,12 +104,12 @@ impl Repositories {
         let repository = &stored.repository;
         let mut warnings = Vec::new();
         let mut changes = self.leftovers(repository).await?;
-        changes.extend(
-            [Kind::Repository, Kind::Overview, Kind::HookState].map(|kind| ((kind, repository.id.clone()), None)),
-        );
-        changes.insert((Kind::RemovedRepository, repository.id.clone()), Some(Document::of(repository, None)));
-        let deed = (Action::RemoveRepository, None, repository.name.clone());
-        self.service.audited(caller, deed, |reply| Request::Documents { changes, reply }).await?;
+        changes.extend(StoredRepositories::delete(&repository.id));
+        changes.extend(Overviews::delete(&repository.id));
+        changes.extend(HookStates::delete(&repository.id));
+        changes.extend(RemovedRepositories::put(&repository.id, repository, None));
+        let entry = Audited { action: Action::RemoveRepository, run: None, subject: repository.name.clone() };
+        self.service.audited(caller, entry, |reply| Request::Documents { changes, reply }).await?;
         drop(alone);
         if let Some(url) = &repository.webhook {
             let removed = match self.connection(&stored).map(|connection| connection.forge) {
@@ -121,7 +121,7 @@ impl Repositories {
         Ok(RemovedRepository { warnings })
     }
 
-    /// Sets the OAuth application with which people sign in, for all repositories of this one's Git host.
+    /// Sets the OAuth application with which people sign in, for all repositories on the same Git host as `id`.
     pub async fn set_sign_in(
         &self,
         caller: &Caller,
@@ -137,15 +137,14 @@ impl Repositories {
             Address::parse(&url).ok().and_then(|address| address.on_forge()).filter(|_| kind != ForgeKind::Git);
         let (forge, _) =
             on_forge.ok_or_else(|| ServiceError::BadRequest("a plain remote of git has no sign-in".to_owned()))?;
-        let app = SignInApp::new(forge.clone(), kind, (client_id, client_secret), self.service.secrets_key()?);
-        let changes = [((Kind::SignInApp, app.id.clone()), Some(Document::of(&app, None)))].into();
-        self.service
-            .audited(caller, (Action::SetSignIn, None, forge.clone()), |reply| Request::Documents { changes, reply })
-            .await?;
+        let app = SignInApp::new(forge.clone(), kind, client_id, &client_secret, self.service.secrets_key()?);
+        let changes = SignInApps::put(&app.id, &app, None);
+        let entry = Audited { action: Action::SetSignIn, run: None, subject: forge.clone() };
+        self.service.audited(caller, entry, |reply| Request::Documents { changes, reply }).await?;
         Ok(SignInSet { forge, redirect_uri: self.service.link("/signed-in") })
     }
 
-    /// `before` is the repository as it is connected now.
+    /// Builds the repository's record from the request. `before` is its current record, if it is already connected.
     fn describe(
         &self,
         caller: &Caller,
@@ -184,7 +183,8 @@ impl Repositories {
         Ok(repository)
     }
 
-    /// Gives the forge the webhooks that `repository` needs, in place of that of `before`. Returns what to save.
+    /// Registers the webhooks for `repository` at the Git host, and removes the old webhook of `before`. Returns the
+    /// changes to save.
     async fn register_hooks(
         &self,
         forge: &Forge,
@@ -208,37 +208,37 @@ impl Repositories {
             }
             forge.add_hook(url, secret).await.map_err(cannot("get a webhook"))?;
         }
-        let mut changes = HookState::Untested.document(&repository.id);
+        let mut changes = HookStates::put(&repository.id, &HookState::Untested, None);
         changes.extend(note_changes(Topic::Delivery, &repository.id, warning.as_deref()));
         Ok(changes)
     }
 
-    /// What removes the documents of a repository that do not expire, and its notes. Its statuses are sent if it comes back.
+    /// Returns the changes that delete a repository's notes and its documents that never expire. Unsent statuses are
+    /// kept, and are sent if the repository is connected again.
     async fn leftovers(&self, repository: &Repository) -> Result<DocumentChanges, ServiceError> {
         let id = &repository.id;
         let prefix = repository.prefix();
         let mut changes = DocumentChanges::new();
-        let all = |kind| range(kind, &prefix, u32::MAX);
-        for Tip { name, .. } in self.service.store.read_all(all(Kind::Tip)).await? {
+        for Tip { name, .. } in self.service.store.list::<Tips>(&prefix).await? {
             Tip::remove(id, &name, &mut changes);
         }
-        changes.insert((Kind::EventOrder, id.clone()), None);
-        for kind in [Kind::DueTrigger, Kind::WaitingTrigger] {
-            for trigger in self.service.store.read_all::<Trigger>(all(kind)).await? {
-                save_trigger(&trigger.dismissed("its repository was removed"), id, &mut changes);
-            }
+        changes.extend(EventOrders::delete(id));
+        let queued = self.service.store.list::<DueTriggers>(&prefix).await?;
+        let waiting = self.service.store.list::<WaitingTriggers>(&prefix).await?;
+        for trigger in queued.into_iter().chain(waiting) {
+            save_trigger(&trigger.dismissed("its repository was removed"), id, &mut changes);
         }
-        for Delivery { id, .. } in self.service.store.read_all(all(Kind::ForgeDelivery)).await? {
-            changes.insert((Kind::ForgeDelivery, id), None);
+        for Delivery { id, .. } in self.service.store.list::<ForgeDeliveries>(&prefix).await? {
+            changes.extend(ForgeDeliveries::delete(&id));
         }
-        for Note { topic, .. } in self.service.store.read_all(all(Kind::Note)).await? {
+        for Note { topic, .. } in self.service.store.list::<Notes>(&prefix).await? {
             changes.extend(note_changes(topic, id, None));
         }
         Ok(changes)
     }
 }
 
-/// Checks what needs no request to the remote, and returns the address.
+/// Validates the request without contacting the remote, and returns the parsed address.
 fn check(request: &RepositoryRequest) -> Result<Address, ServiceError> {
     if let Some(tenant) = &request.tenant {
         check_tenant(tenant)?;
@@ -251,7 +251,7 @@ fn check(request: &RepositoryRequest) -> Result<Address, ServiceError> {
     Address::parse(&request.url).map_err(|why| ServiceError::BadRequest(format!("the address: {why}")))
 }
 
-/// Checks that a repository can be cloned and takes statuses. Returns its refs, with those of its pull requests.
+/// Checks that a repository can be cloned and accepts statuses. Returns its refs, with those of its pull requests.
 async fn probe(connection: &Connection, is_public: bool) -> Result<(Overview, Refs), ServiceError> {
     let Some(forge) = &connection.forge else {
         let remote = connection.remote().await.map_err(cannot("be read"))?;

@@ -1,40 +1,45 @@
 //! Lists, starts and approves the events of a repository.
 
-use longshore_documents::repositories::{range, save_trigger};
+use longshore_documents::repositories::{Overviews, TriggerKey, TriggerLog, WaitingTriggers, save_trigger};
 use longshore_driver::request::Request;
 use longshore_pipeline::{EventName, label_value};
+use longshore_service::audit::Audited;
 use longshore_service::caller::Caller;
 use longshore_service::{ServiceError, paging};
-use longshore_storage::store::documents::{DocumentChanges, DocumentRange, Kind};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges};
 use longshore_wire::audit::Action;
 use longshore_wire::repositories::requests::{StartRequest, TriggerList};
 use longshore_wire::repositories::trigger::{Trigger, TriggerState};
-use longshore_wire::repositories::{Overview, PIPELINES_DIR, Repository};
+use longshore_wire::repositories::{PIPELINES_DIR, Repository};
 use uuid::Uuid;
 
 use crate::Repositories;
 use crate::git::is_object_id;
 
 impl Repositories {
+    /// Returns one page of a repository's events, newest first. `after` is the previous page's cursor, or empty.
     pub async fn events(&self, of: &Repository, limit: Option<u32>, after: &str) -> Result<TriggerList, ServiceError> {
         let prefix = of.prefix();
-        let read = |limit| self.service.store.read_all(DocumentRange { after, ..range(Kind::Trigger, &prefix, limit) });
-        let cursor = |last: &Trigger| Trigger::id_in_log(&of.id, last.id).split_off(prefix.len());
+        let read = |limit| self.service.store.page::<TriggerLog>(&prefix, after, limit);
+        let cursor =
+            |last: &Trigger| TriggerLog::id(TriggerKey { repository: &of.id, event: last.id }).split_off(prefix.len());
         let (events, next_cursor) = paging::page(limit, read, cursor).await?;
         Ok(TriggerList { events, next_cursor })
     }
 
+    /// Returns one event of a repository.
     pub async fn event(&self, of: &Repository, id: Uuid) -> Result<Trigger, ServiceError> {
         self.service
             .store
-            .read(Kind::Trigger, &Trigger::id_in_log(&of.id, id))
+            .get::<TriggerLog>(TriggerKey { repository: &of.id, event: id })
             .await?
             .ok_or(ServiceError::NotFound("event"))
     }
 
+    /// Queues a manual event for one pipeline file. The call is idempotent if the request has an id.
     pub async fn start_event(&self, by: &Caller, id: &str, request: StartRequest) -> Result<Trigger, ServiceError> {
         let repository = self.service.repository(by, id).await?.repository;
-        let overview: Overview = self.service.store.read(Kind::Overview, id).await?.unwrap_or_default();
+        let overview = self.service.store.get::<Overviews>(id).await?.unwrap_or_default();
         let reference = request.reference.filter(|name| !name.is_empty()).unwrap_or(overview.default_branch);
         let new = Trigger::new(EventName::Manual, reference, String::new());
         let event = request.id.unwrap_or(new.id);
@@ -43,10 +48,15 @@ impl Repositories {
             known => return known,
         }
         let file = request.file.strip_prefix(&format!("{PIPELINES_DIR}/")).unwrap_or(&request.file).to_owned();
-        // Its runs have this time in their ids, and so the same ones if two requests pass the look above.
+        // Run ids contain the event's time. Taking that time from the event's id gives two concurrent requests the same
+        // run ids, even if both pass the check above.
         let secs = event.get_timestamp().map(|time| time.to_unix()).filter(|_| event.get_version_num() == 7);
         let (secs, nanos) = secs.ok_or_else(|| ServiceError::BadRequest("`id` must be a UUID v7".to_owned()))?;
-        let deed = (Action::Start, None, format!("{} {file} {}", repository.name, new.reference));
+        let entry = Audited {
+            action: Action::Start,
+            run: None,
+            subject: format!("{} {file} {}", repository.name, new.reference),
+        };
         let trigger = Trigger {
             id: event,
             at_ms: secs * 1000 + u64::from(nanos / 1_000_000),
@@ -57,10 +67,11 @@ impl Repositories {
         };
         let mut changes = DocumentChanges::new();
         save_trigger(&trigger, id, &mut changes);
-        self.service.audited(by, deed, |reply| Request::Documents { changes, reply }).await.map(|()| trigger)
+        self.service.audited(by, entry, |reply| Request::Documents { changes, reply }).await.map(|()| trigger)
     }
 
-    /// It names the whole id: a stranger can make another commit that begins with the same digits.
+    /// Approves and queues the waiting events of a commit. `commit` must be a full id, because an attacker can create
+    /// another commit with the same prefix.
     pub async fn approve(&self, by: &Caller, id: &str, commit: &str) -> Result<Vec<Trigger>, ServiceError> {
         let repository = self.service.repository(by, id).await?.repository;
         if !is_object_id(commit) {
@@ -68,10 +79,9 @@ impl Repositories {
                 "an approval names all 40 digits of its commit, or all 64".to_owned(),
             ));
         }
-        let prefix = Trigger::waiting_prefix(id, commit);
+        let prefix = WaitingTriggers::prefix(id, commit);
         let mut changes = DocumentChanges::new();
-        let mut events: Vec<Trigger> =
-            self.service.store.read_all(range(Kind::WaitingTrigger, &prefix, u32::MAX)).await?;
+        let mut events = self.service.store.list::<WaitingTriggers>(&prefix).await?;
         if events.is_empty() {
             return Err(ServiceError::NotFound(
                 "commit that waits for an approval; its pull request may have a newer one",
@@ -87,9 +97,9 @@ impl Repositories {
             }
             trigger.state = TriggerState::Queued;
             trigger.refused = false;
-            save_trigger(&trigger, id, &mut changes);
+            save_trigger(trigger, id, &mut changes);
         }
-        let deed = (Action::Approve, None, format!("{} {commit}", repository.name));
-        self.service.audited(by, deed, |reply| Request::Documents { changes, reply }).await.map(|()| events)
+        let entry = Audited { action: Action::Approve, run: None, subject: format!("{} {commit}", repository.name) };
+        self.service.audited(by, entry, |reply| Request::Documents { changes, reply }).await.map(|()| events)
     }
 }

@@ -1,8 +1,8 @@
-//! Keeps each record with the repository that it was made for: through renames, and when an address is added again.
+//! Keeps each stored record tied to its original repository, across renames and when an address is added again.
 
-use longshore_documents::repositories::StoredRepository;
+use longshore_documents::repositories::{RemovedRepositories, StoredRepositories, StoredRepository};
 use longshore_service::ServiceError;
-use longshore_storage::store::documents::{Document, DocumentRange, Kind};
+use longshore_storage::store::documents::Collection as _;
 use longshore_wire::repositories::{Identity, Repository, forge_of, id_of};
 
 use crate::Repositories;
@@ -10,9 +10,9 @@ use crate::forges::{Expected, Forge};
 
 /// The record that a repository gets when it is added.
 pub(crate) enum Record {
-    /// The one that it has, or had before it was removed.
+    /// The repository's current record, or the record that it had before it was removed.
     Own(Box<Repository>),
-    /// A new one, with a label that the runs of no other repository have.
+    /// A new record. No other repository's runs have this label.
     New { label: String },
 }
 
@@ -26,7 +26,7 @@ impl Record {
 }
 
 impl Repositories {
-    /// Saves the address and the identity that the forge has named, unless the record has changed meanwhile.
+    /// Saves the address and the identity that the Git host has reported, unless the record has changed meanwhile.
     pub async fn save_location(&self, stored: &StoredRepository, forge: &Forge) -> Result<(), ServiceError> {
         let _alone = self.repository_edits.lock().await;
         let id = &stored.repository.id;
@@ -34,27 +34,27 @@ impl Repositories {
         let address = forge.address();
         moved.repository.move_to(address.name(), address.url());
         moved.repository.identity = forge.identity();
-        if moved == *stored || self.service.store.read(Kind::Repository, id).await?.as_ref() != Some(stored) {
+        if moved == *stored || self.service.store.get::<StoredRepositories>(id).await?.as_ref() != Some(stored) {
             return Ok(());
         }
         if moved.repository.name != stored.repository.name {
             tracing::info!(from = stored.repository.name, to = moved.repository.name, "a repository was renamed");
         }
-        self.service.save([((Kind::Repository, id.clone()), Some(Document::of(&moved, None)))].into()).await
+        self.service.save(StoredRepositories::put(id, &moved, None)).await
     }
 
-    /// Asks where a connected repository is now, without waiting for its next poll. If the forge does not say, the
+    /// Asks where a connected repository is now, without waiting for its next poll. If the Git host does not say, the
     /// record stays as it is.
     pub(crate) async fn relocate(&self, id: &str) -> Result<(), ServiceError> {
-        let Some(stored) = self.service.store.read(Kind::Repository, id).await? else { return Ok(()) };
+        let Some(stored) = self.service.store.get::<StoredRepositories>(id).await? else { return Ok(()) };
         match self.connection(&stored).ok().and_then(|connection| connection.forge) {
             Some(forge) if forge.about().await.is_ok() => self.save_location(&stored, &forge).await,
             _ => Ok(()),
         }
     }
 
-    /// Finds the record for the repository that an admin has `typed`, and that its forge calls `name`. A plain remote
-    /// has no `identity`. The caller holds `repository_edits`.
+    /// Finds the record for the repository that an admin has `typed`, and that its Git host calls `name`. A plain
+    /// remote has no `identity`. The caller holds `repository_edits`.
     pub(crate) async fn record_for(
         &self,
         typed: &str,
@@ -64,13 +64,11 @@ impl Repositories {
     ) -> Result<Record, ServiceError> {
         let connected = self.service.all_repositories().await?;
         let mut known = connected.clone();
-        known.extend(
-            self.service.store.read_all::<Repository>(DocumentRange::first(Kind::RemovedRepository, u32::MAX)).await?,
-        );
+        known.extend(self.service.store.list::<RemovedRepositories>("").await?);
         let by_identity = |it: &&Repository| {
             identity.is_some() && it.identity == identity && forge_of(&it.name).eq_ignore_ascii_case(forge_of(name))
         };
-        // With `--forge git`, an admin has a connected repository known by its name alone.
+        // With `--forge git` there is no identity, so a connected repository is matched by its name alone.
         let by_name = |it: &&Repository| {
             (it.is_called(typed) || it.is_called(name))
                 && identity

@@ -15,11 +15,11 @@ use longshore_wire::runs::RepeatRequest;
 use crate::Repositories;
 use crate::forges::{Rerun, RerunTarget};
 
-/// The newest runs of a commit that are searched for those of its checks: four events of the most files.
+/// How many of a commit's newest runs are searched. This covers four events with the maximum number of files.
 const RUNS_MAX: u32 = 200;
 
 impl Repositories {
-    pub async fn rerun(&self, repository: &Repository, rerun: Rerun) -> Result<(), ServiceError> {
+    pub(crate) async fn rerun(&self, repository: &Repository, rerun: Rerun) -> Result<(), ServiceError> {
         let only = [repository.id.clone()].into();
         let caller = Caller::visitor(label_value(&rerun.sender), KnownBy::Session, Right::Write.scopes(), only);
         match rerun.target {

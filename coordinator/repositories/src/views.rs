@@ -1,12 +1,10 @@
 //! Shows a stored repository, and opens the connection to it.
 
-use longshore_documents::repositories::{StoredRepository, range};
+use longshore_documents::repositories::{Notes, Overviews, StoredRepository, WaitingTriggers};
 use longshore_protocol::process::wall_ms;
 use longshore_service::ServiceError;
 use longshore_service::caller::Caller;
-use longshore_storage::store::documents::Kind;
 use longshore_wire::repositories::Repository;
-use longshore_wire::repositories::note::Note;
 use longshore_wire::repositories::requests::RepositoryView;
 use longshore_wire::tokens::Scope;
 
@@ -14,10 +12,11 @@ use crate::Repositories;
 use crate::forges::{Connection, Expected};
 use crate::git::Address;
 
-/// As many as a page has room for.
+/// The maximum number of waiting events that are shown for a repository.
 const WAITING_MAX: u32 = 100;
 
 impl Repositories {
+    /// Describes all repositories that the caller may see.
     pub async fn repository_views(&self, caller: &Caller) -> Result<Vec<RepositoryView>, ServiceError> {
         let mut views = Vec::new();
         for repository in self.service.all_repositories().await?.into_iter().filter(|it| caller.sees_repository(it)) {
@@ -26,24 +25,25 @@ impl Repositories {
         Ok(views)
     }
 
+    /// Describes a repository, with its overview, its notes and the events that are waiting for approval.
     pub async fn view_of(&self, caller: &Caller, repository: Repository) -> Result<RepositoryView, ServiceError> {
         let prefix = repository.prefix();
         let now = wall_ms();
-        let mut notes: Vec<Note> = self.service.store.read_all(range(Kind::Note, &prefix, u32::MAX)).await?;
-        // They quote git and the forge.
+        let mut notes = self.service.store.list::<Notes>(&prefix).await?;
+        // Notes quote errors from git and the Git host, so read-only visitors do not see them.
         notes.retain(|note| {
             note.is_current(now) && (caller.repositories.is_none() || caller.grant.allows(Scope::Submit))
         });
         Ok(RepositoryView {
-            overview: self.service.store.read(Kind::Overview, &repository.id).await?.unwrap_or_default(),
+            overview: self.service.store.get::<Overviews>(&repository.id).await?.unwrap_or_default(),
             page: self.service.link(&format!("/repositories/{}", repository.id)),
-            waiting: self.service.store.read_all(range(Kind::WaitingTrigger, &prefix, WAITING_MAX)).await?,
+            waiting: self.service.store.page::<WaitingTriggers>(&prefix, "", WAITING_MAX).await?,
             notes,
             repository,
         })
     }
 
-    /// The error is for the operator.
+    /// Creates a connection with the stored credentials. The error is a message for the operator.
     pub fn connection(&self, stored: &StoredRepository) -> Result<Connection, String> {
         let Repository { url, forge, .. } = &stored.repository;
         let access = stored.credentials(self.service.secrets.key())?.access;

@@ -1,4 +1,4 @@
-//! The events of a repository: list them, start one, approve one.
+//! The routes that list, start and approve the events of a repository.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(crate) async fn show(
     Ok(Json(repositories.event(&service.repository(&caller, &id).await?.repository, event).await?))
 }
 
-/// 202: the event is queued.
+/// Responds with 202 once the event is queued.
 pub(crate) async fn start(
     State(repositories): State<Arc<Repositories>>,
     Extension(caller): Extension<Caller>,
@@ -48,7 +48,7 @@ pub(crate) async fn start(
     Ok((StatusCode::ACCEPTED, Json(repositories.start_event(&caller, &id?.0, request?.0).await?)))
 }
 
-/// 202: the events of this commit are queued.
+/// Responds with 202 once the events of the approved commit are queued.
 pub(crate) async fn approve(
     State(repositories): State<Arc<Repositories>>,
     Extension(caller): Extension<Caller>,

@@ -1,4 +1,5 @@
-//! Repositories: list and show them here; [`connect`] and remove them; start and approve their [`events`].
+//! The routes for repositories. This file lists and shows repositories, [`connect`] adds and removes them, [`events`]
+//! starts and approves events, and [`deliveries`] and [`reruns`] receive webhooks.
 
 pub(crate) mod connect;
 pub(crate) mod deliveries;

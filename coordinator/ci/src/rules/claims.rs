@@ -1,18 +1,18 @@
-//! A forge keeps one status for each commit and name, and the last one wins. But two branches or pull requests at one
-//! commit may run different steps. So the result of each is a *claim*, and the commit shows the worst of them.
+//! A Git host keeps one status for each commit and name, and the last one wins. But two branches or pull requests at
+//! one commit may run different steps. So the result of each is a *claim*, and the commit shows the worst of them.
 
 use std::cmp::Ordering;
 
-use longshore_documents::repositories::{State, Status};
+use longshore_documents::repositories::{CommitState, Status};
 use serde::{Deserialize, Serialize};
 
-/// More refs at one commit are rare. The claims that count least are dropped.
+/// It is rare that more refs point to one commit. Beyond this limit, the least important claims are dropped.
 const CLAIMS_MAX: usize = 32;
 
 /// The claims to one status of one commit.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Claims {
-    /// The last status of each ref. INVARIANT: the last one is shown.
+    /// The latest status of each ref. INVARIANT: the commit shows the last element.
     claims: Vec<Status>,
     /// How often the commit has gone from showing one ref's claim to showing another's.
     switches: u32,
@@ -28,24 +28,26 @@ impl Claims {
         self.claims.iter().map(|claim| claim.origin.reference.as_str())
     }
 
-    /// A branch was deleted or a pull request closed, so nobody will finish its run. What the run has found stays true,
-    /// unless it was a stranger's: closing their pull request must free the commit.
+    /// Drops the claim of a deleted branch or closed pull request, whose run nobody will finish. A pass or a failure is
+    /// kept, unless it came from an untrusted pull request: closing that must unblock the commit.
     pub(crate) fn abandon(&mut self, reference: &str) {
         let has_verdict = |claim: &Status| {
-            matches!(claim.state, State::Passed | State::Failed) && claim.run.is_some() && !claim.origin.is_stranger
+            matches!(claim.state, CommitState::Passed | CommitState::Failed)
+                && claim.run.is_some()
+                && !claim.origin.is_stranger
         };
         self.claims.retain(|claim| claim.origin.reference != reference || has_verdict(claim));
     }
 
-    /// If these are the claims to a step of `file`, and the step's status is left from an earlier event of the same
-    /// ref, the status that replaces it. A forge cannot delete a status. So the step shows the state of its file until
-    /// the new run reports on the step, and for good if that run lacks it.
+    /// Returns the replacement for a stale step status. A status is stale if it belongs to a step of `file`, and comes
+    /// from an earlier event of the same ref. Git hosts cannot delete a status, so the step shows the state of its file
+    /// until the new run reports on the step. If the new run has no such step, that stays so.
     pub(crate) fn inherit(&self, file: &Status) -> Option<Status> {
         let claim = self.claims.iter().find(|claim| claim.origin.reference == file.origin.reference)?;
         let is_step_of_file = claim.context.strip_prefix(&file.context)?.starts_with(" / ");
         let mut inherited = Status { context: claim.context.clone(), ..file.clone() };
-        if file.state == State::Passed {
-            inherited.state = State::Skipped;
+        if file.state == CommitState::Passed {
+            inherited.state = CommitState::Skipped;
             "Not a step of the newest run, which has passed".clone_into(&mut inherited.description);
         }
         let is_outdated = match claim.origin.order.cmp(&file.origin.order) {
@@ -57,7 +59,7 @@ impl Claims {
         (is_step_of_file && is_outdated).then_some(inherited)
     }
 
-    /// Records a status, unless a later event of its ref has replaced its run. Returns what the commit is to show.
+    /// Records a status, unless a later event of its ref has replaced its run. Returns the status to show.
     pub(crate) fn add(&mut self, status: Status) -> Status {
         let shown_before = self.claims.last().map(|claim| claim.origin.reference.clone());
         let is_same_ref = |claim: &Status| claim.origin.reference == status.origin.reference;
@@ -82,10 +84,11 @@ impl Claims {
     }
 }
 
-/// Whether `other` makes a claim irrelevant. Anybody can open a pull request with any commit, and must not block others
-/// with that. But a run for another base may have executed other steps, and a skip has executed none.
+/// Whether `other` overrides `claim`. Anybody can open a pull request with any commit, so an untrusted claim must not
+/// block other refs. But an untrusted run still counts if `other` was skipped, or was for another base branch and so
+/// may have executed different steps.
 fn yields(claim: &Status, other: &Status) -> bool {
-    let answers_it = other.origin.base == claim.origin.base && other.state != State::Skipped;
+    let answers_it = other.origin.base == claim.origin.base && other.state != CommitState::Skipped;
     match (claim.origin.is_stranger, other.origin.is_stranger) {
         (false, _) => false,
         (true, false) => claim.run.is_none() || answers_it,
@@ -93,14 +96,14 @@ fn yields(claim: &Status, other: &Status) -> bool {
     }
 }
 
-fn severity(state: State) -> u8 {
+fn severity(state: CommitState) -> u8 {
     match state {
-        State::Skipped => 0,
-        State::Passed => 1,
-        State::Cancelled => 2,
-        State::Infra => 3,
-        State::Waiting => 4,
-        State::Running => 5,
-        State::Failed => 6,
+        CommitState::Skipped => 0,
+        CommitState::Passed => 1,
+        CommitState::Cancelled => 2,
+        CommitState::Infra => 3,
+        CommitState::Waiting => 4,
+        CommitState::Running => 5,
+        CommitState::Failed => 6,
     }
 }

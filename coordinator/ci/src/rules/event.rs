@@ -1,8 +1,8 @@
-//! Which files an event starts, and what its commit shows for those that get no run.
+//! Decides which pipeline files an event starts, and which statuses the files without a run get.
 
 use std::collections::BTreeSet;
 
-use longshore_documents::repositories::{State, Status, Tip};
+use longshore_documents::repositories::{CommitState, Status, Tip};
 use longshore_pipeline::{Event, EventName, Patterns};
 use longshore_protocol::StepName;
 use longshore_wire::repositories::PIPELINES_DIR;
@@ -11,7 +11,7 @@ use longshore_wire::repositories::trigger::{Started, Trigger, TriggerState};
 use super::pulls;
 use crate::files::File;
 
-/// A commit with one of these in its message starts nothing by itself, as on other systems.
+/// A commit whose message contains one of these markers starts no runs automatically, as in other CI systems.
 const SKIP_MARKS: [&str; 2] = ["[skip ci]", "[ci skip]"];
 
 const UNWANTED: &str = "the `on` of no file asks for it";
@@ -23,54 +23,55 @@ const WAITS: &str = "Waits for a maintainer's approval: it is this author's firs
 pub(crate) struct Facts {
     pub(crate) message: String,
     pub(crate) files: Vec<File>,
-    /// The files with `paths` whose last run has not passed, or had other files there.
+    /// The pipeline files that must run despite their `paths`, because their last run did not pass or tested different
+    /// content under those paths.
     pub(crate) in_doubt: BTreeSet<String>,
     /// Where the event's ref is now.
     pub(crate) tip: Option<Tip>,
 }
 
-/// What is to be done about an event.
+/// What to do with an event.
 pub(crate) enum Decision {
     /// Plan these files, and submit their runs.
     Plan(Vec<File>),
     Conclude(Conclusion),
 }
 
-/// What has come of an event.
+/// The outcome of an event.
 pub(crate) enum Conclusion {
-    /// Nothing, for this reason.
+    /// The event starts nothing, for the given reason.
     Dismissed(String),
-    /// These files wait for an approval.
+    /// These pipeline files are waiting for approval.
     Waiting(Vec<String>),
-    /// Its pull request has moved on while it waited for one.
+    /// The pull request was updated or closed while the event was waiting for approval.
     Withdrawn,
     /// Each of these files was planned.
     Planned(Vec<(String, FileResult)>),
 }
 
-/// What has come of planning one file.
+/// The outcome of planning one pipeline file.
 pub(crate) enum FileResult {
     Submitted {
         warnings: Vec<String>,
     },
-    /// Its `paths` make a run unnecessary. These steps have statuses of their own.
+    /// The file's `paths` make a run unnecessary. The listed steps have their own statuses.
     Unchanged(Vec<StepName>),
-    /// The commit is at fault, with a line for each error.
+    /// The file cannot run because of errors in the commit. The text has one line per error.
     Broken(String),
-    /// The operator's policy does not allow it, which may change.
+    /// The operator's current policy does not allow the run.
     Refused(String),
 }
 
-/// The range of commits whose changes are the event's own, as git names it. `None` if every file counts as changed.
+/// The commits that the event introduces, in git's range syntax. `None` if every file counts as changed.
 pub(crate) fn range(trigger: &Trigger, default_branch: &str) -> Option<String> {
     let commit = &trigger.commit;
     match (&trigger.pull, &trigger.before, trigger.branch()) {
-        // Nobody has looked at it yet, so it gets little of our time.
+        // No maintainer has approved this pull request yet, so no time is spent on its diff.
         (Some(pull), ..) if pull.needs_approval => None,
         (Some(pull), ..) => Some(format!("refs/heads/{}...{commit}", pull.base)),
         _ if trigger.event != EventName::Push => None,
         (None, Some(before), Some(_)) => Some(format!("{before}..{commit}")),
-        // A new branch has changed what it does not share with the default branch.
+        // The changes of a new branch are those since its merge base with the default branch.
         (None, None, Some(branch)) if branch != default_branch => {
             Some(format!("refs/heads/{default_branch}...{commit}"))
         }
@@ -102,7 +103,7 @@ pub(crate) fn excluded_by_paths(files: &[File], event: &Event) -> Vec<(String, P
 
 pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut files, in_doubt, tip }: Facts) -> Decision {
     let dismissed = |reason| Decision::Conclude(Conclusion::Dismissed(reason));
-    // A merge queue would wait in vain.
+    // Skip markers do not apply in a merge queue, which would wait forever for the status.
     let may_skip =
         trigger.file.is_none() && trigger.tag().is_none() && pulls::in_merge_queue(&trigger.reference).is_none();
     if let Some(mark) = SKIP_MARKS.iter().find(|mark| may_skip && message.contains(**mark)) {
@@ -130,11 +131,11 @@ pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut file
 
 fn is_wanted(file: &File, event: &Event, is_in_doubt: bool) -> bool {
     match &file.triggers {
-        // Nobody knows which events a broken file wants.
+        // The `on` of an invalid file is unknown, so every event reports the file's errors.
         Err(_) => true,
         Ok(None) => false,
-        // A protected branch waits for a pull request's status, whatever that changes. And a push must not look green
-        // because the one file that fails has stayed silent.
+        // `paths` cannot exclude a pull request here, because a protected branch always waits for its status. And a
+        // push must not look green only because the failing pipeline file was skipped.
         Ok(Some(on)) => {
             on.wants(event)
                 && (event.name == EventName::PullRequest || is_in_doubt || on.untouched_paths(event).is_none())
@@ -142,13 +143,13 @@ fn is_wanted(file: &File, event: &Event, is_in_doubt: bool) -> bool {
     }
 }
 
-/// Gives the trigger its next state. Returns the statuses of its files without a run: a run reports its own.
+/// Moves the trigger to its next state. Returns statuses only for files without a run, because runs report their own.
 pub(crate) fn conclude(repository: &str, trigger: &mut Trigger, conclusion: Conclusion) -> Vec<Status> {
     let before = trigger.clone();
     let status = |file: &str, state, text: &str| Status::of_file(repository, &before, file, state, text);
     let not_run = |text: &str| {
         let waited = before.started.iter().filter(|started| started.run.is_none());
-        waited.map(|started| status(&started.file, State::Cancelled, text)).collect()
+        waited.map(|started| status(&started.file, CommitState::Cancelled, text)).collect()
     };
     trigger.state = TriggerState::Done;
     trigger.refused = false;
@@ -166,7 +167,7 @@ pub(crate) fn conclude(repository: &str, trigger: &mut Trigger, conclusion: Conc
         Conclusion::Waiting(files) => {
             trigger.state = TriggerState::Waiting;
             trigger.started.extend(files.into_iter().map(|file| Started { file, run: None, messages: String::new() }));
-            trigger.started.iter().map(|started| status(&started.file, State::Waiting, WAITS)).collect()
+            trigger.started.iter().map(|started| status(&started.file, CommitState::Waiting, WAITS)).collect()
         }
         Conclusion::Planned(results) => {
             let statuses = results.into_iter().flat_map(|(file, result)| record(repository, trigger, file, result));
@@ -187,11 +188,12 @@ fn record(repository: &str, trigger: &mut Trigger, file: String, result: FileRes
             Vec::new()
         }
         FileResult::Unchanged(steps) => {
-            let of_file = Status::of_file(repository, trigger, &file, State::Skipped, &format!("Not run: {UNCHANGED}"));
+            let of_file =
+                Status::of_file(repository, trigger, &file, CommitState::Skipped, &format!("Not run: {UNCHANGED}"));
             steps.iter().map(|step| of_file.clone().for_step(step)).chain([of_file.clone()]).collect()
         }
         FileResult::Broken(messages) | FileResult::Refused(messages) => {
-            let status = Status::of_file(repository, trigger, &file, State::Failed, &messages);
+            let status = Status::of_file(repository, trigger, &file, CommitState::Failed, &messages);
             trigger.started.push(Started { file, run: None, messages });
             vec![status]
         }

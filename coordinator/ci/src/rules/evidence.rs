@@ -6,7 +6,7 @@ use longshore_core::view::{RunOutcome, RunView};
 use longshore_pipeline::{Pipeline, When};
 use longshore_protocol::{Outcome, StepName};
 
-/// Whether each step is known to pass at the run's commit. A step that is still open is not.
+/// Whether each step is known to pass at the run's commit. An unfinished step counts as not passed.
 pub(crate) fn passed_steps(pipeline: &Pipeline, run: &RunView) -> BTreeMap<StepName, bool> {
     let disabled = pipeline.disabled_steps();
     let views: BTreeMap<_, _> = run.steps.iter().map(|view| (&view.step, view)).collect();
@@ -15,10 +15,11 @@ pub(crate) fn passed_steps(pipeline: &Pipeline, run: &RunView) -> BTreeMap<StepN
     let verdicts = enabled.filter_map(|step| {
         let view = views.get(&step.name)?;
         let passed = match &view.outcome {
-            // That run had the proof, so it outlives the run that has executed the step.
+            // The step was skipped because it had passed earlier. That proof stays valid after the earlier run is
+            // deleted.
             _ if step.unchanged_since().is_some() => true,
             Some(Outcome::Passed) => true,
-            // A condition has skipped it, which may hold the next time.
+            // The step's condition was false, but may be true next time, so the run proves nothing.
             Some(Outcome::Skipped { .. }) if has_run_passed && step.when != When::Failed => {
                 return None;
             }

@@ -1,10 +1,10 @@
 //! Which runs and statuses follow from what has happened in a repository. These functions are pure: the modules above
-//! ask git, the forge and the store, pass the answers in, and save the result.
+//! ask git, the Git host and the store, pass the answers in, and save the result.
 //!
 //! | module | decides |
 //! |---|---|
 //! | [`refs`] | whether a branch or a tag has moved, was deleted, or is only missing |
-//! | [`pulls`] | whether a pull request is a stranger's, and which one a merge queue tests |
+//! | [`pulls`] | whether a pull request is trusted, and which pull request a merge queue tests |
 //! | [`event`] | which files an event starts, and the statuses of those that get no run |
 //! | [`evidence`] | what an earlier run proves about its steps |
 //! | [`claims`] | which status a commit shows when several runs have tested it |

@@ -1,25 +1,25 @@
-//! How far a pull request is trusted.
+//! Decides whether a pull request is trusted.
 
 use longshore_documents::repositories::Tip;
 use longshore_wire::repositories::trigger::{Pull, is_dependabots_branch};
 
-/// What git and the forge say about an open pull request.
+/// What git and the Git host say about an open pull request.
 pub(crate) struct Facts<'a> {
     pub(crate) number: u64,
     pub(crate) author: &'a str,
     pub(crate) branch: &'a str,
     pub(crate) base: &'a str,
-    /// Whether its commit is on that branch of the repository itself, where only writers can put it.
+    /// Whether the commit is on `branch` in the repository itself, to which only people with write access can push.
     pub(crate) is_on_own_branch: bool,
     pub(crate) author_may_write: bool,
     /// Whether the author works on the repository, or has had a change merged.
     pub(crate) author_is_known: bool,
 }
 
-/// Trust needs both the commit and the author: whoever may read can open a pull request from `main`, and so choose when
-/// its steps run, with which base and which title.
+/// A pull request is trusted only if both its commit and its author are. Anybody with read access can open a pull
+/// request from `main`, and so choose when its steps run, with which base and which title.
 pub(crate) fn judge(facts: &Facts<'_>) -> Pull {
-    // Dependabot's runs use the repository's pools. The name of its branch keeps the secrets from them.
+    // Dependabot's runs use the repository's pools. They are recognised by their branch name, and get no secrets.
     let is_dependabots = facts.author == "dependabot[bot]" && is_dependabots_branch(facts.branch);
     let is_own = facts.is_on_own_branch && (facts.author_may_write || is_dependabots);
     Pull {
@@ -32,7 +32,7 @@ pub(crate) fn judge(facts: &Facts<'_>) -> Pull {
     }
 }
 
-/// Whether a pull request has had its event for this commit and this base. A tip without a base fits any.
+/// Whether an event already exists for this commit and base branch. A tip without a base matches any base.
 pub(crate) fn is_current(tip: Option<&Tip>, commit: &str, base: &str) -> bool {
     tip.is_some_and(|tip| tip.object == commit && tip.base.as_ref().is_none_or(|known| known == base))
 }

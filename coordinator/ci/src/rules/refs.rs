@@ -1,4 +1,4 @@
-//! What it means that a branch or a tag is no longer where its tip says.
+//! Interprets the differences between the stored tips and the remote's current branches and tags.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,10 @@ use longshore_repositories::git::Refs;
 /// The branches and tags that the remote no longer has.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Gone {
-    /// Somebody has deleted this one. Pushing it again is a new event, which is how people release a tag again.
+    /// This single ref was deleted. Pushing it again is a new event, which is how people redo the release of a tag.
     Deleted(String),
-    /// These, if any, have vanished at once, as during a restore or a migration. One that returns unchanged is no event.
+    /// These refs vanished together, as during a restore or a migration. A ref that returns unchanged causes no event.
+    /// The list may be empty.
     Missing(Vec<Tip>),
 }
 
@@ -30,8 +31,8 @@ pub(crate) struct Delivered {
     pub(crate) is_on_branch: bool,
 }
 
-/// The object that a ref's next event is for, if it has one. `newest` is where the ref is now. A delivery's commit comes
-/// first, so that each of several quick pushes has its run.
+/// Returns the object for a ref's next event, or `None` if there is no new event. `newest` is the ref's current
+/// position. A delivered commit takes precedence, so that each of several quick pushes gets a run.
 pub(crate) fn next_object<'a>(tip: Option<&Tip>, newest: &'a str, delivered: Option<&'a Delivered>) -> Option<&'a str> {
     let object = match delivered.filter(|delivered| delivered.is_on_branch) {
         Some(Delivered { is_handled: true, .. }) => return None,

@@ -3,7 +3,8 @@
 use longshore_core::journal::Millis;
 use longshore_wire::repositories::Timer;
 
-/// A clock that is set back by less than this fires nothing twice. A larger step corrects a clock that was wrong.
+/// If the clock is set back by less than this, no schedule fires twice. A larger step is treated as the correction of a
+/// wrong clock, and the timers are reset.
 const CLOCK_STEP_MS_MAX: Millis = 60 * 60 * 1000;
 
 /// Returns whether the timer is due, and sets its next time.

@@ -1,6 +1,6 @@
 #![allow(clippy::disallowed_methods, reason = "a new trigger reads the clock")]
 
-use longshore_documents::repositories::{State, Status, Tip};
+use longshore_documents::repositories::{CommitState, Status, Tip};
 use longshore_pipeline::{EventName, Schedule};
 use longshore_protocol::RunId;
 use longshore_wire::repositories::Timer;
@@ -36,7 +36,7 @@ fn pull(author: &str, is_on_own_branch: bool) -> Trigger {
     }
 }
 
-/// What is decided about a change of the README, for a file that wants changes of `src`.
+/// The decision for an event that changes only the README, when the pipeline file has `paths: [src]`.
 fn decided(trigger: &Trigger, is_in_doubt: bool, base: &str) -> &'static str {
     let text =
         "{name: p, on: {push: {paths: [src]}, pull_request: {paths: [src]}}, steps: [{name: a, image: i, run: x}]}";
@@ -88,24 +88,24 @@ fn a_merge_queue_names_its_pull_request() {
 fn a_refused_fork_can_be_approved_until_it_moves_on() {
     let mut trigger = pull("new", false);
     let refused = Conclusion::Planned(vec![("ci.yaml".to_owned(), FileResult::Refused("no".to_owned()))]);
-    assert_eq!(event::conclude("r", &mut trigger, refused)[0].state, State::Failed);
+    assert_eq!(event::conclude("r", &mut trigger, refused)[0].state, CommitState::Failed);
     assert!(trigger.refused && trigger.state == TriggerState::Done);
     assert!(event::conclude("r", &mut trigger, Conclusion::Withdrawn).is_empty());
     assert!(!trigger.refused && trigger.started[0].messages == "no");
 }
 
-fn claim(reference: &str, order: u64, state: State) -> Status {
+fn claim(reference: &str, order: u64, state: CommitState) -> Status {
     let mut status = Status::of_file("r", &Trigger { order, ..push("main") }, "ci.yaml", state, "");
     reference.clone_into(&mut status.origin.reference);
     status.origin.is_stranger = reference.starts_with("fork");
     status.origin.base = reference.split_once(" into ").map(|(_, base)| base.to_owned());
-    status.run = (state != State::Waiting).then(RunId::new);
+    status.run = (state != CommitState::Waiting).then(RunId::new);
     status
 }
 
 #[test]
 fn a_commit_shows_the_worst_claim_that_counts() {
-    use State::{Cancelled, Failed, Passed, Running, Skipped, Waiting};
+    use CommitState::{Cancelled, Failed, Passed, Running, Skipped, Waiting};
     for (first, second, shown) in [
         (("main", 1, Failed), ("new", 2, Passed), Failed),
         (("main", 1, Running), ("new", 2, Passed), Running),
@@ -129,11 +129,11 @@ fn a_commit_shows_the_worst_claim_that_counts() {
 
 #[test]
 fn only_the_verdict_of_a_deleted_branch_stays() {
-    for (state, shown) in [(State::Failed, State::Failed), (State::Cancelled, State::Passed)] {
+    for (state, shown) in [(CommitState::Failed, CommitState::Failed), (CommitState::Cancelled, CommitState::Passed)] {
         let mut claims = Claims::default();
         claims.add(claim("old", 1, state));
         claims.abandon("old");
-        assert_eq!(claims.add(claim("new", 2, State::Passed)).state, shown);
+        assert_eq!(claims.add(claim("new", 2, CommitState::Passed)).state, shown);
     }
 }
 

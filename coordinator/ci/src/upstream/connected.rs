@@ -1,4 +1,4 @@
-//! A real repository: its mirror and its checkout on our disk, and the API of its forge.
+//! A real repository: its mirror and its checkout on our disk, and the API of its Git host.
 
 use std::time::Duration;
 
@@ -44,10 +44,10 @@ impl<'c> Connected<'c> {
         }
     }
 
-    /// git knows the repository only by its name, so a change counts only when the forge confirms, after the fetch,
-    /// that the name is still the repository's.
+    /// Fetches the repository and verifies its identity. Git knows a repository only by name, so changed refs are
+    /// accepted only after the Git host confirms that the name still belongs to this repository.
     async fn fetch_confirmed(&self, forge: &Forge) -> Result<Refs, UpstreamError> {
-        // This asks only if the last question has failed: nothing is fetched from a name that is in doubt.
+        // This sends a request only if the last identity check failed. Nothing is fetched from an unverified name.
         forge.about_within(Duration::MAX).await?;
         let remote = self.connection.remote().await?;
         let fetched = async {
@@ -96,7 +96,7 @@ impl<'c> Connected<'c> {
         Ok(checked_out)
     }
 
-    /// A plain remote has no API, and gives the empty answer.
+    /// Calls the Git host's API. A plain Git remote has no API, so the result is then `T::default()`.
     fn ask_forge<'a, T: Default, F>(&'a self, question: impl FnOnce(&'a Forge) -> F) -> Answer<'a, T>
     where
         F: Future<Output = Result<T, ForgeError>> + Send + 'a,

@@ -1,7 +1,7 @@
-//! Everything that triggers ask of git and of a forge, as one trait. `connected` implements it with a mirror and the
-//! forge's API, and the simulator with a repository in memory.
+//! Everything that CI needs from git and from a Git host, as one trait. `connected` implements it with a mirror and the
+//! Git host's API, and the simulator with a repository in memory.
 
-mod connected;
+pub(crate) mod connected;
 mod submodule_access;
 
 use std::time::Duration;
@@ -13,32 +13,30 @@ use longshore_repositories::forges::{ForgeError, PullRequest};
 use longshore_repositories::git::{CheckedOut, Commit, GitError, Refs};
 use longshore_wire::repositories::trigger::Trigger;
 
-pub(crate) use self::connected::Connected;
-
-/// Why a question has no answer.
+/// Why a call to an [`Upstream`] failed.
 #[derive(Debug, thiserror::Error)]
 pub enum UpstreamError {
-    /// git has failed.
+    /// A git command has failed.
     #[error(transparent)]
     Git(#[from] GitError),
-    /// The forge's API has failed.
+    /// The Git host's API has failed.
     #[error(transparent)]
     Forge(#[from] ForgeError),
 }
 
-/// The result of a question.
+/// The future that most methods of [`Upstream`] return.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, UpstreamError>>;
 
-/// The settings of a repository that matter here.
+/// The settings of a repository that CI needs.
 pub struct Description {
     /// The branch that a clone checks out; empty if there is none.
     pub default_branch: String,
-    /// Whether the forge hides the repository from strangers.
+    /// Whether the Git host hides the repository from anonymous visitors.
     pub is_private: bool,
 }
 
-/// One repository. Only [`report`](Self::report) may run concurrently with another method. Any call may be dropped, or
-/// repeated after a failure. Questions about commits are answered from what has been fetched.
+/// Access to one repository. Only [`report`](Self::report) may run concurrently with another method. Any call may be
+/// dropped, or repeated after a failure. Questions about commits are answered from what has been fetched.
 pub trait Upstream: Send + Sync {
     /// Returns the repository's settings, which may be some minutes old unless they must be `fresh`.
     fn describe(&self, fresh: bool) -> Answer<'_, Description>;
@@ -49,7 +47,7 @@ pub trait Upstream: Send + Sync {
     /// Fetches a commit that is on no branch. It is no error if the remote lacks it.
     fn fetch_commit<'a>(&'a self, id: &'a str) -> Answer<'a, ()>;
 
-    /// Frees the room of what is no longer needed.
+    /// Frees the disk space of Git objects that are no longer needed.
     fn collect_garbage(&self) -> BoxFuture<'_, ()>;
 
     /// Returns the commit with this id, or the one that the tag with this id names.
@@ -64,7 +62,7 @@ pub trait Upstream: Send + Sync {
     /// Returns the paths that differ in the range `A..B` or `A...B`; `None` if they are unknown or too many.
     fn changed<'a>(&'a self, range: &'a str) -> Answer<'a, Option<Vec<String>>>;
 
-    /// Returns the names of the files directly in a directory of a commit, each with its id. A link has no id.
+    /// Returns the names of the files directly in a directory of a commit, each with its id. A symlink has no id.
     fn files_in<'a>(&'a self, commit: &'a str, dir: &'a str) -> Answer<'a, Vec<(String, Option<String>)>>;
 
     /// Returns the text of the file with this id. The inner error is for the file's author.
@@ -73,7 +71,8 @@ pub trait Upstream: Send + Sync {
     /// Checks out a trigger's commit as a file's `checkout` says, with no more rights than the trigger has.
     fn check_out<'a>(&'a self, trigger: &'a Trigger, on: &'a Triggers) -> Answer<'a, CheckedOut>;
 
-    /// Lists the open pull requests. The list may miss one, so only [`pull`](Self::pull) shows that one is closed.
+    /// Lists the open pull requests. The list may be incomplete, so only [`pull`](Self::pull) proves that a pull
+    /// request is closed.
     fn open_pulls(&self) -> Answer<'_, Vec<PullRequest>>;
 
     /// Returns a pull request, unless it was deleted.
@@ -85,10 +84,11 @@ pub trait Upstream: Send + Sync {
     /// Returns whether the author of a pull request works on the repository, or has had a change merged.
     fn knows_author<'a>(&'a self, pull: &'a PullRequest) -> Answer<'a, bool>;
 
-    /// Returns whether [`report`](Self::report) has a use for summaries.
+    /// Returns whether [`report`](Self::report) displays step summaries.
     fn shows_summaries(&self) -> bool;
 
-    /// Shows a status on its commit, in place of the last one with its name. Returns whether the forge has the commit.
+    /// Shows a status on its commit, in place of the last one with its name. Returns whether the Git host has the
+    /// commit.
     fn report<'a>(&'a self, status: &'a Status, link: &'a str, summaries: &'a str) -> Answer<'a, bool>;
 
     /// Returns the time until the next poll, which is longer than `wanted` if a rate limit requires that.

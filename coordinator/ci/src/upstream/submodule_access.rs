@@ -1,11 +1,11 @@
-//! Decides with which credentials a submodule is fetched. A commit can name any repository of its forge as one.
+//! Chooses the credentials for fetching a submodule. This needs care, because a commit can name any repository on its
+//! Git host as a submodule.
 
 use futures_util::future::BoxFuture;
-use longshore_documents::repositories::StoredRepository;
+use longshore_documents::repositories::{StoredRepositories, StoredRepository};
 use longshore_repositories::Repositories;
 use longshore_repositories::forges::{Connection, Forge, ForgeError};
 use longshore_repositories::git::{self, Address, GitError, Remote, SubmoduleAccess};
-use longshore_storage::store::documents::{DocumentRange, Kind};
 use longshore_wire::repositories::Repository;
 
 use super::UpstreamError;
@@ -13,12 +13,12 @@ use super::UpstreamError;
 const NOT_CONNECTED: &str =
     "an App reads a private submodule only if that is a connected repository of the same tenant";
 
-/// What the commits of one repository may read.
+/// Decides which submodules the commits of one repository may read.
 pub(super) struct TenantAccess<'a> {
     pub(super) repositories: &'a Repositories,
     pub(super) repository: &'a Repository,
     pub(super) connection: &'a Connection,
-    /// A fork reads only what everybody can.
+    /// A pull request from a fork may read only public submodules.
     pub(super) is_fork: bool,
 }
 
@@ -52,7 +52,7 @@ impl TenantAccess<'_> {
             }
             return Ok(connection.remote().await?);
         }
-        // The forge is asked every time, because a mirror may be left from when the submodule could be read.
+        // Check access every time, because a mirror may remain from a time when the submodule was readable.
         match git::default_branch(&with_own_token).await {
             Ok(_) => Ok(with_own_token),
             Err(GitError::Denied(_)) => Err(GitError::Denied(NOT_CONNECTED.to_owned()).into()),
@@ -60,10 +60,10 @@ impl TenantAccess<'_> {
         }
     }
 
-    /// The tenant's repository with this name, or else one that has had it: old commits have old names.
+    /// Finds the tenant's repository with this name. Former names count too, because old commits still use them.
     async fn connected(&self, name: &str) -> Result<Option<StoredRepository>, UpstreamError> {
-        let all = self.repositories.service.store.read_all(DocumentRange::first(Kind::Repository, u32::MAX)).await;
-        let mut all: Vec<StoredRepository> = all.map_err(|error| GitError::Unavailable(error.to_string()))?;
+        let all = self.repositories.service.store.list::<StoredRepositories>("").await;
+        let mut all = all.map_err(|error| GitError::Unavailable(error.to_string()))?;
         all.retain(|it| it.repository.tenant == self.repository.tenant && it.repository.was_called(name));
         Ok(all.into_iter().max_by_key(|it| (it.repository.is_called(name), it.repository.added_at_ms)))
     }

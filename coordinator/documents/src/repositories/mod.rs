@@ -1,42 +1,41 @@
-//! What the store keeps of connected repositories, and the API shows. [`triggers`](longshore_ci) works on it.
+//! The stored documents of connected repositories. The crates `repositories` and `ci` work with them.
 //!
-//! * [`record`]: a repository with its sealed credentials, and what its default branch has; [`tip`]: the last commit of a ref;
+//! * [`record`]: a repository with its encrypted credentials; [`tip`]: the last known commit of each ref;
 //! * [`trigger`]: one event, from its queue to the runs that it has started;
-//! * [`labels`]: what a run says about its event; [`secret_rule`]: which runs get a secret; [`scope`]: which share no caches;
-//! * [`status`]: what a commit is to show, in the outbox;
-//! * [`note`]: what went wrong.
+//! * [`secret_rule`]: which runs get a secret; [`scope`]: which runs have isolated caches;
+//! * [`status`]: the outbox of commit statuses;
+//! * [`note`]: problems that are shown to the operator.
 //!
-//! The ids of all documents of a repository begin with its own.
+//! The id of every document that belongs to a repository starts with the repository's id.
 
 mod note;
 mod record;
 pub mod scope;
+mod secret_rule;
 mod status;
 mod tip;
 mod trigger;
 
 use std::path::PathBuf;
 
-use longshore_storage::store::documents::{DocumentRange, Kind};
-
-pub use self::note::{Refusals, note_changes};
-pub use self::record::{Credentials, HookState, POLL_BESIDE_WEBHOOK_MS, POLL_MS, StoredRepository, save_overview};
-pub use self::status::{DueStatus, State, Status};
-pub use self::tip::Tip;
-pub use self::trigger::save_trigger;
+pub use self::note::{NoteKey, Notes, Refusals, note_changes};
+pub use self::record::{
+    Credentials, HookState, HookStates, Overviews, POLL_BESIDE_WEBHOOK_MS, POLL_MS, RemovedRepositories,
+    StoredRepositories, StoredRepository,
+};
+pub use self::secret_rule::{SecretKey, SecretRules};
+pub use self::status::{CommitState, DueStatus, DueStatuses, Status};
+pub use self::tip::{Tip, TipKey, Tips};
+pub use self::trigger::{DueTriggers, EventOrders, TriggerKey, TriggerLog, WaitingKey, WaitingTriggers, save_trigger};
 
 /// How a coordinator serves repositories.
 #[derive(Clone, Debug)]
 pub struct RepositoryConfig {
-    /// Where it keeps their mirrors. Absolute.
+    /// The absolute path of the directory for mirrors.
     pub dir: PathBuf,
-    /// Its address for forges and browsers, without a `/` at the end. `None`: forges do not reach it.
+    /// The coordinator's URL for Git hosts and browsers, without a trailing `/`. `None` if Git hosts cannot reach the
+    /// coordinator.
     pub public_url: Option<String>,
-    /// The most that a mirror may take, and that the files of a commit may have.
+    /// The size limit for a mirror, and also for all files of one commit together.
     pub bytes_max: u64,
-}
-
-/// The first documents of one repository.
-pub fn range(kind: Kind, prefix: &str, limit: u32) -> DocumentRange<'_> {
-    DocumentRange { prefix, ..DocumentRange::first(kind, limit) }
 }

@@ -1,63 +1,109 @@
-//! A repository, and what we know of it.
+//! The stored record of a repository, its credentials and the state of its webhook.
 
 use longshore_core::journal::Millis;
 use longshore_protocol::secret::{Sealed, SecretValue};
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, Kind};
 use longshore_wire::repositories::{Access, Overview, Repository};
 use serde::{Deserialize, Serialize};
 
 use crate::secrets::SecretsKey;
 
-/// How long a push waits without a webhook, by default.
+/// The default polling interval for a repository without a webhook.
 pub const POLL_MS: Millis = 15_000;
 
-/// Beside a webhook that works, polls only make up for lost deliveries.
+/// The default polling interval while the webhook works. Polls then only make up for lost deliveries.
 pub const POLL_BESIDE_WEBHOOK_MS: Millis = 5 * 60_000;
 
 /// Whether the deliveries of a repository's webhook arrive.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HookState {
-    /// None has arrived since the webhook was registered.
+    /// No delivery has arrived since the webhook was registered.
     Untested,
+    /// Deliveries are arriving.
     Working,
     /// A poll has found a push, and no delivery has arrived since.
     Silent,
 }
 
-/// What only a coordinator with the key of the secrets can read.
+/// A repository's credentials. They are stored encrypted with the coordinator's secrets key.
 #[derive(Serialize, Deserialize)]
 pub struct Credentials {
+    /// How the coordinator authenticates to the Git host.
     pub access: Access,
-    /// The forge signs its deliveries with it.
+    /// The key with which the Git host signs its webhook deliveries.
     pub webhook_secret: SecretValue,
 }
 
 /// The document of a repository.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct StoredRepository {
+    /// The repository's address and settings, without credentials.
     pub repository: Repository,
     sealed: Sealed,
 }
 
 impl StoredRepository {
+    /// Creates the document, and encrypts the credentials with `key`.
     pub fn new(repository: Repository, credentials: &Credentials, key: &SecretsKey) -> Self {
         Self { sealed: key.seal_own(&repository.id, credentials), repository }
     }
 
-    /// The error is for the operator.
+    /// Decrypts the credentials. The error is a message for the operator.
     pub fn credentials(&self, key: Option<&SecretsKey>) -> Result<Credentials, &'static str> {
         let opened = key.and_then(|key| key.open_own(&self.repository.id, &self.sealed));
         opened.ok_or("its token was stored under another --secrets-key than the coordinator has; add it again")
     }
 }
 
-impl HookState {
-    pub fn document(self, repository: &str) -> DocumentChanges {
-        [((Kind::HookState, repository.to_owned()), Some(Document::of(&self, None)))].into()
+/// The connected repositories, by id.
+pub struct StoredRepositories;
+
+impl Collection for StoredRepositories {
+    const KIND: Kind = Kind::Repository;
+    type Value = StoredRepository;
+    type Key<'a> = &'a str;
+
+    fn id(repository: &str) -> String {
+        repository.to_owned()
     }
 }
 
-pub fn save_overview(overview: &Overview, repository: &str, changes: &mut DocumentChanges) {
-    changes.insert((Kind::Overview, repository.to_owned()), Some(Document::of(overview, None)));
+/// The repositories that were removed, by id and without their credentials.
+pub struct RemovedRepositories;
+
+impl Collection for RemovedRepositories {
+    const KIND: Kind = Kind::RemovedRepository;
+    type Value = Repository;
+    type Key<'a> = &'a str;
+
+    fn id(repository: &str) -> String {
+        repository.to_owned()
+    }
+}
+
+/// The state of each repository's webhook, by the repository's id.
+pub struct HookStates;
+
+impl Collection for HookStates {
+    const KIND: Kind = Kind::HookState;
+    type Value = HookState;
+    type Key<'a> = &'a str;
+
+    fn id(repository: &str) -> String {
+        repository.to_owned()
+    }
+}
+
+/// The overview of each repository's default branch, by the repository's id.
+pub struct Overviews;
+
+impl Collection for Overviews {
+    const KIND: Kind = Kind::Overview;
+    type Value = Overview;
+    type Key<'a> = &'a str;
+
+    fn id(repository: &str) -> String {
+        repository.to_owned()
+    }
 }

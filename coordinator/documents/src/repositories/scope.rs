@@ -1,15 +1,15 @@
-//! Keeps the caches of some runs apart from the rest of their tenant: those of each pull request from a fork, and those of
-//! a ref whose run gets a limited secret. Others can neither read what these have made, nor plant what these will run.
+//! Isolates the caches of some runs from the rest of their tenant. Each pull request from a fork has its own *scope*,
+//! and so does each ref whose run gets a limited secret. Runs outside a scope can neither read nor poison its caches.
 
 use longshore_pipeline::Pipeline;
 
-/// Each step of such a run has it, so it is part of their cache keys.
+/// Every step of a scoped run has this environment variable, which makes the scope part of its cache key.
 const VARIABLE: &str = "LONGSHORE_SCOPE";
 
-/// What the keys of their cache directories begin with.
+/// The prefix for the keys of a scoped run's cache directories.
 const KEY_PREFIX: &str = "longshore-scope:";
 
-/// Refuses a pipeline that says its scope itself.
+/// Rejects a pipeline that tries to set its own scope.
 pub fn check_unscoped(pipeline: &Pipeline) -> Result<(), String> {
     for step in &pipeline.steps {
         let is_deferred = step.deferred.as_ref().is_some_and(|deferred| deferred.env.contains_key(VARIABLE));
@@ -22,6 +22,7 @@ pub fn check_unscoped(pipeline: &Pipeline) -> Result<(), String> {
     Ok(())
 }
 
+/// Moves the cached steps and the cache directories of a pipeline into `scope`.
 pub fn scope_caches(pipeline: &mut Pipeline, scope: &str) {
     for step in &mut pipeline.steps {
         for cache in &mut step.spec.features.shape.caches {
@@ -31,7 +32,7 @@ pub fn scope_caches(pipeline: &mut Pipeline, scope: &str) {
     }
 }
 
-/// Another name for each scope, which stays within the limits of names.
+/// Derives a name that is different in each scope, and that stays within the length limit for names.
 pub fn scoped(name: &str, scope: &str) -> String {
     let hash = blake3::hash(format!("{scope}\0{name}").as_bytes()).to_hex();
     format!("{}-{}", name.chars().take(30).collect::<String>(), &hash[..32])

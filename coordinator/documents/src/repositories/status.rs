@@ -1,11 +1,11 @@
-//! What a commit is to show. Each change is a document in its repository's outbox until the forge has it.
+//! Commit statuses. Each update stays in its repository's outbox until the Git host has accepted it.
 
 use longshore_core::journal::Millis;
 use longshore_core::view::{RunOutcome, RunSummary, StepView};
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::policy::FORK_TENANTS;
 use longshore_protocol::{Outcome, RunId, StepName};
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use longshore_wire::format;
 use longshore_wire::repositories::labels::{self, BRANCH, COMMIT, PULL_REQUEST, STATUS, TAG};
 use longshore_wire::repositories::trigger::Trigger;
@@ -13,49 +13,52 @@ use serde::{Deserialize, Serialize};
 
 use super::tip::Tip;
 
-/// Longer than any outage. The runs of a repository that was removed leave some that nobody sends.
+/// An unsent status expires after this time, which is longer than any outage. Expiry is needed because nobody sends the
+/// statuses of a removed repository.
 const KEEP_MS: Millis = 90 * 24 * 60 * 60 * 1000;
 
-/// Each forge has its own words for these.
+/// The state of a commit status. Each Git host has its own names for these states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum State {
-    /// For an approval.
+pub enum CommitState {
+    /// The commit is waiting for a maintainer's approval.
     Waiting,
     /// The run or the step is not settled.
     Running,
     /// The run or the step has passed.
     Passed,
-    /// The commit's fault.
+    /// The run or the step has failed because of the commit.
     Failed,
-    /// The fleet's fault.
+    /// The run or the step has failed because of the infrastructure.
     Infra,
-    /// Nothing has tested the commit to the end.
+    /// The tests were cancelled or never started, so there is no verdict.
     Cancelled,
-    /// Nothing needed to run. Forges count this as a pass.
+    /// Nothing needed to run. Git hosts count this as a pass.
     Skipped,
 }
 
-/// What a commit is to show for one file or step.
+/// The commit status for one pipeline file or step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Status {
-    /// The commit's whole id.
+    /// The commit's full id.
     pub commit: String,
-    /// A later status with the same name replaces it.
+    /// The name of the status. A later status with the same name replaces this status.
     pub context: String,
     /// How far the run is, or how it has ended.
-    pub state: State,
-    /// One line.
+    pub state: CommitState,
+    /// A one-line description of the state.
     pub description: String,
-    /// Plain text for a forge that shows more: the errors of a file.
+    /// The errors of a pipeline file as plain text, for Git hosts that can show details.
     pub details: String,
-    /// The path of its page.
+    /// The path in the web UI to which the status links.
     pub page: String,
-    /// The same for all statuses of one try at one run or step.
+    /// Groups the updates that belong together. The key changes when the run is retried.
     pub key: String,
-    /// Whose summaries belong to it.
+    /// The run that the status reports on, if there is a run. Its step summaries are sent with the status.
     pub run: Option<RunId>,
+    /// The step that the status reports on. `None` for the status of a whole file.
     pub step: Option<StepName>,
+    /// The event that caused the status.
     #[serde(default)]
     pub origin: Origin,
 }
@@ -63,12 +66,13 @@ pub struct Status {
 /// The event that a status reports on.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Origin {
-    /// The whole name of its ref.
+    /// The full name of the event's ref.
     pub reference: String,
-    /// Its [`Trigger::order`].
+    /// The event's [`Trigger::order`].
     pub order: u64,
+    /// Whether the event is an untrusted pull request.
     pub is_stranger: bool,
-    /// The branch that its pull request is for.
+    /// The base branch, if the event is a pull request.
     pub base: Option<String>,
 }
 
@@ -89,7 +93,7 @@ impl Origin {
         Self { reference, base, order: trigger.order, is_stranger: trigger.is_fork() }
     }
 
-    /// The ref, for people.
+    /// A readable name for the ref, such as `branch main`.
     pub fn name(&self) -> String {
         match Tip::pull_of(&self.reference) {
             Some(number) => format!("pull request #{number}"),
@@ -101,32 +105,49 @@ impl Origin {
 /// The document of a status in the outbox.
 #[derive(Serialize, Deserialize)]
 pub struct DueStatus {
+    /// The document's id, which determines its position in the outbox.
     pub id: String,
+    /// The status to send.
     pub status: Status,
 }
 
+/// Each repository's outbox of statuses, by [`DueStatus::id`].
+pub struct DueStatuses;
+
+impl Collection for DueStatuses {
+    const KIND: Kind = Kind::DueStatus;
+    type Value = DueStatus;
+    type Key<'a> = &'a str;
+
+    fn id(id: &str) -> String {
+        id.to_owned()
+    }
+}
+
 impl Status {
-    /// The steps of a file are within this. Of the instances of computed matrices, the first ones have statuses.
+    /// The maximum number of step statuses per run. The steps written in a file always fit. If computed matrices exceed
+    /// the limit, only their first instances get statuses.
     pub const STEPS_MAX: usize = 200;
 
-    /// `None` for a run that has none. `outcome` is that of the moment, which the summary may be ahead of.
+    /// The status of a whole run, or `None` if the run reports no status. `outcome` is passed separately because the
+    /// summary may already show a later state.
     pub fn of_run(run: &RunSummary, outcome: Option<RunOutcome>, steps: &[StepView]) -> Option<Self> {
         let took = run.took_ms().map(|ms| format!(" in {}", format::duration(ms))).unwrap_or_default();
         let failed = steps.iter().find(|step| step.fails_its_run());
         let asking = steps.iter().find(|step| step.awaits_approval.is_some());
         let (state, description) = match outcome {
             None => match asking {
-                Some(step) => (State::Running, format!("Waits for an approval: {}", step.step.base())),
-                None => (State::Running, "Running".to_owned()),
+                Some(step) => (CommitState::Running, format!("Waits for an approval: {}", step.step.base())),
+                None => (CommitState::Running, "Running".to_owned()),
             },
-            Some(RunOutcome::Passed) => (State::Passed, format!("Passed{took}")),
+            Some(RunOutcome::Passed) => (CommitState::Passed, format!("Passed{took}")),
             Some(RunOutcome::Failed) => match failed {
-                Some(step) => (State::Failed, format!("Failed{took}: {}", step.step)),
-                None => (State::Failed, format!("Failed{took}")),
+                Some(step) => (CommitState::Failed, format!("Failed{took}: {}", step.step)),
+                None => (CommitState::Failed, format!("Failed{took}")),
             },
-            Some(RunOutcome::TimedOut) => (State::Failed, "Timed out".to_owned()),
-            Some(RunOutcome::Infra) => (State::Infra, INFRA.to_owned()),
-            Some(RunOutcome::Cancelled) => (State::Cancelled, "Cancelled".to_owned()),
+            Some(RunOutcome::TimedOut) => (CommitState::Failed, "Timed out".to_owned()),
+            Some(RunOutcome::Infra) => (CommitState::Infra, INFRA.to_owned()),
+            Some(RunOutcome::Cancelled) => (CommitState::Cancelled, "Cancelled".to_owned()),
         };
         Some(Self {
             commit: run.labels.get(COMMIT)?.clone(),
@@ -142,8 +163,8 @@ impl Status {
         })
     }
 
-    /// The status of one step. A forge counts a skipped step as passed, so one that `follows_failure` is reported as
-    /// cancelled, even if it was its own condition that asked about the failure.
+    /// The status of one step. Git hosts count a skipped step as passed. So a skipped step that `follows_failure` is
+    /// reported as cancelled, even if its own condition skipped it because of that failure.
     pub fn of_step(
         run: &RunSummary,
         step: &StepView,
@@ -151,41 +172,42 @@ impl Status {
         follows_failure: bool,
     ) -> Option<Self> {
         let (state, description) = match outcome {
-            None => (State::Running, "Pending".to_owned()),
-            Some(Outcome::Passed) => (State::Passed, "Passed".to_owned()),
+            None => (CommitState::Running, "Pending".to_owned()),
+            Some(Outcome::Passed) => (CommitState::Passed, "Passed".to_owned()),
             Some(outcome) if step.failure_allowed => {
-                (State::Passed, format!("Ended as {}, which is allowed", outcome.word()))
+                (CommitState::Passed, format!("Ended as {}, which is allowed", outcome.word()))
             }
-            Some(Outcome::Failed { exit }) => (State::Failed, format!("Failed with exit code {exit}")),
-            Some(Outcome::Signaled { signal }) => (State::Failed, format!("Ended by signal {signal}")),
-            Some(Outcome::TimedOut) => (State::Failed, "Timed out".to_owned()),
-            Some(Outcome::OomKilled) => (State::Failed, "Out of memory".to_owned()),
-            Some(Outcome::Error { reason }) => (State::Failed, format!("Error: {reason}")),
-            Some(Outcome::Cancelled { by }) => (State::Cancelled, format!("Cancelled by {by}")),
+            Some(Outcome::Failed { exit }) => (CommitState::Failed, format!("Failed with exit code {exit}")),
+            Some(Outcome::Signaled { signal }) => (CommitState::Failed, format!("Ended by signal {signal}")),
+            Some(Outcome::TimedOut) => (CommitState::Failed, "Timed out".to_owned()),
+            Some(Outcome::OomKilled) => (CommitState::Failed, "Out of memory".to_owned()),
+            Some(Outcome::Error { reason }) => (CommitState::Failed, format!("Error: {reason}")),
+            Some(Outcome::Cancelled { by }) => (CommitState::Cancelled, format!("Cancelled by {by}")),
             Some(Outcome::Skipped { because }) => {
-                let state = if follows_failure { State::Cancelled } else { State::Skipped };
+                let state = if follows_failure { CommitState::Cancelled } else { CommitState::Skipped };
                 (state, format!("Skipped because of {because}"))
             }
-            Some(Outcome::Infra { .. }) => (State::Infra, INFRA.to_owned()),
+            Some(Outcome::Infra { .. }) => (CommitState::Infra, INFRA.to_owned()),
         };
         let of_run = Self::of_run(run, None, &[])?;
         let page = format!("{}/steps/{}", of_run.page, percent_encoded(step.step.as_str()));
         Some(Self { state, description, page, ..of_run.for_step(&step.step) })
     }
 
-    /// This status of a file, under the name of one of its steps.
+    /// Turns the status of a pipeline file into the same status for one of the file's steps.
+    #[must_use]
     pub fn for_step(self, step: &StepName) -> Self {
         Self { context: format!("{} / {step}", self.context), step: Some(step.clone()), ..self }
     }
 
-    /// For a file that has no run, or not yet. The first line of `text` is its description.
-    pub fn of_file(repository: &str, trigger: &Trigger, file: &str, state: State, text: &str) -> Self {
+    /// The status of a pipeline file that has no run, or no run yet. The first line of `text` becomes the description.
+    pub fn of_file(repository: &str, trigger: &Trigger, file: &str, state: CommitState, text: &str) -> Self {
         Self {
             commit: trigger.commit.clone(),
             context: trigger.context(file),
             state,
             description: text.lines().next().unwrap_or_default().to_owned(),
-            details: if state == State::Failed { text.to_owned() } else { String::new() },
+            details: if state == CommitState::Failed { text.to_owned() } else { String::new() },
             page: format!("/repositories/{repository}/events/{}", trigger.id),
             key: format!("{}/0", trigger.run_of(repository, file)),
             run: None,
@@ -199,15 +221,15 @@ impl Status {
         self.queue(format!("{repository}/r{seq:016x}{now:016x}{n:04x}"), now)
     }
 
-    /// Queues the `n`-th status that follows from a decision about an event. These are sent before the statuses of runs:
-    /// an event's wait for an approval comes before its run.
+    /// Queues the `n`-th status that follows from a decision about an event. Such statuses are sent before the statuses
+    /// of runs: an event's wait for an approval comes before its run.
     pub fn queue_for_event(self, repository: &str, order: u64, n: usize, now: Millis) -> DocumentChanges {
         self.queue(format!("{repository}/f{order:016x}{n:04x}"), now)
     }
 
     fn queue(self, id: String, now: Millis) -> DocumentChanges {
-        let document = Document::of(&DueStatus { id: id.clone(), status: self }, Some(now + KEEP_MS));
-        [((Kind::DueStatus, id), Some(document))].into()
+        let due = DueStatus { id, status: self };
+        DueStatuses::put(&due.id, &due, Some(now + KEEP_MS))
     }
 }
 

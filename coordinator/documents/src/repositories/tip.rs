@@ -1,21 +1,23 @@
-//! Where each ref was when it last made an event.
+//! The position of each ref at the time of its last event.
 
 use std::collections::BTreeMap;
 
 use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use serde::{Deserialize, Serialize};
 
-/// How long a missing ref is expected back: longer than any restore.
+/// How long the tip of a missing ref is kept in case the ref returns. This outlasts a restore of the Git host.
 const MISSING_KEEP_MS: Millis = 30 * 24 * 60 * 60 * 1000;
 
-/// The object at which a branch, a tag or a pull request was when we last made an event of it.
+/// The Git object to which a branch, tag or pull request pointed when its last event was created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tip {
+    /// The ref's full name.
     pub name: String,
+    /// The id of the commit or tag object.
     pub object: String,
-    /// The branch that a pull request was for. `None` until the watcher has seen the pull request.
+    /// The base branch of a pull request. `None` until the watcher has seen the pull request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<String>,
     /// Whether the ref has vanished together with others, and may come back.
@@ -23,7 +25,30 @@ pub struct Tip {
     pub missing: bool,
 }
 
+/// Identifies a ref.
+#[derive(Clone, Copy)]
+pub struct TipKey<'a> {
+    /// The repository's id.
+    pub repository: &'a str,
+    /// The ref's full name.
+    pub name: &'a str,
+}
+
+/// The tips of all refs.
+pub struct Tips;
+
+impl Collection for Tips {
+    const KIND: Kind = Kind::Tip;
+    type Value = Tip;
+    type Key<'a> = TipKey<'a>;
+
+    fn id(key: TipKey<'_>) -> String {
+        format!("{}/{}", key.repository, &blake3::hash(key.name.as_bytes()).to_hex()[..32])
+    }
+}
+
 impl Tip {
+    /// The tip of an existing ref, without a base branch.
     pub fn new(name: &str, object: &str) -> Self {
         Self { name: name.to_owned(), object: object.to_owned(), base: None, missing: false }
     }
@@ -33,24 +58,23 @@ impl Tip {
         format!("refs/pull/{number}/head")
     }
 
+    /// The number of the pull request with this ref. `None` for any other ref.
     pub fn pull_of(name: &str) -> Option<u64> {
         name.strip_prefix("refs/pull/")?.strip_suffix("/head")?.parse().ok()
     }
 
-    /// The id of a ref's document.
-    pub fn id(repository: &str, name: &str) -> String {
-        format!("{repository}/{}", &blake3::hash(name.as_bytes()).to_hex()[..32])
-    }
-
+    /// Adds this tip to `changes`. The tip of a missing ref expires.
     pub fn save(&self, repository: &str, changes: &mut DocumentChanges) {
         let expires = self.missing.then(|| wall_ms() + MISSING_KEEP_MS);
-        changes.insert((Kind::Tip, Self::id(repository, &self.name)), Some(Document::of(self, expires)));
+        changes.extend(Tips::put(TipKey { repository, name: &self.name }, self, expires));
     }
 
+    /// Adds the deletion of a ref's tip to `changes`.
     pub fn remove(repository: &str, name: &str, changes: &mut DocumentChanges) {
-        changes.insert((Kind::Tip, Self::id(repository, name)), None);
+        changes.extend(Tips::delete(TipKey { repository, name }));
     }
 
+    /// Indexes tips by the names of their refs.
     pub fn by_name(tips: Vec<Self>) -> BTreeMap<String, Self> {
         tips.into_iter().map(|tip| (tip.name.clone(), tip)).collect()
     }

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use longshore_core::journal::Entry;
-use longshore_documents::webhooks::{DueDelivery, Payload, StoredWebhook};
+use longshore_documents::webhooks::{DueDelivery, Payload, StoredWebhook, Webhooks};
 use longshore_storage::store::batch::Batch;
-use longshore_storage::store::documents::Kind;
+use longshore_storage::store::documents::Collection as _;
 use longshore_wire::webhooks::WebhookEvent;
 
 use super::Writer;
 use super::changes::Changes;
 
 impl Writer {
-    /// Call once the batch has its views.
+    /// Queues a delivery for each settled run and step. Call this after the step views were added to the batch.
     pub(super) fn add_deliveries(&self, changes: &mut Changes) {
         let hooks = self.tasks.webhooks.borrow();
         if hooks.is_empty() {
@@ -24,7 +24,7 @@ impl Writer {
             let (event, run, step) = if let Entry::RunSettled { run, .. } = &row.entry {
                 (WebhookEvent::RunSettled, run, None)
             } else if let Entry::Settled { run, execution, .. } = &row.entry
-                // A rebuild has no view, and is no news.
+                // A rebuild has no view, and is not reported to webhooks.
                 && let Some(view) = views.get(execution)
             {
                 (WebhookEvent::StepSettled, run, Some(*view))
@@ -42,17 +42,14 @@ impl Writer {
         }
     }
 
-    /// Tells the sender of the webhooks and deliveries that were saved.
+    /// Tells the webhook sender which webhooks were added or deleted. New deliveries wake it through the feed.
     pub(super) fn wake_webhook_sender(&self, batch: &Batch) {
-        for ((_, id), document) in batch.documents.iter().filter(|((kind, _), _)| *kind == Kind::Webhook) {
+        for ((_, id), document) in batch.documents.iter().filter(|((kind, _), _)| *kind == Webhooks::KIND) {
             let added = document.as_ref().and_then(|it| serde_json::from_str::<StoredWebhook>(&it.json).ok());
             self.tasks.webhooks.send_modify(|hooks| {
                 hooks.retain(|hook| hook.webhook.id != *id);
                 hooks.extend(added);
             });
-        }
-        if batch.documents.keys().any(|(kind, _)| *kind == Kind::DueDelivery) {
-            self.tasks.deliveries_queued.send_replace(());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The rate limits of an account at a forge. All repositories that use the account share them.
+//! The rate limits of an account at a Git host. All repositories that use the account share them.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::AtomicU64;
@@ -10,35 +10,35 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until};
 
-use super::client::ForgeError;
+use super::error::ForgeError;
 
 /// GitHub allows an account 100 concurrent requests, and others may use the account too.
 const CONCURRENT_MAX: usize = 32;
 
-/// A minute, and time for a request to arrive: the forge counts arrivals.
+/// The rate limit's window: one minute, plus a margin for latency, because the Git host counts requests on arrival.
 const WINDOW: Duration = Duration::from_secs(65);
 
-/// The part of a limit that polls may use. The rest is for statuses and for the questions that an event raises.
+/// The part of a limit that polls may use. The rest is for statuses and for the requests that events cause.
 const POLL_SHARE: f64 = 2.0 / 3.0;
 
-/// The budgets that are in use, by a hash of forge and account.
+/// The budgets that are in use, by a hash of Git host and account.
 #[derive(Default)]
-pub struct Budgets(Mutex<HashMap<blake3::Hash, Weak<Budget>>>);
+pub(crate) struct Budgets(Mutex<HashMap<blake3::Hash, Weak<Budget>>>);
 
 pub(super) struct Budget {
     concurrent: Semaphore,
-    /// When each of the latest points was spent, oldest first. Requests wait in this lock's queue, in their order.
+    /// When each recent rate limit point was spent, oldest first. Requests queue on this lock in order of arrival.
     spent: tokio::sync::Mutex<VecDeque<Instant>>,
-    /// Nothing is sent until then: GitHub bans those who ignore its refusals.
+    /// No request is sent before this time, because GitHub bans clients that ignore its rate limit responses.
     limited_until: Mutex<Instant>,
-    /// INVARIANT: the sum over the budget's [`Poller`]s.
+    /// INVARIANT: this is the sum of `polls_per_hour` over the budget's [`Poller`]s.
     polls_per_hour: AtomicU64,
 }
 
 /// One repository's claim on a budget for its polls. Dropping it releases the claim.
 pub(super) struct Poller {
     budget: Arc<Budget>,
-    /// The requests that the repository would like to send.
+    /// The number of polling requests per hour that the repository would like to send.
     polls_per_hour: AtomicU64,
 }
 
@@ -65,7 +65,7 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// Waits until a request of so many points may be sent. The caller holds the permit until it has the answer.
+    /// Waits until a request that costs `points` may be sent. The caller holds the permit until the response arrives.
     pub(super) async fn spend(&self, points: u32, per_minute: Option<u32>) -> Result<SemaphorePermit<'_>, ForgeError> {
         self.check_not_limited()?;
         let permit = self.concurrent.acquire().await.expect("nobody closes the semaphore");
@@ -80,7 +80,7 @@ impl Budget {
         self.check_not_limited().map(|()| permit)
     }
 
-    /// The forge has asked us to send nothing for so long.
+    /// Blocks all requests for `wait`, as the Git host has asked.
     pub(super) fn pause(&self, wait: Duration) {
         let mut until = self.limited_until.lock();
         *until = (*until).max(Instant::now() + wait);

@@ -1,4 +1,4 @@
-//! Requests to a forge, and what their failures mean.
+//! Requests to a Git host, and what their failures mean.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -15,63 +15,31 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::budget::Budget;
-use super::cut;
-use super::host::Dialect;
+use super::dialect::Dialect;
+use super::error::ForgeError;
+use super::text::cut;
 
-/// A repository whose owner and name have both changed takes two.
+/// The redirect limit. A repository whose owner and name have both changed needs two redirects.
 const REDIRECTS_MAX: usize = 3;
 
-/// Answers that a client keeps for conditional requests: more than the pages of one list.
+/// The number of responses that are cached for conditional requests. All pages of one list fit.
 const KEPT_MAX: usize = 128;
 
 /// What GitHub's secondary rate limit charges for a request that changes something. Any other costs one point.
 const WRITE_POINTS: u32 = 5;
 
-/// GitHub itself gives up after 10 s.
+/// The request timeout. GitHub itself gives up after 10 s.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
-/// A page of 100 pull requests has 3 MB.
+/// The size limit for a response. A page of 100 pull requests takes 3 MB.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 
-/// What GitHub asks for when it names no time, and the length of its windows.
+/// How long to pause when rate-limited. GitHub asks for a minute if the response gives no time, and its limits reset
+/// after an hour at most.
 const LIMITED_DEFAULT: Duration = Duration::from_mins(1);
 const LIMITED_MAX: Duration = Duration::from_hours(1);
 
-/// Why a forge did not do what we asked.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum ForgeError {
-    /// No answer has arrived.
-    #[error("the forge does not answer: {0}")]
-    Unavailable(String),
-    /// The forge reports an error of its own.
-    #[error("the forge has failed: {0}")]
-    Failed(String),
-    /// No request may be sent for this long.
-    #[error("the forge's rate limit is used up")]
-    Limited(Duration),
-    /// The credentials do not allow the request.
-    #[error("the forge refuses the token ({0}); it may be revoked, or lack a right")]
-    Denied(String),
-    /// The subject of the request is missing or hidden.
-    #[error("the forge has no such repository, or hides it from the token")]
-    NotFound,
-    /// The request has used an old name, and can be repeated.
-    #[error("the repository has just been renamed")]
-    Moved,
-    /// The name leads to a repository with another id.
-    #[error(
-        "another repository has taken its name, and is ignored; the connected one is deleted, or hidden from the token"
-    )]
-    Replaced,
-    /// The same request will be refused again.
-    #[error("the forge refuses the request: {0}")]
-    Rejected(String),
-    /// The answer is not what the API describes.
-    #[error("the forge's answer cannot be read: {0}")]
-    Unreadable(String),
-}
-
-/// An answer that can be kept, and used again when the forge says that it has not changed.
+/// A response that can be cached, and reused when the Git host responds with 304 Not Modified.
 pub(super) trait Reusable: DeserializeOwned + Clone + Send + Sync + 'static {}
 
 impl<T: DeserializeOwned + Clone + Send + Sync + 'static> Reusable for T {}
@@ -81,7 +49,7 @@ pub(super) struct Client {
     pub(super) dialect: &'static Dialect,
     pub(super) budget: Arc<Budget>,
     api: String,
-    /// By path. They are kept parsed, because we read a small part of each.
+    /// The cached responses by path. They are stored parsed, because we need only a small part of each.
     kept: Mutex<HashMap<String, Arc<Kept>>>,
 }
 
@@ -97,14 +65,15 @@ struct Response {
 }
 
 impl Client {
-    /// `root` is the forge's address for browsers.
+    /// `root` is the Git host's address for browsers.
     pub(super) fn new(root: &str, dialect: &'static Dialect, budget: Arc<Budget>) -> Result<Self, String> {
         let url = Url::parse(root).map_err(|error| error.to_string())?;
         let http = http::outgoing(&url, ANSWER_MAX).map_err(|error| http::first_cause(&error))?;
         Ok(Self { http, dialect, budget, api: (dialect.api_url)(root), kept: Mutex::default() })
     }
 
-    /// `path` is below the API's address. An empty answer is `null`, and a redirect is [`ForgeError::NotFound`].
+    /// Sends a request to `path`, relative to the API's URL. An empty response is parsed as `null`, and a redirect is
+    /// [`ForgeError::NotFound`].
     pub(super) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -115,8 +84,8 @@ impl Client {
         self.send(body.iter().fold(self.request(method, path, token), RequestBuilder::json)).await
     }
 
-    /// Asks whether the last answer for `path` still holds. If it does, GitHub's hourly limit does not count the
-    /// request. Follows redirects within the API, so the caller must check which repository has answered.
+    /// Sends a conditional GET request. If the cached response is still valid, the request does not count against
+    /// GitHub's hourly limit. Follows redirects within the API, so the caller must check which repository responded.
     pub(super) async fn get_conditionally<T: Reusable>(
         &self,
         path: &str,
@@ -208,7 +177,7 @@ fn failure(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> ForgeError {
         403 if secs.is_some() || said.contains("rate limit") => ForgeError::Limited(wait),
         429 => ForgeError::Limited(wait),
         401 | 403 => ForgeError::Denied(said),
-        // It was renamed.
+        // A redirect means that the repository was renamed.
         300..=399 | 404 => ForgeError::NotFound,
         400 | 405 | 410 | 422 => ForgeError::Rejected(said),
         408 | 502..=504 => ForgeError::Unavailable(said),

@@ -1,29 +1,50 @@
-//! What a forge delivers to our webhook. Gitea sends GitHub's headers too.
+//! Parses and verifies webhook deliveries. Gitea sends GitHub's headers too, so one parser serves both.
 //!
-//! A delivery only says where to look. What is there, git and the forge's API say, so one that is late, doubled or lost
-//! changes no result.
+//! A delivery is only a hint about which ref to check. The actual state comes from git and the host's API, so a late,
+//! duplicate or lost delivery changes no result.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use longshore_protocol::secret::SecretValue;
+use longshore_storage::store::documents::{Collection, Kind};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
 use crate::git::is_object_id;
 
-/// The document of a delivery, until it is worked on.
+/// A delivery that is queued until the repository's watcher processes it.
 #[derive(Serialize, Deserialize)]
 pub struct Delivery {
+    /// The document's id, which determines its position in the queue.
     pub id: String,
+    /// What the delivery says has changed.
     pub hint: Hint,
 }
 
-/// Where to look.
+/// Each repository's queue of deliveries from its Git host, by [`Delivery::id`].
+pub struct ForgeDeliveries;
+
+impl Collection for ForgeDeliveries {
+    const KIND: Kind = Kind::ForgeDelivery;
+    type Value = Delivery;
+    type Key<'a> = &'a str;
+
+    fn id(id: &str) -> String {
+        id.to_owned()
+    }
+}
+
+/// The ref or pull request that the watcher should check.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Hint {
-    /// At a branch or a tag, which has moved to this object, or was deleted.
-    Ref { name: String, after: Option<String> },
-    /// At the pull request with this number.
+    /// A branch or a tag has moved, or was deleted.
+    Ref {
+        /// The ref's full name.
+        name: String,
+        /// The object to which the ref has moved, or `None` if the ref was deleted.
+        after: Option<String>,
+    },
+    /// The pull request with this number has changed.
     Pull(u64),
 }
 
@@ -63,8 +84,8 @@ struct MergeGroup {
 }
 
 impl Hint {
-    /// `None` for an event that starts nothing.
-    pub fn read(event: &str, body: &[u8]) -> Result<Option<Self>, serde_json::Error> {
+    /// Parses the body of a delivery. Returns `None` for an event that starts nothing.
+    pub(crate) fn read(event: &str, body: &[u8]) -> Result<Option<Self>, serde_json::Error> {
         Ok(match event {
             "push" => {
                 let Push { name, after } = serde_json::from_slice(body)?;
@@ -80,7 +101,7 @@ impl Hint {
             "pull_request" => {
                 let PullEvent { action, number, changes } = serde_json::from_slice(body)?;
                 let matters = matches!(&*action, "opened" | "reopened" | "closed" | "synchronize" | "synchronized");
-                // GitHub calls the base branch `base` there, and Gitea `ref`.
+                // In `changes`, GitHub calls the base branch `base`, and Gitea calls it `ref`.
                 let has_new_base = action == "edited" && !(changes["base"].is_null() && changes["ref"].is_null());
                 (matters || has_new_base).then_some(Self::Pull(number))
             }
@@ -96,10 +117,10 @@ impl Hint {
 }
 
 /// Whether `signature` is `sha256=` and the HMAC of the body. Compares in constant time.
-pub fn is_signed(secret: &SecretValue, signature: &[u8], body: &[u8]) -> bool {
+pub(crate) fn is_signed(secret: &SecretValue, signature: &[u8], body: &[u8]) -> bool {
     let mut mac = Hmac::<Sha256>::new_from_slice(secret.0.as_bytes()).expect("HMAC takes keys of any length");
     mac.update(body);
-    // A hash of BLAKE3 has as many bytes.
+    // BLAKE3's hash type serves only as a hex parser here: it has 32 bytes, like SHA-256.
     let given = signature.strip_prefix(b"sha256=").and_then(|digits| blake3::Hash::from_hex(digits).ok());
     given.is_some_and(|given| mac.verify_slice(given.as_bytes()).is_ok())
 }

@@ -1,7 +1,9 @@
-//! The API of one repository, and the requests from which all calls to it are built.
+//! [`Forge`] is the API client for one repository. It delegates whatever differs between Git hosts to a [`Host`].
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use longshore_documents::repositories::Status;
 use longshore_protocol::process::watch;
 use longshore_protocol::secret::SecretValue;
 use parking_lot::Mutex;
@@ -10,21 +12,79 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::budget::Poller;
-use super::client::{Client, ForgeError, Reusable};
-use super::host::Host;
-use super::identity::{Expected, LastAbout, Location};
+use super::client::{Client, Reusable};
+use super::error::ForgeError;
+use super::location::{Expected, LastAbout, Location};
+use super::pull_request::PullRequest;
 use crate::git::Address;
 
-/// The pages of one list that are read. A page has 100 entries; on Gitea, whose operator decides, usually 50.
+/// The maximum number of pages that are read from a list. A page has 100 entries on GitHub. On Gitea the size is
+/// configurable, and usually 50.
 const PAGES_MAX: u32 = 100;
+
+pub(super) type Answer<'a, T> = BoxFuture<'a, Result<T, ForgeError>>;
+
+/// One kind of Git host, with our credentials for one repository there.
+///
+/// Only [`Forge`] calls these methods. It passes itself, so that they can send requests about its repository, and it
+/// checks that the repository still has the name that those requests use. Any methods may run concurrently. A call that
+/// fails or is dropped may have taken effect, and may be repeated.
+pub(super) trait Host: Send + Sync {
+    /// Returns a token for the API and for git, which does not expire within the next few minutes.
+    fn token<'a>(&'a self, forge: &'a Forge) -> Answer<'a, SecretValue>;
+
+    /// Returns whether the token is restricted to this repository, and cannot read other private repositories.
+    fn has_narrow_token(&self) -> bool {
+        false
+    }
+
+    /// Called when the host has rejected the token. An implementation that can get a new token discards the old one.
+    fn forget_token(&self) {}
+
+    /// Returns whether the author of a pull request may push to the repository. The answer is `false` for a deleted
+    /// account, for an App such as Dependabot, and whenever the host does not reveal the right.
+    fn author_may_write<'a>(&'a self, forge: &'a Forge, pull: &'a PullRequest) -> Answer<'a, bool>;
+
+    /// Returns whether the author of a pull request works on the repository, or has had a change merged into it.
+    fn knows_author<'a>(&'a self, forge: &'a Forge, pull: &'a PullRequest) -> Answer<'a, bool>;
+
+    /// Returns whether [`report`](Self::report) shows the summaries that it is given.
+    fn shows_summaries(&self) -> bool {
+        false
+    }
+
+    /// Sets a status on its commit, replacing an earlier status with the same context. Only `Passed` and `Skipped` may
+    /// map to a state that allows a merge into a protected branch.
+    fn report<'a>(&'a self, forge: &'a Forge, status: &'a Status, link: &'a str, summaries: &'a str) -> Answer<'a, ()>;
+
+    /// Fails if the credentials do not allow [`report`](Self::report). It leaves no trace in the repository.
+    fn check_reporting<'a>(&'a self, forge: &'a Forge) -> Answer<'a, ()>;
+
+    /// Creates an active webhook that delivers the events which [`Hint`](crate::forges::delivery::Hint) reads, as
+    /// signed JSON. Each call creates another one, so the caller first removes those with this address.
+    fn create_hook<'a>(&'a self, forge: &'a Forge, url: &'a str, secret: &'a SecretValue) -> Answer<'a, ()>;
+
+    /// Configures the host to deliver clicks on Re-run buttons to `url`. Returns `false`, and changes nothing, if the
+    /// host has such buttons but their webhook is disabled, or points to neither `public_url` nor `url`.
+    fn route_reruns<'a>(
+        &'a self,
+        _forge: &'a Forge,
+        _public_url: &'a str,
+        _url: &'a str,
+        _secret: &'a SecretValue,
+    ) -> Answer<'a, bool> {
+        Box::pin(async { Ok(true) })
+    }
+}
 
 /// The API of one repository. Its methods may run concurrently, and each may be repeated after a failure.
 pub struct Forge {
     pub(super) client: Client,
     pub(super) host: Box<dyn Host>,
-    /// Only [`about`](Self::about) changes it.
+    /// The repository's current address and identity. Only [`about`](Self::about) changes them.
     pub(super) location: watch::Sender<Location>,
-    /// `None` after a request for the description has failed without an answer about the repository.
+    /// The cached result of [`about`](Self::about). `None` if the last request failed without showing whether the
+    /// repository exists.
     pub(super) last_about: Mutex<Option<LastAbout>>,
     poller: Poller,
 }
@@ -35,13 +95,13 @@ impl Forge {
         Self { poller: client.budget.poller(), client, host, location, last_about: Mutex::default() }
     }
 
-    /// Returns the time until the next poll, which sends so many `requests`. That is longer than `wanted` if the polls
-    /// of all repositories with our token would otherwise exceed the host's rate limit.
+    /// Returns the time until the next poll, given that a poll sends `requests` requests. The time is longer than
+    /// `wanted` if the polls of all repositories with our token would otherwise exceed the host's rate limit.
     pub fn poll_interval(&self, wanted: Duration, requests: u32) -> Duration {
         self.client.dialect.points_per_minute.map_or(wanted, |limit| self.poller.interval(wanted, requests, limit))
     }
 
-    /// Whether our token reads no private repository but this one.
+    /// Whether our token is restricted to this repository, and cannot read other private repositories.
     pub fn has_narrow_token(&self) -> bool {
         self.host.has_narrow_token()
     }
@@ -54,7 +114,7 @@ impl Forge {
         self.call(Method::GET, path, None).await
     }
 
-    /// `path` is below the repository's.
+    /// Sends a request to `path`, which is relative to the repository's API path.
     pub(super) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,

@@ -1,4 +1,4 @@
-//! Our webhooks at a forge.
+//! Registers and removes the coordinator's webhooks at a Git host.
 
 use longshore_protocol::secret::SecretValue;
 use reqwest::Method;
@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::client::ForgeError;
+use super::error::ForgeError;
 use super::forge::Forge;
 
 #[derive(Clone, Deserialize)]
@@ -21,13 +21,13 @@ pub(super) struct HookConfig {
 }
 
 impl Forge {
-    /// Gives the repository a webhook, in place of any with the same address.
+    /// Adds a webhook to the repository, replacing any webhook with the same URL.
     pub(crate) async fn add_hook(&self, url: &str, secret: &SecretValue) -> Result<(), ForgeError> {
         self.remove_hook(url).await?;
         self.host.create_hook(self, url, secret).await
     }
 
-    /// Removes the repository's webhooks with this address, also if the repository has just been renamed.
+    /// Removes the repository's webhooks with this address, even if the repository has just been renamed.
     pub(crate) async fn remove_hook(&self, url: &str) -> Result<(), ForgeError> {
         self.about().await?;
         let hooks: Vec<Hook> = self.list("/hooks?").await?;
@@ -37,7 +37,7 @@ impl Forge {
         Ok(())
     }
 
-    /// See [`Host::route_reruns`](crate::forges::host::Host::route_reruns).
+    /// See [`Host::route_reruns`](crate::forges::forge::Host::route_reruns).
     pub(crate) async fn route_reruns(
         &self,
         public_url: &str,

@@ -1,75 +1,19 @@
-//! Finds a repository by its identity. git and most of the API take only its name, which anybody can register once the
-//! repository or its owner has been renamed.
+//! Follows a repository across renames. Git and most API routes identify a repository only by name, and anybody can
+//! register the old name after the repository or its owner was renamed.
 
 use std::time::Duration;
 
-use jiff::Timestamp;
-use longshore_core::journal::Millis;
-use longshore_protocol::secret::SecretValue;
 use longshore_wire::repositories::{Identity, Repository};
-use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::client::{Client, ForgeError};
+use super::error::ForgeError;
 use super::forge::Forge;
+use super::location::{About, Expected, LastAbout, Location};
 use crate::git::Address;
 
-/// For so long at most, a missing repository is not asked for again. GitHub counts each such request, so a few deleted
-/// repositories would otherwise use up the hourly limit of all.
+/// The longest time for which a repository is cached as missing. Each request for a missing repository counts against
+/// GitHub's hourly limit, so a few deleted repositories could otherwise exhaust it for all the others.
 const MISSING_AGE_MAX: Duration = Duration::from_mins(2);
-
-/// The last description of a repository, or the answer that the repository is missing.
-#[derive(Clone)]
-pub(super) struct LastAbout {
-    answer: Result<About, ForgeError>,
-    asked_at: Instant,
-}
-
-/// What a forge says about a repository.
-#[derive(Clone, Deserialize)]
-pub struct About {
-    id: u64,
-    created_at: Timestamp,
-    /// `OWNER/NAME`.
-    full_name: String,
-    pub default_branch: String,
-    private: bool,
-    #[serde(default)]
-    owner: Owner,
-    /// The rights of the account that has asked.
-    #[serde(default)]
-    pub(super) permissions: Permissions,
-}
-
-#[derive(Clone, Default, Deserialize)]
-struct Owner {
-    /// Where owners can be hidden, their public repositories are hidden with them.
-    visibility: Option<String>,
-}
-
-#[derive(Clone, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Permissions {
-    pub(super) pull: bool,
-    pub(super) push: bool,
-}
-
-/// Which repository a connection is for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Expected {
-    /// Whichever is at the address, because an admin is adding it.
-    Any,
-    /// One that was connected at this time, and stored without its identity. A younger one has only taken its name.
-    CreatedBefore(Millis),
-    Known(Identity),
-}
-
-/// A repository, and where it was last seen.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Location {
-    pub(super) address: Address,
-    pub(super) expected: Expected,
-}
 
 impl Forge {
     /// Describes the repository, and never another one that has taken its name. If the repository was renamed or
@@ -83,7 +27,7 @@ impl Forge {
             if matches!(error, ForgeError::Denied(_) | ForgeError::NotFound | ForgeError::Replaced) {
                 self.host.forget_token();
             }
-            // With another token, the answer may differ at once.
+            // An App's failure is not cached, because the App gets a new token that may succeed immediately.
             if matches!(error, ForgeError::NotFound | ForgeError::Replaced) && !self.has_narrow_token() {
                 *self.last_about.lock() = Some(LastAbout { answer: Err(error.clone()), asked_at });
             }
@@ -113,7 +57,8 @@ impl Forge {
         self.client.dialect.idle_about_age
     }
 
-    /// Fails unless the repository is still at `used`. What was read from an address counts only after this check.
+    /// Fails unless the repository is still at `used`. Data that was read from an address can be trusted only after
+    /// this check.
     pub async fn confirm(&self, used: &Address) -> Result<(), ForgeError> {
         self.about().await?;
         if self.address() == *used { Ok(()) } else { Err(ForgeError::Moved) }
@@ -124,7 +69,7 @@ impl Forge {
         self.location().address
     }
 
-    /// `None` until the first contact, if the identity was not stored.
+    /// The repository's identity. If none was stored, this is `None` until the Git host has described the repository.
     pub fn identity(&self) -> Option<Identity> {
         match self.location().expected {
             Expected::Known(identity) => Some(identity),
@@ -132,7 +77,8 @@ impl Forge {
         }
     }
 
-    /// Waits until the forge has named another address than `stored` has, or the identity that `stored` lacks.
+    /// Waits until `stored` is out of date, because the Git host has reported a new address or a previously unknown
+    /// identity.
     pub async fn outdates(&self, stored: &Repository) {
         let expected = Expected::of(stored);
         let mut location = self.location.subscribe();
@@ -141,65 +87,5 @@ impl Forge {
 
     pub(super) fn location(&self) -> Location {
         self.location.borrow().clone()
-    }
-}
-
-impl Location {
-    /// Asks for the repository by its name, and by its id if the name no longer leads to it.
-    pub(super) async fn find(&self, client: &Client, token: &SecretValue) -> Result<About, ForgeError> {
-        let error = match client.get_conditionally(&self.path(), token).await {
-            Ok(about) if self.expected.fits(&about) => return Ok(about),
-            Ok(_) => ForgeError::Replaced,
-            Err(error @ (ForgeError::NotFound | ForgeError::Denied(_))) => error,
-            Err(error) => return Err(error),
-        };
-        let Expected::Known(Identity { id, .. }) = self.expected else { return Err(error) };
-        match client.get_conditionally(&format!("/repositories/{id}"), token).await {
-            Ok(about) if self.expected.fits(&about) => Ok(about),
-            Ok(_) | Err(ForgeError::NotFound | ForgeError::Denied(_)) => Err(error),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// `/repos/OWNER/NAME`.
-    pub(super) fn path(&self) -> String {
-        format!("/repos/{}", self.address.on_forge().unwrap_or_default().1)
-    }
-
-    /// The address under another `OWNER/NAME`. It stays on the same forge, whatever that forge answers.
-    pub(super) fn renamed(&self, full_name: &str) -> Result<Address, ForgeError> {
-        let (root, name) = self.address.on_forge().unwrap_or_default();
-        if name.eq_ignore_ascii_case(full_name) {
-            return Ok(self.address.clone());
-        }
-        Address::parse(&format!("{root}/{full_name}.git")).map_err(ForgeError::Unreadable)
-    }
-}
-
-impl Expected {
-    pub fn of(stored: &Repository) -> Self {
-        stored.identity.map_or(Self::CreatedBefore(stored.added_at_ms), Self::Known)
-    }
-
-    pub fn allows(self, found: Identity) -> bool {
-        match self {
-            Self::Any => true,
-            Self::CreatedBefore(added_at_ms) => found.created_at_ms <= added_at_ms,
-            Self::Known(identity) => found == identity,
-        }
-    }
-
-    fn fits(self, about: &About) -> bool {
-        self.allows(about.identity())
-    }
-}
-
-impl About {
-    pub fn is_private(&self) -> bool {
-        self.private || self.owner.visibility.as_ref().is_some_and(|it| it != "public")
-    }
-
-    fn identity(&self) -> Identity {
-        Identity { id: self.id, created_at_ms: self.created_at.as_millisecond().try_into().unwrap_or_default() }
     }
 }

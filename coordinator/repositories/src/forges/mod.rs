@@ -1,46 +1,47 @@
-//! The servers that host repositories: GitHub, Gitea and Forgejo.
+//! The clients for Git hosts: GitHub, Gitea and Forgejo. Identifiers call a Git host a *forge*.
 //!
-//! The coordinator reaches a repository through a [`Connection`], and its API through a [`Forge`]. All that differs
-//! between servers is behind the interface in [`host`], which [`gitea`] and [`github`] implement.
+//! The coordinator reaches a repository through a [`Connection`], and the host's API through a [`Forge`].
+//! **To add a Git host, start in `hosts.rs`.**
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`connection`] | chooses the implementation, and gives git its address and credentials |
-//! | [`forge`], [`pulls`], [`statuses`], [`hooks`] | the calls that all servers share |
-//! | [`identity`] | finds a repository by its id, whatever it is called now |
-//! | [`delivery`] | reads what a webhook delivers |
-//! | [`sign_in`] | lets people sign in with their account at a server |
-//! | [`client`], [`budget`] | send requests within the rate limits, and classify their failures |
+//! | [`hosts`] | lists the supported hosts, and chooses between [`gitea`] and [`github`] |
+//! | [`forge`], [`dialect`] | define what each host must implement |
+//! | [`connection`] | gives git the repository's address and credentials |
+//! | [`pulls`], [`statuses`], [`hooks`] | make the API calls that all hosts share |
+//! | [`identity`], [`location`] | find a repository by its id, even after a rename |
+//! | [`delivery`], [`pull_request`] | parse webhook deliveries and pull requests |
+//! | [`sign_in`] | lets people sign in with their account at a host |
+//! | [`client`], [`budget`], [`error`] | send requests within the rate limits, and classify failures |
 
 mod budget;
 mod client;
 mod connection;
 mod delivery;
+mod dialect;
+mod error;
 mod forge;
 mod gitea;
 mod github;
 mod hooks;
-mod host;
+mod hosts;
 mod identity;
+mod location;
+mod pull_request;
 mod pulls;
 mod sign_in;
 mod statuses;
+mod text;
 
 pub(crate) use self::budget::Budgets;
-pub use self::client::ForgeError;
 pub use self::connection::Connection;
-pub use self::delivery::{Delivery, Hint, is_signed};
+pub(crate) use self::delivery::is_signed;
+pub use self::delivery::{Delivery, ForgeDeliveries, Hint};
+pub use self::error::ForgeError;
 pub use self::forge::Forge;
-pub use self::github::Rerun;
-pub use self::github::RerunTarget;
-pub(crate) use self::identity::Expected;
-pub use self::pulls::PullRequest;
-pub use self::sign_in::SignInApp;
-
-/// Shortens a text to `chars_max` characters, of which the last is then an ellipsis.
-fn cut(text: &str, chars_max: usize) -> String {
-    match text.char_indices().nth(chars_max - 1) {
-        Some((end, _)) if text.chars().count() > chars_max => format!("{}…", &text[..end]),
-        _ => text.to_owned(),
-    }
-}
+pub(crate) use self::github::{Rerun, RerunTarget};
+pub(crate) use self::hosts::detect_kind;
+pub use self::location::About;
+pub(crate) use self::location::Expected;
+pub use self::pull_request::{End, PullRequest};
+pub use self::sign_in::{SignInApp, SignInApps};

@@ -1,4 +1,5 @@
-//! People sign in with their forge, by OAuth 2. Their token is used once, to ask what they may do, and then forgotten.
+//! Signs people in with their account at a Git host, by OAuth 2. A person's token is used once to read their
+//! permissions, and is then discarded.
 
 use std::sync::Arc;
 
@@ -7,32 +8,48 @@ use longshore_documents::accounts::{Person, Right};
 use longshore_documents::secrets::SecretsKey;
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::secret::{Sealed, SecretValue};
+use longshore_storage::store::documents::{Collection, Kind};
 use longshore_wire::repositories::{ForgeKind, Repository, id_of};
 use reqwest::Method;
 use reqwest::header::ACCEPT;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::client::{Client, ForgeError};
-use super::connection::dialect_of;
-use super::identity::{Expected, Location};
+use super::client::Client;
+use super::error::ForgeError;
+use super::hosts::dialect_of;
+use super::location::{Expected, Location};
 use crate::git::Address;
 
-/// Questions about repositories at a time.
+/// The limit of concurrent requests for a person's permissions in repositories.
 const AT_ONCE: usize = 8;
 
-/// The document of our application at a forge.
+/// The coordinator's OAuth application at one Git host.
 #[derive(Serialize, Deserialize)]
 pub struct SignInApp {
+    /// The Git host's id, which is derived from `root`.
     pub id: String,
-    /// The forge's address.
+    /// The Git host's address.
     pub root: String,
     kind: ForgeKind,
     client_id: String,
     secret: Sealed,
 }
 
-/// GitHub answers a wrong code with 200 too.
+/// The OAuth application of each Git host, by [`SignInApp::id`].
+pub struct SignInApps;
+
+impl Collection for SignInApps {
+    const KIND: Kind = Kind::SignInApp;
+    type Value = SignInApp;
+    type Key<'a> = &'a str;
+
+    fn id(id: &str) -> String {
+        id.to_owned()
+    }
+}
+
+/// The response to a token request. GitHub responds with 200 even to an invalid code, and sets `error`.
 #[derive(Deserialize)]
 struct Granted {
     access_token: Option<SecretValue>,
@@ -45,12 +62,18 @@ struct User {
 }
 
 impl SignInApp {
-    pub fn new(root: String, kind: ForgeKind, client: (String, SecretValue), key: &SecretsKey) -> Self {
+    pub(crate) fn new(
+        root: String,
+        kind: ForgeKind,
+        client_id: String,
+        secret: &SecretValue,
+        key: &SecretsKey,
+    ) -> Self {
         let id = id_of(&root);
-        Self { secret: key.seal_own(&id, &client.1), id, root, kind, client_id: client.0 }
+        Self { secret: key.seal_own(&id, secret), id, root, kind, client_id }
     }
 
-    /// Where a browser asks for a code. The forge sends it back to `callback`, with `state`.
+    /// The URL at which a browser gets an authorization code. The Git host then redirects to `callback` with `state`.
     pub fn authorize_url(&self, callback: &str, state: &str) -> String {
         let [id, callback, state] = [&self.client_id, callback, state].map(percent_encoded);
         let scopes = dialect_of(self.kind).sign_in_scopes;
@@ -59,7 +82,8 @@ impl SignInApp {
         format!("{}/login/oauth/authorize?{query}", self.root)
     }
 
-    /// Who has got this code, and what they may do in those of the repositories that are on this forge.
+    /// Exchanges an authorization code for the person's login and permissions. Only the `repositories` on this Git host
+    /// are checked.
     pub async fn person(
         &self,
         (code, callback): (&str, &str),

@@ -2,37 +2,37 @@
 
 use std::time::Duration;
 
-use longshore_documents::repositories::{State, Status};
+use longshore_documents::repositories::{CommitState, Status};
 use reqwest::Method;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::client::ForgeError;
-use super::cut;
+use super::error::ForgeError;
 use super::forge::Forge;
+use super::text::cut;
 
-/// GitHub takes no longer ones.
+/// GitHub's length limits for the description and the name of a status.
 const DESCRIPTION_CHARS_MAX: usize = 140;
 pub(super) const CONTEXT_CHARS_MAX: usize = 255;
 
-/// Statuses that follow each other so closely share one check of the repository's name.
+/// Statuses that are sent within this time share one check that the repository still has its name.
 const NAME_CHECK_AGE: Duration = Duration::from_secs(1);
 
 /// No repository has this commit.
 pub(super) const NO_COMMIT: &str = "0000000000000000000000000000000000000001";
 
 impl Forge {
-    /// Whether [`report`](Self::report) has a use for summaries.
+    /// Whether [`report`](Self::report) displays step summaries.
     pub fn shows_summaries(&self) -> bool {
         self.host.shows_summaries()
     }
 
-    /// `link` leads to its page. Returns whether the forge has the commit. Sending it twice does no harm.
+    /// Sets a commit status that links to `link`. Returns whether the Git host has the commit. The call is idempotent.
     pub async fn report(&self, status: &Status, link: &str, summaries: &str) -> Result<bool, ForgeError> {
         self.about_within(NAME_CHECK_AGE).await?;
         let address = self.address();
         let sent = self.host.report(self, status, link, summaries).await;
-        // Each forge says in its own way that a commit is missing, and in the same ways other things.
+        // Git hosts report a missing commit with various errors that can also have other causes, so look the commit up.
         if let Err(ForgeError::NotFound | ForgeError::Rejected(_) | ForgeError::Failed(_)) = sent
             && let Err(ForgeError::NotFound | ForgeError::Rejected(_)) =
                 self.get::<IgnoredAny>(&format!("/git/commits/{}", status.commit)).await
@@ -47,7 +47,8 @@ impl Forge {
         self.host.check_reporting(self).await
     }
 
-    /// Leaves no trace, but the error shows our rights: a forge checks those before it looks for the commit.
+    /// Tests our permissions by setting a status on a commit that does not exist. This changes nothing, and works
+    /// because Git hosts check permissions before they look for the commit.
     pub(super) async fn set_status_of_no_commit(&self) -> Result<(), ForgeError> {
         let body = json!({ "state": "pending", "context": "longshore" });
         self.call::<IgnoredAny>(Method::POST, &format!("/statuses/{NO_COMMIT}"), Some(body)).await.map(drop)
@@ -56,16 +57,16 @@ impl Forge {
     /// Sets a commit status, with only the four states that mean the same to every host.
     pub(super) async fn set_status(&self, status: &Status, link: &str) -> Result<(), ForgeError> {
         let state = match status.state {
-            State::Waiting | State::Running => "pending",
-            State::Passed | State::Skipped => "success",
-            State::Failed => "failure",
-            // Never Gitea's `warning`, with which it lets a commit into a protected branch.
-            State::Infra | State::Cancelled => "error",
+            CommitState::Waiting | CommitState::Running => "pending",
+            CommitState::Passed | CommitState::Skipped => "success",
+            CommitState::Failed => "failure",
+            // Do not use Gitea's `warning` state, which allows a merge into a protected branch.
+            CommitState::Infra | CommitState::Cancelled => "error",
         };
         let body = json!({
             "state": state,
             "context": cut(&status.context, CONTEXT_CHARS_MAX),
-            // GitHub refuses characters of four bytes there.
+            // GitHub rejects four-byte UTF-8 characters in a description.
             "description": cut(&status.description, DESCRIPTION_CHARS_MAX).replace(|c: char| c.len_utf8() > 3, "\u{fffd}"),
             "target_url": link,
         });

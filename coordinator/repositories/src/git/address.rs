@@ -1,23 +1,23 @@
-//! Where a repository is.
+//! Parses and normalises the addresses of repositories.
 
 use std::path::PathBuf;
 
 use longshore_pipeline::label_value;
 use reqwest::Url;
 
-/// Its name is the value of a label.
+/// An address is limited in length because the repository's name becomes the value of a label.
 const BYTES_MAX: usize = 240;
 
 const FORMS: &str = "write https://HOST/OWNER/NAME, ssh://HOST/PATH, USER@HOST:PATH, git://HOST/PATH or /PATH";
 
-/// An address that git takes. INVARIANT: it has no password, and no `..`.
+/// An address that git accepts. INVARIANT: it has no password, and no `..`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
-    /// What all repositories of its forge begin with; on this machine, the directory above it.
+    /// The prefix that all repositories on the same Git host share. For a local repository, its parent directory.
     root: String,
-    /// The rest, as it was written.
+    /// The part of the address after `root`, as it was written.
     path: String,
-    /// With its port. Empty on this machine.
+    /// The host name with its port. Empty for a local repository.
     host: String,
 }
 
@@ -29,12 +29,13 @@ pub(super) enum Transport {
         login: String,
         path: String,
     },
-    /// By `git://`.
+    /// The `git://` protocol.
     Daemon,
     Local(PathBuf),
 }
 
 impl Address {
+    /// Parses a URL, `USER@HOST:PATH` or an absolute path. The error is a message for the user.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim().trim_end_matches('/');
         let text = text.strip_prefix("file://").unwrap_or(text);
@@ -57,17 +58,18 @@ impl Address {
         Ok(address)
     }
 
+    /// The address as it is passed to git.
     pub fn url(&self) -> String {
         format!("{}{}", self.root, self.path)
     }
 
-    /// `HOST/OWNER/NAME`: the same for all ways to write it.
+    /// The repository's name, `HOST/OWNER/NAME`, which is the same however the address is written.
     pub fn name(&self) -> String {
         let path = self.path.trim_end_matches("/.git").trim_end_matches(".git");
         if self.host.is_empty() { format!("{}{path}", self.root) } else { format!("{}/{path}", self.host) }
     }
 
-    /// If it is on the web: the address of its forge, which may have a path, and `OWNER/NAME`.
+    /// Splits an HTTP or HTTPS address into the Git host's URL, which may have a path, and `OWNER/NAME`.
     pub(crate) fn on_forge(&self) -> Option<(String, String)> {
         let mut parts = self.path.trim_end_matches(".git").rsplitn(3, '/');
         let name = parts.next()?;
@@ -91,7 +93,8 @@ impl Address {
         self.root.starts_with("http://") || self.root.starts_with("https://")
     }
 
-    /// The address in a `.gitmodules`, unless that is on another forge. We reach it in the same way as this one.
+    /// Resolves an address from `.gitmodules`, or returns `None` if it is on another Git host. The result uses the same
+    /// protocol as `self`.
     pub(super) fn submodule(&self, written: &str) -> Option<Self> {
         let path = if written.starts_with("./") || written.starts_with("../") {
             let mut parts: Vec<&str> = self.path.split('/').collect();
@@ -115,7 +118,7 @@ impl Address {
     }
 }
 
-/// People copy addresses with their own user's name into `.gitmodules`.
+/// Removes the user name from an HTTP URL. People often copy URLs with their own user name into `.gitmodules`.
 fn without_user(written: &str) -> String {
     let url = Url::parse(written).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     url.and_then(|mut url| url.set_username("").ok().map(|()| url.into())).unwrap_or_else(|| written.to_owned())

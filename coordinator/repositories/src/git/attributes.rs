@@ -5,17 +5,18 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use super::command::GitError;
 use super::index::Index;
-use super::lfs::Selection;
+use super::lfs::selection::Selection;
 use super::listing::{Blob, Listing};
 use super::submodules::Module;
 
 /// The attributes that decide which bytes a checkout writes. `filter` must be the first.
 const CONVERTING: [&str; 6] = ["filter", "text", "crlf", "eol", "ident", "working-tree-encoding"];
 
-/// Git repeats a path for each attribute, and the output of one call is limited.
+/// Paths are checked in batches, because git repeats each path for each attribute and a command's output is limited.
 const PATHS_PER_CALL: usize = 4_000;
 
-/// Equal blobs with equal conversions give equal files. The default converts nothing.
+/// How git converts a blob into a file. Equal blobs with equal conversions give equal files. The default value converts
+/// nothing.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Conversion {
     /// A hash of the values of [`CONVERTING`], if any is specified.

@@ -1,7 +1,7 @@
-//! Makes git trust every authority that the coordinator's own HTTP clients trust.
+//! Makes git trust every certificate authority that the coordinator's own HTTP clients trust.
 //!
-//! Passing the variables on is not enough: `SSL_CERT_DIR` may list several directories with files of any name, while git
-//! takes one directory, and with OpenSSL only files that are named by their hash.
+//! Passing the environment variables on is not enough: `SSL_CERT_DIR` may list several directories with files of any
+//! name, while git takes one directory, and with OpenSSL only files that are named by their hash.
 
 use std::io::{self, Write as _};
 use std::{env, fs};
@@ -10,7 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tempfile::NamedTempFile;
 
-/// Where Debian's and Red Hat's git find their authorities. Our bundle replaces that file, so it includes it.
+/// Where Debian's and Red Hat's git find their CA certificates. Our bundle replaces that file, so it must include the
+/// file's content.
 const DEFAULT_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
 /// The bytes that make one line of PEM.
@@ -27,7 +28,7 @@ pub(super) fn bundle() -> io::Result<NamedTempFile> {
     file.write_all(&pem).map(|()| file)
 }
 
-/// The authorities, in PEM, that git trusts and the HTTP clients may not.
+/// The CA certificates, in PEM, that git trusts and the HTTP clients may not.
 pub(super) fn trusted_by_git() -> Vec<u8> {
     match env::var_os("GIT_SSL_CAINFO") {
         Some(file) => fs::read(file).unwrap_or_default(),

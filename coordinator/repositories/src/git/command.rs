@@ -1,4 +1,4 @@
-//! Runs `git`. It reads no settings of this machine's users, asks for nothing, and ends with its caller.
+//! Runs `git` without any user's configuration and without prompts. The process is killed if its caller is dropped.
 
 use std::ffi::OsStr;
 use std::io;
@@ -17,22 +17,22 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 
 use super::address::Address;
-use super::{certificates, damage};
+use super::certificates;
 
-/// Far more than a checkout of the largest commit takes.
+/// The timeout for a local command, which is far longer than a checkout of the largest commit takes.
 const LOCAL_MAX: Duration = Duration::from_mins(5);
 
-/// The first fetch of the largest repository, at a megabyte a second.
+/// The timeout for a remote command. It allows the first fetch of the largest repository at a megabyte per second.
 pub(super) const REMOTE_MAX: Duration = Duration::from_mins(90);
 
-/// The list of the largest commit's files.
+/// The default output limit, which is enough to list the files of the largest commit.
 const OUTPUT_BYTES_MAX: u64 = 128 << 20;
 
-/// Of its complaints. The first lines say it.
+/// How much of git's standard error is kept. The first lines contain the cause.
 const STDERR_BYTES_MAX: u64 = 1_000;
 
-/// Starts git within the limits that its variables name. The modes of files must not depend on how the coordinator was
-/// started.
+/// Starts git with the resource limits from `MEMORY_KIB` and `FILE_BLOCKS`. The umask is fixed, so that file modes do
+/// not depend on how the coordinator was started.
 const START_GIT: &str = r#"umask 022; ulimit -c 0
 [ -z "$MEMORY_KIB" ] || ulimit -d "$MEMORY_KIB"
 [ -z "$FILE_BLOCKS" ] || ulimit -f "$FILE_BLOCKS"
@@ -42,7 +42,7 @@ exec git "$@""#;
 const START_SSH: &str = r#"eval "$GIT_SSH_COMMAND" '"$@"' || exit $(($? == 255 ? 255 : 1))"#;
 const SSH_FAILED: i32 = 255;
 
-/// What git may know of our environment: how to find programs, and how to reach a remote.
+/// The environment variables that git inherits, to find programs and to reach remotes.
 const PASSED_ON: [&str; 9] = [
     "PATH",
     "SSH_AUTH_SOCK",
@@ -55,7 +55,7 @@ const PASSED_ON: [&str; 9] = [
     "NO_PROXY",
 ];
 
-/// Git has one exit code for all failures, so only its words tell a refusal from an outage.
+/// The messages that mean denied access rather than an outage. Git uses the same exit code for both.
 const REFUSALS: [&str; 8] = [
     "Authentication failed",
     "could not read Username",
@@ -67,21 +67,23 @@ const REFUSALS: [&str; 8] = [
     "not our ref",
 ];
 
-/// Likewise for what is our disk's fault, and not the commit's.
+/// The messages that mean a problem with the coordinator's disk rather than with the commit.
 const DISK_FAULTS: [&str; 5] =
     ["No space left", "Disk quota", "Input/output error", "Read-only file", "unable to write"];
 
-/// A repository elsewhere, and the header `Authorization` for it.
+/// A remote repository with its credentials.
 #[derive(Clone, Debug)]
 pub struct Remote {
+    /// Where the repository is.
     pub address: Address,
+    /// The value of the `Authorization` header, or `None` to send no such header.
     pub authorization: Option<SecretValue>,
 }
 
 /// Why git has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum GitError {
-    /// It may work later: the remote is away, the disk is full.
+    /// A retry may succeed. For example, the remote is unreachable or the disk is full.
     #[error("{0}")]
     Unavailable(String),
     /// The remote refuses our credentials.
@@ -90,7 +92,7 @@ pub enum GitError {
     /// The repository or the commit exceeds a limit.
     #[error("{0}")]
     TooLarge(String),
-    /// It will fail again for this commit.
+    /// The failure is permanent for this commit.
     #[error("{0}")]
     Failed(String),
 }
@@ -101,17 +103,17 @@ impl From<io::Error> for GitError {
     }
 }
 
-/// One call.
+/// A builder for one git command.
 pub(super) struct Git {
     command: Command,
     peer: Peer,
     bytes_max: u64,
     input: Vec<u8>,
     /// The mirror that is checked for damage if the call fails.
-    mirror: Option<PathBuf>,
+    pub(super) mirror: Option<PathBuf>,
 }
 
-/// Whom a call talks to.
+/// What a command connects to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Peer {
     Nobody,
@@ -122,12 +124,13 @@ enum Peer {
     SshCommand,
 }
 
-/// Git has children, which a signal to it alone would leave behind.
+/// Kills git's process group when dropped. Killing only git would leave its child processes running.
 struct Group(Option<Pid>);
 
 impl Git {
     pub(super) fn new() -> Self {
-        // A commit graph would be one more file that can be damaged. By default, git syncs neither loose objects nor refs.
+        // A commit graph would be one more file that can be damaged. By default, git syncs neither loose objects nor
+        // refs.
         let settings = [
             "gc.autoDetach=false",
             "core.commitGraph=false",
@@ -137,7 +140,7 @@ impl Git {
         Self::script(START_GIT).args(settings.into_iter().flat_map(|setting| ["-c", setting]))
     }
 
-    /// Runs git's ssh instead of git.
+    /// A command that runs ssh directly, configured as git would run it.
     pub(super) fn ssh() -> Self {
         Self { peer: Peer::SshCommand, ..Self::script(START_SSH) }
     }
@@ -149,7 +152,7 @@ impl Git {
         let ssh = "ssh -o BatchMode=yes -o ConnectTimeout=20 -o ServerAliveInterval=40";
         command.env("GIT_SSH_COMMAND", std::env::var_os("GIT_SSH_COMMAND").unwrap_or_else(|| ssh.into()));
         command.envs([
-            ("HOME", "/nonexistent"), // else it would log in with `.netrc`
+            ("HOME", "/nonexistent"), // otherwise git would log in with `.netrc`
             ("GIT_CONFIG_NOSYSTEM", "1"),
             ("GIT_ATTR_NOSYSTEM", "1"),
             ("GIT_TERMINAL_PROMPT", "0"),
@@ -162,7 +165,7 @@ impl Git {
         Self { command, peer: Peer::Nobody, bytes_max: OUTPUT_BYTES_MAX, input: Vec::new(), mirror: None }
     }
 
-    /// For the repository in this directory.
+    /// A command for the repository in `git_dir`.
     pub(super) fn of(git_dir: &Path) -> Self {
         Self::new().env("GIT_DIR", git_dir)
     }
@@ -193,8 +196,8 @@ impl Git {
         self
     }
 
-    /// Adds the remote as the next argument. Its token is in no argument, where every user could read it, and follows
-    /// no redirect.
+    /// Adds the remote as the next argument. The token is passed in the environment, because every user can read
+    /// arguments. Redirects are disabled if there is a token.
     pub(super) fn remote(mut self, Remote { address, authorization }: &Remote) -> Self {
         let url = address.url();
         let mut settings = Vec::new();
@@ -216,53 +219,27 @@ impl Git {
         }
     }
 
-    /// For a call that gathers all before it prints. Beyond a gigabyte it fails.
+    /// Limits the command's memory to a gigabyte. Use this for commands that buffer their whole result.
     pub(super) fn in_bounded_memory(self) -> Self {
         self.with_extra_memory(0)
     }
 
-    /// The call fails beyond a gigabyte and these bytes.
+    /// Limits the command's memory to a gigabyte plus `bytes`.
     pub(super) fn with_extra_memory(self, bytes: u64) -> Self {
         self.env("MEMORY_KIB", ((1 << 20) + bytes / 1024).to_string())
     }
 
-    /// Writing a larger file is [`GitError::TooLarge`].
+    /// Makes the command fail with [`GitError::TooLarge`] if it writes a file larger than `bytes`.
     pub(super) fn with_files_of_at_most(self, bytes: u64) -> Self {
         self.env("FILE_BLOCKS", bytes.div_ceil(512).to_string())
     }
 
-    /// More output than this is [`GitError::TooLarge`].
+    /// Makes the command fail with [`GitError::TooLarge`] if it prints more than `bytes_max`.
     pub(super) fn at_most(self, bytes_max: u64) -> Self {
         Self { bytes_max, ..self }
     }
 
-    pub(super) async fn text(self) -> Result<String, GitError> {
-        Ok(String::from_utf8_lossy(&self.output().await?).into_owned())
-    }
-
-    /// `None` if it has failed for good, as git does for "no".
-    pub(super) async fn answer(mut self) -> Result<Option<String>, GitError> {
-        let mirror = self.mirror.take();
-        match self.text().await {
-            // A plain "no" is frequent, and has neither of these words.
-            Err(GitError::Failed(said)) if said.contains("error:") || said.contains("corrupt") => {
-                check_for_damage(mirror).await.map(|()| None)
-            }
-            Err(GitError::Failed(_)) => Ok(None),
-            done => done.map(Some),
-        }
-    }
-
-    pub(super) async fn output(mut self) -> Result<Vec<u8>, GitError> {
-        let mirror = self.mirror.take();
-        let done = self.run_in_time().await;
-        if matches!(done, Err(GitError::Failed(_))) {
-            check_for_damage(mirror).await?;
-        }
-        done
-    }
-
-    /// Like [`Git::output`], but never checks a mirror.
+    /// Runs the command with its timeout. Unlike [`Git::output`], this never checks the mirror for damage.
     pub(super) async fn run_in_time(self) -> Result<Vec<u8>, GitError> {
         let limit = if matches!(self.peer, Peer::Remote { .. }) { REMOTE_MAX } else { LOCAL_MAX };
         let failed = if self.peer == Peer::Nobody { GitError::TooLarge } else { GitError::Unavailable };
@@ -309,15 +286,6 @@ impl Git {
     }
 }
 
-async fn check_for_damage(mirror: Option<PathBuf>) -> Result<(), GitError> {
-    match mirror {
-        Some(dir) if Box::pin(damage::remove_if_damaged(&dir)).await? => Err(GitError::Unavailable(
-            "the coordinator's copy of the repository was damaged, and is fetched again".to_owned(),
-        )),
-        _ => Ok(()),
-    }
-}
-
 async fn at_most(stream: impl AsyncRead + Unpin, bytes_max: u64) -> Result<Vec<u8>, GitError> {
     let mut all = Vec::new();
     if stream.take(bytes_max + 1).read_to_end(&mut all).await? as u64 > bytes_max {
@@ -337,8 +305,10 @@ async fn beginning(mut stream: impl AsyncRead + Unpin) -> Result<String, GitErro
 
 impl Drop for Group {
     fn drop(&mut self) {
-        if let Some(group) = self.0 {
-            kill_process_group(group, Signal::KILL).ok();
+        if let Some(group) = self.0
+            && let Err(error) = kill_process_group(group, Signal::KILL)
+        {
+            tracing::debug!(%error, "cannot kill the process group of a git command");
         }
     }
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use longshore_protocol::process::blocking;
 use walkdir::{DirEntry, WalkDir};
 
+use super::cleanup;
 use super::command::{Git, GitError};
 
 /// Returns whether the mirror is gone afterwards.
@@ -19,7 +20,7 @@ pub(super) async fn remove_if_damaged(dir: &Path) -> Result<bool, GitError> {
     let Err(GitError::Failed(reason)) = verify(dir).await else { return Ok(false) };
     tracing::warn!(mirror = %dir.display(), reason, "a mirror is damaged, and is fetched again");
     // Without `HEAD` the directory is no repository, even if its removal is interrupted.
-    tokio::fs::remove_file(dir.join("HEAD")).await.ok();
+    cleanup::remove_file(&dir.join("HEAD")).await;
     tokio::fs::remove_dir_all(dir).await?;
     Ok(true)
 }
@@ -36,7 +37,7 @@ async fn verify(dir: &Path) -> Result<(), GitError> {
     Ok(())
 }
 
-/// Fails if a file is empty. Git takes an empty object for one that it has.
+/// Lists the pack files. Fails if any file is empty, because git would treat an empty object file as present.
 fn packs_in(objects: &Path) -> Result<Vec<PathBuf>, GitError> {
     let files = WalkDir::new(objects).into_iter().flatten().filter(|entry| entry.file_type().is_file());
     let mut packs = Vec::new();
@@ -51,13 +52,13 @@ fn packs_in(objects: &Path) -> Result<Vec<PathBuf>, GitError> {
     Ok(packs)
 }
 
-/// A git that was killed leaves locks, which would fail every later fetch, and a half pack.
+/// Deletes what a killed git process leaves behind: partial packs, and lock files that would fail every later fetch.
 pub(super) fn remove_leftovers(dir: &Path) {
     for entry in WalkDir::new(dir).into_iter().flatten() {
         let name = entry.file_name().to_string_lossy();
         let is_half = name.starts_with("tmp_") && entry.path().starts_with(dir.join("objects"));
         if is_half || entry.path().extension().is_some_and(|end| end == "lock") {
-            fs::remove_file(entry.path()).ok();
+            cleanup::log_failure(entry.path(), fs::remove_file(entry.path()));
         }
     }
 }

@@ -1,6 +1,8 @@
-//! Moves the files of one module from one commit to another. A file is written only if its blob or its conversion differs.
+//! Updates the files of one repository or submodule from one commit to another. A file is written only if its blob or
+//! its conversion differs.
 //!
-//! `git read-tree -u` cannot do this: it keeps a file whose attributes have changed, and resets one from Git LFS.
+//! `git read-tree -u` cannot do this: it keeps a file whose attributes have changed, and resets Git LFS files to their
+//! pointers.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -12,18 +14,18 @@ use longshore_protocol::process::blocking;
 use super::attributes::{Conversion, conversions, rule_files};
 use super::command::GitError;
 use super::index::Index;
-use super::lfs::Pointer;
+use super::lfs::pointer::Pointer;
 use super::listing::{Blob, Size};
 use super::submodules::Module;
 
-/// About the most by which `ident` and UTF-32 together enlarge a file. Files are written in batches of this fraction of
-/// the limit, and measured after each batch.
+/// The approximate maximum factor by which `ident` and UTF-32 conversion enlarge a file. A batch of files is at most
+/// the size limit divided by this factor, and the real size is checked after each batch.
 const GROWTH_MAX: u64 = 64;
 
-/// What a module has on the disk.
+/// The files of a module that are currently on disk.
 #[derive(Default)]
 pub(super) struct Files {
-    /// By the path within the module.
+    /// The files by their paths within the module.
     pub(super) written: HashMap<OsString, File>,
     /// The [`rule_files`] from which the conversions come.
     rules: Vec<(OsString, Blob)>,
@@ -48,7 +50,7 @@ pub(super) struct Update {
 }
 
 impl Update {
-    /// Changes no file. Adds the bytes of the files that stay to `size`.
+    /// Works out which files to delete and to write, without changing any. Adds the bytes of the kept files to `size`.
     pub(super) async fn plan(module: &Module, old: Files, scratch: PathBuf, size: &mut Size) -> Result<Self, GitError> {
         let rules: Vec<_> = rule_files(&module.listing).map(|(path, blob)| (path.clone(), blob.clone())).collect();
         let has_new_rules = rules != old.rules;

@@ -1,4 +1,4 @@
-//! Gives a checkout its `.git`.
+//! Creates the `.git` directory of a checkout.
 
 use std::path::Path;
 
@@ -9,9 +9,9 @@ use super::submodules::Module;
 /// The branches of a checkout with history.
 #[derive(Clone, Copy, Default)]
 pub struct History<'a> {
-    /// The branch to be on. Without one, `HEAD` is detached.
+    /// The branch to check out. Without one, `HEAD` is detached.
     pub branch: Option<&'a str>,
-    /// The branch that a pull request is for.
+    /// The base branch, if the checkout is for a pull request.
     pub base: Option<&'a str>,
 }
 

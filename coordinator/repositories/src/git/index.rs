@@ -3,14 +3,15 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use super::cleanup;
 use super::command::{Git, GitError};
 use super::listing::Blob;
 use super::mirror::Mirror;
 
 pub(super) struct Index {
     mirror: Mirror,
-    /// Holds the index file, and serves as the work tree. It has no `.gitattributes`, so git reads those from the index,
-    /// as it does for a clone.
+    /// Holds the index file, and serves as the work tree. It has no `.gitattributes`, so git reads those from the
+    /// index, as it does for a clone.
     dir: PathBuf,
 }
 
@@ -19,7 +20,7 @@ impl Index {
     pub(super) async fn create(mirror: &Mirror, dir: PathBuf, blobs: &[(&OsString, &Blob)]) -> Result<Self, GitError> {
         tokio::fs::create_dir_all(&dir).await?;
         // Older releases turned all conversions off with this file.
-        tokio::fs::remove_file(mirror.dir.join("info/attributes")).await.ok();
+        cleanup::remove_file(&mirror.dir.join("info/attributes")).await;
         let index = Self { mirror: mirror.clone(), dir };
         let mut entries = Vec::new();
         for (path, Blob { mode, id }) in blobs {

@@ -10,7 +10,8 @@ use longshore_wire::format;
 use super::command::GitError;
 use super::mirror::Mirror;
 
-/// Files and directories of a commit with its submodules. Ten small trees that name each other can stand for billions.
+/// The limit of files and directories in a commit, including submodules. Ten small trees that refer to each other can
+/// expand to billions of entries (a "git bomb").
 const ENTRIES_MAX: u64 = 500_000;
 
 const SYMLINK_MODE: u32 = 0o120_000;

@@ -10,41 +10,42 @@ use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 use longshore_protocol::process::blocking;
 use longshore_wire::format;
 
+use super::cleanup;
 use super::command::{Git, GitError, Remote};
 use super::damage::{remove_if_damaged, remove_leftovers};
 
-/// Each is a document in the store.
+/// The number of refs is limited because each ref is a document in the store.
 const REFS_MAX: usize = 50_000;
 
-/// A change of more files counts as one of all.
+/// If more files than this have changed, all files count as changed.
 const CHANGED_MAX: usize = 3_000;
 
-/// How often a fetch is asked how much it has written.
+/// How often the mirror's size is checked during a fetch.
 const SIZE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The commit that was fetched last by its id.
+/// The ref that points to the commit most recently fetched by its id.
 const LAST_FETCHED: &str = "refs/fetched/last";
 
-/// What git says if the remote hides a commit, and if the id is one of another object format.
+/// Git's messages for a commit that the remote hides, and for an id in a different object format.
 const NO_SUCH_COMMIT: [&str; 2] = ["unadvertised object", "couldn't find remote ref"];
 
 const BRANCHES_AND_TAGS: [&str; 2] = ["+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*"];
 
-/// The ids of objects by the whole names of branches and tags.
+/// Maps the full names of branches and tags to object ids.
 pub type Refs = BTreeMap<String, String>;
 
-/// One task uses it at a time.
+/// A bare copy of a repository. Only one task may use a mirror at a time.
 #[derive(Clone, Debug)]
 pub struct Mirror {
-    /// Absolute.
+    /// The absolute path of the mirror.
     pub(super) dir: PathBuf,
-    /// The most that it may take on the disk, and that the files of a commit may have.
+    /// The size limit for the mirror, and also for all files of one commit together.
     pub(super) bytes_max: u64,
 }
 
-/// What people know a commit by.
+/// The details of a commit that are shown to users.
 pub struct Commit {
-    /// The commit's whole id.
+    /// The commit's full id.
     pub id: String,
     /// The author's name.
     pub author: String,
@@ -64,7 +65,7 @@ impl ObjectFormat {
         if id.len() == 64 { Self::Sha256 } else { Self::Sha1 }
     }
 
-    /// For `git init`.
+    /// The flag that selects this format in `git init`.
     pub(super) fn flag(self) -> &'static str {
         match self {
             Self::Sha1 => "--object-format=sha1",
@@ -74,6 +75,7 @@ impl ObjectFormat {
 }
 
 impl Mirror {
+    /// Describes a mirror at the absolute path `dir`. The first fetch creates the directory.
     pub fn new(dir: PathBuf, bytes_max: u64) -> Self {
         Self { dir, bytes_max }
     }
@@ -82,11 +84,12 @@ impl Mirror {
         Git::of(&self.dir).reading(&self.dir).args(args)
     }
 
-    /// Makes its branches and tags those of the remote.
+    /// Updates the mirror's branches and tags to match the remote.
     pub async fn fetch(&self, remote: &Remote) -> Result<(), GitError> {
         let had_commits = self.dir.exists();
         match self.fetch_refs(remote, &BRANCHES_AND_TAGS).await {
-            // The commits of old pull requests may have filled it, and are gone now.
+            // Commits of old pull requests may have filled the mirror. The failed fetch deleted the mirror, so retry
+            // once.
             Err(GitError::TooLarge(_)) if had_commits => self.fetch_refs(remote, &BRANCHES_AND_TAGS).await,
             fetched => fetched,
         }
@@ -94,7 +97,7 @@ impl Mirror {
 
     /// Fetches one commit by its id. Returns whether the remote still has it.
     pub async fn fetch_commit(&self, remote: &Remote, id: &str) -> Result<bool, GitError> {
-        // Under a name, or the next fetch would not say that we have it.
+        // Store the commit under a ref, or the next fetch would not tell the remote that we already have it.
         match self.fetch_refs(remote, &[&format!("+{id}:{LAST_FETCHED}")]).await {
             Err(GitError::Denied(_)) => Ok(false),
             Err(GitError::Unavailable(said)) if NO_SUCH_COMMIT.iter().any(|words| said.contains(words)) => Ok(false),
@@ -111,7 +114,7 @@ impl Mirror {
             Err(error @ GitError::Unavailable(_)) => error,
             done => return done,
         };
-        // Only if the remote answers can the fault be the mirror's.
+        // Suspect the mirror only if the remote is reachable.
         let Ok(refs) = advertised(remote).await else { return Err(error) };
         let own = self.git(&["rev-parse", "--show-object-format"]).run_in_time().await.unwrap_or_default();
         let own = if own.starts_with(b"sha256") { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
@@ -129,7 +132,7 @@ impl Mirror {
 
     async fn fetch_within_limit(&self, remote: &Remote, specs: &[&str]) -> Result<(), GitError> {
         let before = self.packs().await;
-        // Always as a pack, so that one look at a directory says how much has come.
+        // Always store objects as a pack, so that listing one directory shows how much was downloaded.
         let fetch = self.git(&["-c", "fetch.unpackLimit=1", "fetch", "--quiet", "--prune", "--no-tags"]);
         let fetch = fetch.args(["--no-write-fetch-head", "--no-auto-gc", "--no-recurse-submodules"]);
         let has_grown = async {
@@ -149,14 +152,16 @@ impl Mirror {
                 Err(error)
             }
             _ => {
-                // One huge commit of a stranger does not cost us all others.
+                // If a single huge commit is the cause, delete only its packs. An untrusted user must not be able to
+                // wipe the mirror.
                 let is_alone = specs.len() == 1 && before.values().sum::<u64>() <= self.bytes_max / 2;
                 let mut added = self.packs().await.into_keys().filter(move |pack| !before.contains_key(pack));
                 blocking(move || {
                     if !is_alone {
                         return fs::remove_dir_all(dir);
                     }
-                    fs::remove_file(dir.join(LAST_FETCHED)).ok();
+                    let last_fetched = dir.join(LAST_FETCHED);
+                    cleanup::log_failure(&last_fetched, fs::remove_file(&last_fetched));
                     added.try_for_each(fs::remove_file).map(|()| remove_leftovers(&dir))
                 })
                 .await?;
@@ -166,14 +171,14 @@ impl Mirror {
         }
     }
 
-    /// Replaces whatever is in its directory by an empty repository.
+    /// Replaces whatever is in the mirror's directory with an empty repository.
     async fn create(&self, format: ObjectFormat) -> Result<(), GitError> {
-        tokio::fs::remove_dir_all(&self.dir).await.ok();
+        cleanup::remove_directory(&self.dir).await;
         let init = Git::new().args(["init", "--quiet", "--bare", "--template=", format.flag()]).args([&self.dir]);
         init.output().await.map(drop).map_err(|error| GitError::Unavailable(error.to_string()))
     }
 
-    /// The files that have its objects, with their sizes.
+    /// The mirror's pack files, with their sizes.
     async fn packs(&self) -> BTreeMap<PathBuf, u64> {
         let packs = self.dir.join("objects/pack");
         let files = move || fs::read_dir(packs).into_iter().flatten().flatten();
@@ -188,19 +193,19 @@ impl Mirror {
         self.bytes().await <= self.bytes_max
     }
 
-    /// Removes everything. The next fetch starts anew.
+    /// Deletes the mirror. The next fetch starts from scratch.
     pub async fn discard(&self) {
-        tokio::fs::remove_dir_all(&self.dir).await.ok();
+        cleanup::remove_directory(&self.dir).await;
     }
 
-    /// Joins its packs when they have become many, and drops what no name has led to for two weeks.
+    /// Merges the pack files when there are many, and deletes objects that have been unreachable for two weeks.
     pub async fn collect_garbage(&self) {
         if let Err(error) = self.git(&["gc", "--auto", "--quiet"]).output().await {
             tracing::warn!(%error, "cannot clean a mirror up");
         }
     }
 
-    /// Its branches and tags.
+    /// Lists the mirror's branches and tags.
     pub async fn refs(&self) -> Result<Refs, GitError> {
         let list = self.git(&["for-each-ref", "--format=%(objectname)\t%(refname)", "refs/heads", "refs/tags"]);
         refs_in(&list.text().await?)
@@ -215,7 +220,7 @@ impl Mirror {
         }))
     }
 
-    /// Whether `new` is `old` or comes after it. Not if one of them is missing.
+    /// Whether `new` is `old` or a descendant of `old`. Returns `false` if they differ and either is missing.
     pub async fn leads_to(&self, old: &str, new: &str) -> Result<bool, GitError> {
         Ok(old == new || self.git(&["merge-base", "--is-ancestor", old, new]).answer().await?.is_some())
     }
@@ -225,9 +230,9 @@ impl Mirror {
         Ok(self.git(&["merge-base", one, other]).answer().await?.map(|id| id.trim().to_owned()))
     }
 
-    /// The paths that differ in a range: `A..B`, or `A...B` since the two have parted. `None` if git cannot say, if
-    /// they are too many, or if one of them can change what other paths have in a checkout. A submodule is
-    /// listed twice: as its path, and with a final `/` for the files in it.
+    /// The paths that differ in the range `A..B`, or since the merge base for `A...B`. Returns `None` if git cannot
+    /// compute the diff, if too many paths differ, or if a changed file such as `.gitattributes` affects other files. A
+    /// submodule is listed twice: as its path, and with a trailing `/` for the files in it.
     pub async fn changed(&self, range: &str) -> Result<Option<Vec<String>>, GitError> {
         let diff = self.git(&["diff", "--raw", "--no-renames", "--ignore-submodules=none", "-z", range, "--"]);
         let text = match diff.in_bounded_memory().at_most(CHANGED_MAX as u64 * 256).answer().await {
@@ -240,7 +245,7 @@ impl Mirror {
         Ok(paths.filter(|paths| paths.len() <= CHANGED_MAX && !paths.iter().any(affects_others)))
     }
 
-    /// The names of the files directly in a directory of a commit, each with its id. A link has none.
+    /// The names of the files directly in a directory of a commit, each with its id. A symlink has no id.
     pub async fn files_in(&self, commit: &str, dir: &str) -> Result<Vec<(String, Option<String>)>, GitError> {
         let list = self.git(&["ls-tree", "-z", commit, "--", &format!("{dir}/")]).text().await?;
         let files = list.split_terminator('\0').filter_map(|line| {
@@ -253,7 +258,7 @@ impl Mirror {
 
     /// The text of a pipeline file. The inner error is for its author.
     pub async fn text(&self, id: &str) -> Result<Result<String, String>, GitError> {
-        // UTF-16 takes twice the bytes, and has a mark.
+        // UTF-16 takes twice the bytes, and has a byte order mark.
         match self.git(&["cat-file", "blob", id]).at_most(2 * FILE_BYTES_MAX as u64 + 2).output().await {
             Err(GitError::TooLarge(_)) => Ok(Err(format!("the file has more than {FILE_BYTES_MAX} bytes"))),
             bytes => Ok(decode(bytes?).map_err(|error| format!("the file cannot be read: {error}; {SAVE_AS_UTF8}"))),
@@ -292,4 +297,9 @@ fn refs_in(list: &str) -> Result<Refs, GitError> {
     }
     let pairs = list.lines().filter_map(|line| line.split_once('\t'));
     Ok(pairs.map(|(id, name)| (name.to_owned(), id.to_owned())).collect())
+}
+
+/// Whether `text` is the full id of an object, in SHA-1 or SHA-256.
+pub fn is_object_id(text: &str) -> bool {
+    matches!(text.len(), 40 | 64) && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }

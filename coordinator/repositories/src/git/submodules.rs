@@ -1,4 +1,4 @@
-//! Finds and fetches the submodules of a commit, and theirs, as `git clone --recursive` does.
+//! Finds and fetches the submodules of a commit recursively, as `git clone --recursive` does.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use super::command::{GitError, Remote};
 use super::listing::{Listing, Size};
 use super::mirror::Mirror;
 
-/// With those of submodules. Each is a fetch, and they may name each other.
+/// The limit of submodules, including nested ones. Each needs a fetch, and submodules can form a cycle.
 const SUBMODULES_MAX: usize = 100;
 
 /// Chooses the credentials for each submodule of a checkout.
@@ -22,7 +22,7 @@ pub trait SubmoduleAccess: Sync {
 
 /// One repository of a checkout: the main one, or a submodule.
 pub(super) struct Module {
-    /// Its directory within the checkout. Empty for the main repository.
+    /// The module's directory within the checkout. Empty for the main repository.
     pub(super) path: PathBuf,
     pub(super) remote: Remote,
     pub(super) mirror: Mirror,
@@ -33,7 +33,7 @@ pub(super) struct Module {
 pub(super) struct Submodules<'a> {
     /// The directory of the repository, where the mirrors of its submodules stay.
     pub(super) home: &'a Path,
-    /// For mirrors that are removed with this checkout.
+    /// The directory for mirrors that are removed with this checkout.
     pub(super) scratch: &'a Path,
     pub(super) access: &'a dyn SubmoduleAccess,
 }
@@ -108,7 +108,8 @@ impl Submodules<'_> {
         Ok(Module { path, remote, mirror, commit: commit.to_owned(), listing })
     }
 
-    /// Without a token nothing is kept: a stranger neither finds what a token has fetched, nor fills the disk.
+    /// A mirror that is fetched without a token is temporary. So untrusted code can neither read what was fetched with
+    /// a token, nor fill the disk.
     fn mirror_of(&self, remote: &Remote, bytes_max: u64) -> Mirror {
         let name = format!("submodule-{}", &blake3::hash(remote.address.name().as_bytes()).to_hex()[..32]);
         Mirror::new(if remote.authorization.is_some() { self.home } else { self.scratch }.join(name), bytes_max)
@@ -120,15 +121,15 @@ fn failure(path: &Path, why: &str) -> GitError {
     GitError::Failed(format!("the submodule `{}` {why}; {hint}", path.display()))
 }
 
-/// Whether the mirror has the commit afterwards. The remote is asked even for a known commit: that may have a new tag, or
-/// the token may have lost its access.
+/// Fetches a submodule, and returns whether the mirror now has the commit. Even a known commit needs a fetch, because
+/// it may have a new tag, or the token may have lost its access.
 async fn fetch(mirror: &Mirror, remote: &Remote, id: &str) -> Result<bool, GitError> {
     mirror.fetch(remote).await?;
     mirror.collect_garbage().await;
     Ok(mirror.commit(id).await?.is_some() || mirror.fetch_commit(remote, id).await?)
 }
 
-/// As for git, the last value of a key wins, and so does the last submodule that claims a path.
+/// As in git, the last value of a key wins, and so does the last submodule that claims a path.
 fn settings_by_path(config: &[(String, String)]) -> BTreeMap<&str, Settings<'_>> {
     let mut by_name = BTreeMap::<&str, Settings<'_>>::new();
     let mut names = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! The checkout of a repository, for the planner. It has the files and bytes of `git clone --recursive`. From one commit
-//! to the next, a file that stays the same is not touched.
+//! The checkout of a repository, for the planner. It has the files and bytes of `git clone --recursive`. From one
+//! commit to the next, a file that stays the same is not touched.
 
 use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStrExt as _;
@@ -11,54 +11,58 @@ use longshore_documents::random;
 use longshore_inputs::sources::Unfetched;
 use longshore_protocol::process::blocking;
 
+use super::cleanup;
 use super::command::{GitError, Remote};
 use super::files::{Files, Update};
 use super::history::History;
-use super::lfs::Lfs;
+use super::lfs::replace::Lfs;
 use super::listing::{Listing, Size};
 use super::mirror::Mirror;
 use super::submodules::{Module, SubmoduleAccess, Submodules};
 
-/// What the names of trees begin with. Each has its own, so that a leader that was deposed does not write into another's.
+/// The prefix of checkout directories. Each gets a random suffix, so that a former leader cannot write into the new
+/// leader's checkout.
 const PREFIX: &str = "tree-";
 
+/// A working tree that is reused from one commit to the next.
 pub struct Tree {
-    /// The directory of its repository.
+    /// The coordinator's directory for this repository.
     home: PathBuf,
     /// `None` until the first checkout, and after one that has failed while it wrote files.
     disk: Option<Disk>,
     lfs: Lfs,
 }
 
-/// What a checkout has beside the commit's own files.
+/// What a checkout should include in addition to the commit's own files.
 #[derive(Clone, Copy)]
 pub struct Wanted<'a> {
-    /// The remote of the commit, which has its objects of Git LFS.
+    /// The commit's remote, from which Git LFS objects are downloaded.
     pub remote: &'a Remote,
-    /// The fork that is asked for those objects instead.
+    /// If set, Git LFS objects are downloaded from this fork instead of from `remote`.
     pub lfs_fork: Option<&'a Remote>,
-    /// If submodules are wanted: what chooses their credentials.
+    /// Chooses the credentials for submodules. `None` leaves submodules out.
     pub submodules: Option<&'a dyn SubmoduleAccess>,
     /// Set if a `.git` is wanted.
     pub history: Option<History<'a>>,
 }
 
-/// Valid until the next checkout.
+/// A finished checkout, which stays valid until the next checkout in the same tree.
 pub struct CheckedOut {
     /// The directory that has the files.
     pub root: PathBuf,
     /// How much the directory holds.
     pub size: Size,
-    /// No step may get these files.
+    /// The Git LFS files that could not be downloaded. No step may get them as sources.
     pub unfetched: Unfetched,
 }
 
 /// INVARIANT: `root` has exactly what the other fields describe.
 #[derive(Default)]
 struct Disk {
-    /// Without links in its path.
+    /// The checkout's canonical path, which contains no symbolic links.
     root: PathBuf,
-    /// By the path and the repository's name, so that no module inherits what Git LFS has given to another.
+    /// The files of each module, by its path and its repository's name. The name is part of the key so that no module
+    /// inherits another repository's Git LFS content.
     modules: BTreeMap<(PathBuf, String), Files>,
     /// The directories of submodules, which exist even if they are empty.
     gitlinks: Vec<PathBuf>,
@@ -67,10 +71,12 @@ struct Disk {
 }
 
 impl Tree {
+    /// Describes a tree below the directory `home`. Nothing is written before the first checkout.
     pub fn new(home: PathBuf) -> Self {
         Self { home, disk: None, lfs: Lfs::default() }
     }
 
+    /// Updates the tree to a commit that the mirror has.
     pub async fn check_out(
         &mut self,
         mirror: &Mirror,
@@ -117,7 +123,7 @@ impl Tree {
 }
 
 impl Disk {
-    /// Cleans the known directory up, or else starts an empty one.
+    /// Deletes the temporary directories of the previous checkout. If that is not possible, starts an empty checkout.
     fn prepare(home: &Path, known: Option<Self>) -> io::Result<Self> {
         let clean_up = |disk: &Self| disk.temporary.iter().all(|dir| fs::remove_dir_all(dir).is_ok());
         let mut disk = match known {
@@ -130,7 +136,7 @@ impl Disk {
 
     fn create(home: &Path) -> io::Result<Self> {
         for old in fs::read_dir(home)?.flatten().filter(|it| it.file_name().as_bytes().starts_with(PREFIX.as_bytes())) {
-            fs::remove_dir_all(old.path()).ok();
+            cleanup::log_failure(&old.path(), fs::remove_dir_all(old.path()));
         }
         let root = home.canonicalize()?.join(format!("{PREFIX}{}/files", random::hex::<6>()));
         fs::create_dir_all(&root).map(|()| Self { root, ..Self::default() })

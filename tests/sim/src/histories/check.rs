@@ -1,6 +1,6 @@
 //! What must hold at the end of a history. [`GitHost::receive`] checks each status when it arrives.
 
-use longshore_documents::repositories::State;
+use longshore_documents::repositories::CommitState;
 use longshore_protocol::Outcome;
 use longshore_storage::store::documents::Kind;
 use longshore_wire::repositories::trigger::{Trigger, TriggerState};
@@ -15,7 +15,7 @@ struct Head {
     reference: String,
     commit: usize,
     base: Option<&'static str>,
-    /// Whether a draft must fail here.
+    /// Whether a commit with the file `draft` must fail on this ref.
     is_strict: bool,
 }
 
@@ -51,8 +51,10 @@ pub fn check(host: &GitHost, tables: &Tables, world: &World) {
     for Head { reference, commit, base, is_strict } in heads(host) {
         let context = format!("longshore/ci ({})", if base.is_some() { "pull_request" } else { "push" });
         match host.statuses.get(&(commit, context)) {
-            None | Some(State::Waiting | State::Running) => world.violated(format!("{reference} has no final status")),
-            Some(State::Passed) if is_strict && host.commits[commit].project.is_draft() => {
+            None | Some(CommitState::Waiting | CommitState::Running) => {
+                world.violated(format!("{reference} has no final status"))
+            }
+            Some(CommitState::Passed) if is_strict && host.commits[commit].project.is_draft() => {
                 world.violated(format!("{reference} is green, but its commit {commit} is a draft"));
             }
             Some(_) => {}

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use longshore_documents::repositories::{State, Status};
+use longshore_documents::repositories::{CommitState, Status};
 
 use super::project::Project;
 use crate::rng::Rng;
 use crate::world::World;
 
-/// A commit is known by its index.
+/// The state of the simulated Git host. A commit is identified by its index in `commits`.
 #[derive(Debug)]
 pub struct GitHost {
     pub commits: Vec<HostedCommit>,
@@ -16,7 +16,7 @@ pub struct GitHost {
     /// The number of a pull request is its index.
     pub pulls: Vec<HostedPull>,
     /// The last state of each commit and context.
-    pub statuses: BTreeMap<(usize, String), State>,
+    pub statuses: BTreeMap<(usize, String), CommitState>,
 }
 
 #[derive(Debug)]
@@ -68,22 +68,23 @@ impl GitHost {
         std::iter::successors(Some(commit), |commit| self.commits[*commit].parent)
     }
 
-    /// Takes a status, and compares it with a fresh clone at once: somebody could merge at this moment.
+    /// Records a status, and immediately checks it against the result of a fresh clone, because somebody could merge at
+    /// this moment.
     pub fn receive(&mut self, status: &Status, world: &World) {
         let Status { context, state, description, .. } = status;
         let commit = commit_index(&status.commit).expect("the host has named this commit");
         let project = &self.commits[commit].project;
         world.note("status", commit as u64, || format!("commit {commit}: {context} is {state:?}: {description}"));
         let is_true = match state {
-            State::Passed | State::Skipped => {
+            CommitState::Passed | CommitState::Skipped => {
                 world.count("status green");
                 project.passes()
             }
-            State::Failed => {
+            CommitState::Failed => {
                 world.count("status red");
                 !project.passes() || project.is_draft()
             }
-            State::Waiting | State::Running | State::Infra | State::Cancelled => true,
+            CommitState::Waiting | CommitState::Running | CommitState::Infra | CommitState::Cancelled => true,
         };
         if !is_true {
             world.violated(format!("commit {commit} is {state:?} ({description}), but a clone has {project:?}"));

@@ -1,4 +1,5 @@
-//! Schedules in which a repository starts the runs (P35). The triggers, the planner, the cache and the workers are real.
+//! Simulations in which a repository starts the runs (P35). The triggers, the planner, the cache and the workers are
+//! real.
 //!
 //! People change a [`project`] on a Git [`host`], which each coordinator sees through an [`upstream`]. The invariant
 //! ([`check`]): every step sees the sources of a fresh clone, a commit is green only if a fresh clone of it passes, and
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use longshore_storage::store::documents::{Document, Kind};
 use longshore_wire::repositories::id_of;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 pub use self::check::{check, is_idle};
@@ -31,13 +32,14 @@ const NAME: &str = "git.test/team/app";
 
 /// Stores what `repo add` would for an empty repository, and a policy that lets forks run.
 pub fn connect(database: &SimDatabase) {
+    let document = |value: Value| Document { json: value.to_string(), expires_at_ms: None };
     let repository = json!({
         "id": id_of(NAME), "name": NAME, "url": format!("https://{NAME}"), "tenant": TENANTS[0], "forge": "gitea",
         "public": false, "poll_ms": 1_000, "badge": "", "added_at_ms": 0,
     });
-    database.put(Kind::Repository, id_of(NAME), Document::of(&json!({ "repository": repository, "sealed": "" }), None));
+    database.put(Kind::Repository, id_of(NAME), document(json!({ "repository": repository, "sealed": "" })));
     let policy = json!({ "pools": { "default": { "forks": true } } });
-    database.put(Kind::Policy, "current".to_owned(), Document::of(&policy, None));
+    database.put(Kind::Policy, "current".to_owned(), document(policy));
 }
 
 pub async fn act(fleet: Fleet, actions: Vec<Action>) {
@@ -55,7 +57,7 @@ pub async fn act(fleet: Fleet, actions: Vec<Action>) {
     }
 }
 
-/// Returns what has changed at the host.
+/// Applies an action to the Git host, and returns the name of the change, if there was one.
 fn change(host: &mut GitHost, kind: ActionKind, rng: &mut Rng) -> Option<&'static str> {
     let branch = rng.one_of(&host.branches.keys().cloned().collect::<Vec<_>>()).clone();
     match kind {

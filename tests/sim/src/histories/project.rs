@@ -57,12 +57,14 @@ impl Project {
             && !self.0.values().any(|content| content.starts_with("bug"))
     }
 
-    /// A draft fails the step that only `main` and the repository's own pull requests into it run.
+    /// Whether the commit has the file `draft`. That file fails the step `strict`, which runs only on `main` and on
+    /// trusted pull requests into `main`.
     pub fn is_draft(&self) -> bool {
         self.0.contains_key("draft")
     }
 
-    /// The pipeline file. Its step `sources` knows this commit's files, so it is not among them.
+    /// Generates the pipeline file. Its step `sources` checks the content of this commit's files, so the pipeline file
+    /// itself is not one of those files.
     pub fn pipeline(&self, image: &str) -> String {
         let is_strict = "'main' in [git.branch, event.base] and not event.fork";
         let file = json!({

@@ -22,7 +22,7 @@ use super::project::Project;
 use crate::plan::Image;
 use crate::world::{World, lock};
 
-/// How long an answer takes, so that people and faults can come between two questions.
+/// The latency of each call, which lets pushes and faults happen between two calls.
 const LATENCY: Duration = Duration::from_millis(15);
 
 pub struct SimUpstream {
@@ -44,7 +44,7 @@ impl SimUpstream {
         Self { host, world, image, checkout, mirror: Mutex::default() }
     }
 
-    /// The host acts on every question, but noise may lose its answer.
+    /// Executes a request on the host. Fault injection may lose the response after the request has taken effect.
     fn ask<'a, T: Send>(&'a self, question: impl FnOnce(&mut GitHost) -> T + Send + 'a) -> Answer<'a, T> {
         Box::pin(async move {
             let answer = question(&mut lock(&self.host));
@@ -67,9 +67,11 @@ impl SimUpstream {
         host.ancestors(self.find(one)?).find(|commit| others.contains(commit))
     }
 
-    /// All files get one time, so that a seed gives the same packs each time.
+    /// Writes the checkout. All files get the same modification time, so that a seed always gives the same archives.
     fn write(&self, project: &Project) -> io::Result<()> {
-        fs::remove_dir_all(&self.checkout).ok();
+        if self.checkout.exists() {
+            fs::remove_dir_all(&self.checkout)?;
+        }
         for (path, content) in &project.0 {
             let path = self.checkout.join(path);
             fs::create_dir_all(path.parent().unwrap_or(&path))?;

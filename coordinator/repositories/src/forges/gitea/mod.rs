@@ -11,22 +11,22 @@ use reqwest::Method;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::client::ForgeError;
-use super::forge::Forge;
+use super::dialect::Dialect;
+use super::error::ForgeError;
+use super::forge::{Answer, Forge, Host};
 use super::hooks::hook_config;
-use super::host::{Answer, Dialect, Host};
-use super::pulls::PullRequest;
+use super::pull_request::PullRequest;
 
 pub(super) static DIALECT: Dialect = Dialect {
     api_url: |root| format!("{root}/api/v1"),
     headers: &[],
     probe_path: "/version",
     page_size_parameter: "limit",
-    // Its operator sets the size of pages.
+    // The page size depends on the server's configuration.
     full_page_min: 1,
     sign_in_scopes: Some("read:user read:repository"),
     points_per_minute: None,
-    // Without a rate limit, every poll can ask.
+    // Gitea has no rate limit, so every poll can request a fresh description.
     idle_about_age: Duration::from_secs(1),
 };
 
@@ -62,7 +62,7 @@ impl Host for Gitea {
     fn check_reporting<'a>(&'a self, forge: &'a Forge) -> Answer<'a, ()> {
         Box::pin(async move {
             match forge.set_status_of_no_commit().await {
-                // Its versions differ in how they say that the commit is missing.
+                // Gitea's versions report the missing commit with different errors.
                 Err(ForgeError::Rejected(_) | ForgeError::NotFound | ForgeError::Failed(_)) => Ok(()),
                 answer => answer,
             }

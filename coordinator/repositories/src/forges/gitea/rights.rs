@@ -7,7 +7,7 @@
 //! | a team's members | the token needs `read:organization`, and its user must be in the team or own the organization |
 //! | the activity feed | it shows who has pushed, not who still may |
 //!
-//! They are asked in this order, until one decides.
+//! The routes are tried in this order, until one gives a definite answer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,11 +17,11 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::forges::client::ForgeError;
+use crate::forges::error::ForgeError;
 use crate::forges::forge::Forge;
-use crate::forges::pulls::{PullRequest, User};
+use crate::forges::pull_request::{PullRequest, User};
 
-/// Pages of the feed that are searched for a push, of usually 50 entries.
+/// How many pages of the activity feed are searched for a push. A page usually has 50 entries.
 const FEED_PAGES_MAX: u32 = 10;
 
 /// Gitea adds a push to the feed in the background, and may show its pull request sooner.
@@ -59,7 +59,7 @@ pub(super) async fn author_may_write(forge: &Forge, pull: &PullRequest) -> Resul
         return Ok(false);
     }
     let teams: Vec<Team> = match forge.get("/teams").await {
-        // The repository is a user's, so it has no teams.
+        // The repository belongs to a user, so it has no teams.
         Err(ForgeError::Rejected(_)) => return Ok(true),
         teams => if_shown(teams)?.unwrap_or_default(),
     };
@@ -113,7 +113,7 @@ fn allows_writing(mode: &str) -> bool {
     matches!(mode, "write" | "admin" | "owner")
 }
 
-/// `None` if Gitea does not show it to our token.
+/// Turns the response into `None` if Gitea hides the resource from our token.
 fn if_shown<T>(answer: Result<T, ForgeError>) -> Result<Option<T>, ForgeError> {
     match answer {
         Err(ForgeError::Denied(_) | ForgeError::NotFound) => Ok(None),

@@ -1,4 +1,5 @@
-//! A GitHub App signs a short token of its own, and exchanges it for a token that is limited to one repository.
+//! Authenticates as a GitHub App: signs a short-lived JSON Web Token, and exchanges it for an installation token that
+//! is limited to one repository.
 
 use std::time::Duration;
 
@@ -18,16 +19,17 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::sign::Signer;
 
-use crate::forges::client::{Client, ForgeError};
+use crate::forges::client::Client;
+use crate::forges::error::ForgeError;
 use crate::forges::forge::Forge;
 use crate::forges::hooks::{HookConfig, hook_config};
 
-/// An installation's token holds for an hour. A fetch that begins with it has time to log in.
+/// How long an installation token is reused. It expires after an hour, so a fetch still has time to authenticate.
 const TOKEN_USE: Duration = Duration::from_mins(45);
 
 pub(in crate::forges) struct App {
     id: String,
-    /// RS256, by the library that speaks our TLS.
+    /// Signs with RS256, using the library that we already have for TLS.
     signer: Box<dyn Signer>,
     token: Mutex<Option<(SecretValue, Instant)>>,
 }
@@ -50,7 +52,8 @@ impl App {
         Ok(Self { id, signer, token: Mutex::default() })
     }
 
-    /// An installation may cover the repositories of several tenants, so the token covers only that of `forge`.
+    /// An installation may cover the repositories of several tenants, so the token covers only the repository of
+    /// `forge`.
     pub(super) async fn token(&self, forge: &Forge) -> Result<SecretValue, ForgeError> {
         if let Some((token, _)) = self.token.lock().as_ref().filter(|(_, since)| since.elapsed() < TOKEN_USE) {
             return Ok(token.clone());
@@ -60,7 +63,7 @@ impl App {
         let issued = if let Some(identity) = forge.identity() {
             let only = json!({ "repository_ids": [identity.id] });
             match self.issue(&forge.client, &path, &only).await? {
-                // The name may be another repository's by now.
+                // The name may now belong to another repository, so retry with the id.
                 None => self.issue(&forge.client, &format!("/repositories/{}", identity.id), &only).await?,
                 issued => issued,
             }
@@ -72,7 +75,8 @@ impl App {
         Ok(token)
     }
 
-    /// `None` if the repository at `path` has no installation, or none that covers what `only` names.
+    /// Requests an installation token. Returns `None` if the App is not installed at `path`, or if the installation
+    /// does not cover the repository in `only`.
     async fn issue(&self, client: &Client, path: &str, only: &Value) -> Result<Option<SecretValue>, ForgeError> {
         let own = self.own_token()?;
         let issued = async {
@@ -86,7 +90,8 @@ impl App {
         }
     }
 
-    /// An App has one webhook, which another service may rely on. So it is changed only if it leads to us already.
+    /// An App has one webhook, which another service may rely on. So it is changed only if it already points to this
+    /// coordinator.
     pub(super) async fn set_hook(
         &self,
         client: &Client,
@@ -110,7 +115,8 @@ impl App {
         *self.token.lock() = None;
     }
 
-    /// A JSON Web Token. GitHub takes ten minutes at most, and its clock may differ by one.
+    /// Signs the App's JSON Web Token. GitHub allows a lifetime of ten minutes, and we allow for a minute of clock
+    /// skew.
     fn own_token(&self) -> Result<SecretValue, ForgeError> {
         let now = wall_ms() / 1000;
         let parts =

@@ -1,18 +1,18 @@
-//! A status as one of GitHub's checks, which has room for errors and summaries. Only an App may make one.
+//! Reports a status as a GitHub check, which can also show errors and summaries. Only an App may create checks.
 
-use longshore_documents::repositories::{State, Status};
+use longshore_documents::repositories::{CommitState, Status};
 use longshore_protocol::http::percent_encoded;
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::forges::client::ForgeError;
-use crate::forges::cut;
+use crate::forges::error::ForgeError;
 use crate::forges::forge::Forge;
 use crate::forges::statuses::{CONTEXT_CHARS_MAX, NO_COMMIT};
+use crate::forges::text::cut;
 
-/// GitHub takes 65,535, and counts bytes.
+/// GitHub limits a check's summary to 65,535 bytes.
 const SUMMARY_BYTES_MAX: usize = 65_000;
 
 #[derive(Deserialize)]
@@ -26,7 +26,7 @@ struct Check {
     external_id: Option<String>,
 }
 
-/// Changes the check with the status's key, or makes it. GitHub keeps its id for us.
+/// Updates or creates the check for a status. The check is found by the status's key, so we need not store its id.
 pub(super) async fn set(forge: &Forge, status: &Status, link: &str, summaries: &str) -> Result<(), ForgeError> {
     let name = cut(&status.context, CONTEXT_CHARS_MAX);
     let query = format!("check_name={}&filter=all&per_page=100", percent_encoded(&name));
@@ -34,14 +34,14 @@ pub(super) async fn set(forge: &Forge, status: &Status, link: &str, summaries: &
     let output = json!({ "title": cut(&status.description, 250), "summary": summary(status, link, summaries) });
     let mut body = json!({ "name": name, "external_id": status.key, "details_url": link, "output": output });
     let (state, conclusion) = match status.state {
-        State::Waiting => ("queued", None),
-        State::Running => ("in_progress", None),
-        State::Passed => ("completed", Some("success")),
-        State::Failed => ("completed", Some("failure")),
+        CommitState::Waiting => ("queued", None),
+        CommitState::Running => ("in_progress", None),
+        CommitState::Passed => ("completed", Some("success")),
+        CommitState::Failed => ("completed", Some("failure")),
         // With `neutral`, a commit that nothing has tested could be merged.
-        State::Infra => ("completed", Some("action_required")),
-        State::Cancelled => ("completed", Some("cancelled")),
-        State::Skipped => ("completed", Some("skipped")),
+        CommitState::Infra => ("completed", Some("action_required")),
+        CommitState::Cancelled => ("completed", Some("cancelled")),
+        CommitState::Skipped => ("completed", Some("skipped")),
     };
     body["status"] = state.into();
     if let Some(conclusion) = conclusion {
@@ -57,13 +57,15 @@ pub(super) async fn set(forge: &Forge, status: &Status, link: &str, summaries: &
     forge.call::<IgnoredAny>(method, &path, Some(body)).await.map(drop)
 }
 
-/// Leaves no trace, but the error shows our rights: GitHub checks those before it looks for the commit.
+/// Tests our permissions by creating a check for a commit that does not exist. This changes nothing, and works because
+/// GitHub checks permissions before it looks for the commit.
 pub(super) async fn set_for_no_commit(forge: &Forge) -> Result<(), ForgeError> {
     let body = json!({ "name": "longshore", "head_sha": NO_COMMIT });
     forge.call::<IgnoredAny>(Method::POST, "/check-runs", Some(body)).await.map(drop)
 }
 
-/// Markdown. Errors quote their file, so they are indented: no text can end that kind of block.
+/// Builds the check's Markdown. Errors quote the pipeline file, whose text could close a fenced code block, so they go
+/// into an indented block.
 fn summary(status: &Status, link: &str, summaries: &str) -> String {
     let details = status.details.split(['\n', '\r']).filter(|line| !line.is_empty());
     let details: String = details.flat_map(|line| ["    ", line, "\n"]).collect();

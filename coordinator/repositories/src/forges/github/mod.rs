@@ -6,7 +6,6 @@ mod app;
 mod checks;
 mod rerun;
 
-pub use self::rerun::{Rerun, RerunTarget};
 use std::time::Duration;
 
 use longshore_documents::repositories::Status;
@@ -18,11 +17,12 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use self::app::App;
-use super::client::ForgeError;
-use super::forge::Forge;
+pub(crate) use self::rerun::{Rerun, RerunTarget};
+use super::dialect::Dialect;
+use super::error::ForgeError;
+use super::forge::{Answer, Forge, Host};
 use super::hooks::hook_config;
-use super::host::{Answer, Dialect, Host};
-use super::pulls::PullRequest;
+use super::pull_request::PullRequest;
 
 pub(super) static DIALECT: Dialect = Dialect {
     api_url: |root| cloud_host(root).map_or_else(|| format!("{root}/api/v3"), |host| format!("https://api.{host}")),
@@ -34,7 +34,8 @@ pub(super) static DIALECT: Dialect = Dialect {
     sign_in_scopes: None,
     // The secondary rate limit, from which conditional requests are not exempt.
     points_per_minute: Some(900),
-    // A description has counters and a temporary token, so a conditional request for it may count every time.
+    // A repository's description contains counters and a temporary token. It changes so often that even conditional
+    // requests may always count against the rate limit.
     idle_about_age: Duration::from_mins(5),
 };
 
@@ -119,7 +120,7 @@ impl Host for GitHub {
         };
         Box::pin(async move {
             match create(&["push", "pull_request", "merge_group"]).await {
-                // A server without merge queues does not know their event.
+                // A server without merge queues rejects the event `merge_group`.
                 Err(ForgeError::Rejected(_)) => create(&["push", "pull_request"]).await.map(drop),
                 created => created.map(drop),
             }

@@ -4,15 +4,15 @@ use longshore_protocol::RunId;
 use serde::Deserialize;
 
 /// A request to run checks again. GitHub offers the button only to people who may write.
-pub struct Rerun {
+pub(crate) struct Rerun {
     /// GitHub's id of the repository.
-    pub repository: u64,
+    pub(crate) repository: u64,
     /// The login of the person who has clicked.
-    pub sender: String,
+    pub(crate) sender: String,
     pub(crate) target: RerunTarget,
 }
 
-pub enum RerunTarget {
+pub(crate) enum RerunTarget {
     /// The check of this run, or of one of its steps.
     Check { run: RunId, has_passed: bool },
     /// All checks of this commit.
@@ -51,8 +51,8 @@ struct CheckSuite {
 }
 
 impl Rerun {
-    /// `None` for any other delivery.
-    pub fn read(event: &str, body: &[u8]) -> Result<Option<Self>, serde_json::Error> {
+    /// Parses a delivery. Returns `None` unless it reports a click on Re-run.
+    pub(crate) fn read(event: &str, body: &[u8]) -> Result<Option<Self>, serde_json::Error> {
         if !matches!(event, "check_run" | "check_suite") {
             return Ok(None);
         }

@@ -1,114 +1,11 @@
-//! Git LFS: replaces each [`Pointer`] of a checkout that the [`selection`] includes. The content comes from the
-//! repository's own [`server`], through a [`store`].
+//! Git LFS. [`replace`] swaps each [`mod@pointer`] file that the [`selection`] includes for its content. The content is
+//! downloaded from the repository's own [`server`], and cached in a [`store`].
 //!
 //! An object that cannot be fetched does not fail the checkout, because a pipeline may not need that file. The packer
 //! refuses it if it is among a step's sources.
 
-mod pointer;
-mod selection;
+pub(super) mod pointer;
+pub(super) mod replace;
+pub(super) mod selection;
 mod server;
 mod store;
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-use std::time::Duration;
-
-use longshore_inputs::sources::Unfetched;
-use longshore_protocol::process::blocking;
-use tokio::time::Instant;
-
-pub(super) use self::pointer::Pointer;
-pub(super) use self::selection::Selection;
-use self::store::Store;
-use super::command::{GitError, Remote};
-use super::files::Files;
-use super::listing::Size;
-use super::mirror::Mirror;
-
-/// How long a commit waits for a server that is away. A firewall may hide the server for good, and the later commits of a
-/// branch wait behind this one.
-const OUTAGE_MAX: Duration = Duration::from_mins(10);
-
-/// The objects that cannot be fetched, each with the reason.
-type Failures = BTreeMap<Pointer, String>;
-
-#[derive(Default)]
-pub(super) struct Lfs {
-    /// Since when downloads have failed, by the name of the remote.
-    outages: BTreeMap<String, Instant>,
-}
-
-impl Lfs {
-    /// Replaces the pointers among `files`, which are in `dir`, and adds the new bytes to `size`. After an error, `files`
-    /// still describes the disk.
-    pub(super) async fn replace_pointers(
-        &mut self,
-        mirror: &Mirror,
-        remote: &Remote,
-        files: &mut Files,
-        dir: &Path,
-        scratch: &Path,
-        size: &mut Size,
-    ) -> Result<Unfetched, GitError> {
-        let mut unfetched = Unfetched::new();
-        let pointers: Vec<_> = files.written.values().filter_map(|file| file.pointer.as_deref().cloned()).collect();
-        if pointers.is_empty() {
-            return Ok(unfetched);
-        }
-        let store = Store::of(mirror);
-        let bytes = pointers.iter().map(|pointer| pointer.size).fold(0, u64::saturating_add);
-        let failures = match size.check_room(bytes, mirror.bytes_max) {
-            Ok(()) => self.fetch(remote, &store, pointers.into_iter().collect()).await?,
-            Err(error) => all_failed(pointers, &error.to_string()),
-        };
-        for (path, file) in &mut files.written {
-            let Some(pointer) = file.pointer.clone() else { continue };
-            let path = dir.join(path);
-            if let Some(reason) = failures.get(&pointer) {
-                unfetched.insert(path, reason.clone());
-                continue;
-            }
-            let bytes = pointer.size;
-            let store = store.clone();
-            let scratch = scratch.to_owned();
-            blocking(move || store.copy_over(&pointer, &path, &scratch)).await?;
-            size.bytes = size.bytes - file.bytes + bytes;
-            file.bytes = bytes;
-            file.pointer = None;
-        }
-        Ok(unfetched)
-    }
-
-    async fn fetch(
-        &mut self,
-        remote: &Remote,
-        store: &Store,
-        mut wanted: BTreeSet<Pointer>,
-    ) -> Result<Failures, GitError> {
-        let with_extension = wanted.extract_if(.., |pointer| pointer.has_extension).collect();
-        let mut failures = all_failed(with_extension, "its pointer needs an extension of Git LFS");
-        let own_store = store.clone();
-        let missing = blocking(move || own_store.make_room_for(&wanted)).await?;
-        if missing.is_empty() {
-            return Ok(failures);
-        }
-        let name = remote.address.name();
-        match server::download(remote, &missing, store).await {
-            Err(GitError::Unavailable(reason)) => {
-                if self.outages.entry(name).or_insert_with(Instant::now).elapsed() < OUTAGE_MAX {
-                    return Err(GitError::Unavailable(format!("Git LFS: {reason}")));
-                }
-                failures.extend(all_failed(missing, &reason));
-            }
-            answered => {
-                self.outages.remove(&name);
-                failures.extend(answered.unwrap_or_else(|error| all_failed(missing, &error.to_string())));
-            }
-        }
-        Ok(failures)
-    }
-}
-
-fn all_failed(pointers: Vec<Pointer>, reason: &str) -> Failures {
-    pointers.into_iter().map(|pointer| (pointer, reason.to_owned())).collect()
-}

@@ -1,5 +1,5 @@
-//! `lfs.fetchinclude` and `lfs.fetchexclude` of `.lfsconfig`: which pointers a clone replaces. No other key is read, so a
-//! commit cannot say where requests go.
+//! `lfs.fetchinclude` and `lfs.fetchexclude` of `.lfsconfig`: which pointers a clone replaces. No other key is read, so
+//! a commit cannot say where requests go.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
 use crate::git::command::GitError;
 
-/// Of one list. Each pattern becomes an automaton.
+/// The size limit for one list of patterns, because each pattern is compiled into an automaton.
 const LIST_BYTES_MAX: usize = 16 * 1024;
 
 pub(in crate::git) struct Selection {

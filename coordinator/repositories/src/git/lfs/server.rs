@@ -1,6 +1,7 @@
 //! Downloads objects by the batch API of Git LFS, or copies them from a repository on this machine.
 //!
-//! Only the remote's address and the server's answers say where requests go. The token goes to the server's origin alone.
+//! Only the remote's address and the server's responses decide where requests go. The token goes to the server's origin
+//! alone.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,8 +16,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio_util::io::ReaderStream;
 
-use super::Failures;
-use super::pointer::Pointer;
+use super::pointer::{Failures, Pointer};
 use super::store::Store;
 use crate::git::address::Transport;
 use crate::git::certificates::trusted_by_git;
@@ -28,10 +28,10 @@ const MEDIA_TYPE: &str = "application/vnd.git-lfs+json";
 const OBJECTS_PER_BATCH: usize = 100;
 const DOWNLOADS_AT_ONCE: usize = 8;
 
-/// A batch with signed addresses of some kilobytes each.
+/// The size limit for a batch response, which allows a signed URL of several kilobytes for each object.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
-/// As for git.
+/// A download fails after this time without data, as a git command does.
 const SILENCE_MAX: Duration = Duration::from_mins(2);
 
 const NOT_THERE: &str = "the repository's own server does not have it";
@@ -74,7 +74,7 @@ pub(super) async fn download(remote: &Remote, pointers: &[Pointer], store: &Stor
         let results = match remote.address.transport() {
             Transport::Local(dir) => copy_all(&dir, batch, store).await,
             Transport::Web => Server::at(&web_link(remote)).await?.download_all(batch, store).await?,
-            // For each batch, because the credentials expire.
+            // Authenticate again for each batch, because the credentials expire.
             Transport::Ssh { login, path } => {
                 Server::at(&ssh_link(&login, &path).await?).await?.download_all(batch, store).await?
             }
@@ -109,7 +109,7 @@ fn web_link(remote: &Remote) -> Link {
 }
 
 async fn ssh_link(login: &str, path: &str) -> Result<Link, GitError> {
-    // A shell on the server may read the path, and `.gitmodules` may have chosen it.
+    // Prevent shell injection: the path may come from `.gitmodules`, and a shell on the server may interpret it.
     if !path.chars().all(|c| c.is_alphanumeric() || "/._-~+@".contains(c)) {
         return Err(GitError::Failed("the repository's path has characters that are not sent over ssh".to_owned()));
     }
@@ -121,7 +121,8 @@ impl Server {
     async fn at(link: &Link) -> Result<Self, GitError> {
         let batch_url = format!("{}/objects/batch", link.href.trim_end_matches('/'));
         let batch_url = Url::parse(&batch_url).map_err(|_| malformed())?;
-        // A server without TLS may keep its objects in a bucket with TLS. A system without certificates needs none.
+        // A server without TLS may keep its objects in a bucket with TLS. If this system has no CA certificates, plain
+        // HTTP still works.
         let builder = blocking(|| with_tls(&trusted_by_git()).unwrap_or_else(|_| plain())).await;
         let builder = if is_loopback(&batch_url) { builder.no_proxy() } else { builder };
         let builder = builder.user_agent(concat!("git-lfs/3 (longshore ", env!("CARGO_PKG_VERSION"), ")"));
@@ -187,7 +188,7 @@ async fn send(request: RequestBuilder) -> Result<Response, GitError> {
     }
 }
 
-/// Leaves the address out, which may be signed.
+/// Converts a network error. The message omits the URL, which may contain a signature.
 fn outage(error: reqwest::Error) -> GitError {
     GitError::Unavailable(format!("the server cannot be reached: {}", first_cause(&error.without_url())))
 }

@@ -41,7 +41,7 @@ impl Store {
         Ok(missing)
     }
 
-    /// Writes no more bytes than the pointer declares.
+    /// Verifies and stores an object. Never writes more bytes than the pointer declares.
     pub(super) async fn add(
         &self,
         pointer: &Pointer,

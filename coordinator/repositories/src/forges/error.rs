@@ -1,0 +1,37 @@
+//! The ways in which a request to a Git host can fail.
+
+use std::time::Duration;
+
+/// Why a request to a Git host failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ForgeError {
+    /// The Git host could not be reached, or did not respond in time.
+    #[error("the forge does not answer: {0}")]
+    Unavailable(String),
+    /// The Git host reported an internal error.
+    #[error("the forge has failed: {0}")]
+    Failed(String),
+    /// The rate limit is exhausted, and no request may be sent for this long.
+    #[error("the forge's rate limit is used up")]
+    Limited(Duration),
+    /// The credentials do not allow the request.
+    #[error("the forge refuses the token ({0}); it may be revoked, or lack a right")]
+    Denied(String),
+    /// The subject of the request is missing or hidden.
+    #[error("the forge has no such repository, or hides it from the token")]
+    NotFound,
+    /// The request used the repository's old name, and can be retried.
+    #[error("the repository has just been renamed")]
+    Moved,
+    /// The name leads to a repository with another id.
+    #[error(
+        "another repository has taken its name, and is ignored; the connected one is deleted, or hidden from the token"
+    )]
+    Replaced,
+    /// The Git host rejected the request, and a retry would not help.
+    #[error("the forge refuses the request: {0}")]
+    Rejected(String),
+    /// The response does not have the expected format.
+    #[error("the forge's answer cannot be read: {0}")]
+    Unreadable(String),
+}
