@@ -12,7 +12,7 @@ use longshore_sandboxes::Sandboxes;
 
 use crate::inside::header;
 
-/// Served if the operator names no domain. Names under `localhost` stand for the loopback (RFC 6761).
+/// The default domain for sandboxes. Names under `localhost` resolve to the loopback address (RFC 6761).
 pub(crate) const LOCAL: &str = "sandbox.localhost";
 
 /// Names under `invalid` never resolve. This one puts the missing flag into the client's error message.
@@ -28,6 +28,10 @@ impl FromRequestParts<Arc<Sandboxes>> for Domain {
         Ok(Self(domain.unwrap_or_else(|| MISSING.to_owned())))
     }
 }
+
+/// The path prefix under which a client has reached the API. URLs in responses start with the same prefix.
+#[derive(Clone)]
+pub(crate) struct Prefix(pub(crate) &'static str);
 
 /// The domain for a client that reaches the coordinator through its own loopback.
 fn local(host: &str) -> Option<String> {

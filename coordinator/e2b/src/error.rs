@@ -1,4 +1,5 @@
-//! Errors as E2B's clients know them. They choose their exceptions by status, by code, and by some words of the message.
+//! Errors in the form that E2B's clients expect. The SDKs choose an exception by the status, the code, and certain
+//! words in the message.
 
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 pub(crate) struct Refusal {
     status: StatusCode,
     message: String,
-    /// The sandbox takes no calls. Its inside says so as a proxy before it would.
+    /// Whether the sandbox is unknown, paused or ended. Requests into such a sandbox get 502, as from a proxy.
     is_absent: bool,
 }
 
@@ -32,12 +33,12 @@ impl Refusal {
         Self::new(StatusCode::UNAUTHORIZED, message)
     }
 
-    /// Not 404, which clients take for a sandbox that is gone.
+    /// The error for an unsupported route. It is 501, because clients read 404 as a sandbox that is gone.
     pub(crate) fn not_served(method: &Method, path: &str) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("Longshore does not serve {method} {path}"))
     }
 
-    /// For a request to the inside of a sandbox.
+    /// Adapts the status for a request to a sandbox's processes, files or ports.
     pub(crate) fn inside(self) -> Self {
         if self.is_absent { Self { status: StatusCode::BAD_GATEWAY, ..self } } else { self }
     }
@@ -46,7 +47,7 @@ impl Refusal {
         json!({ "code": self.status.as_u16(), "message": self.message })
     }
 
-    /// As the error of an RPC.
+    /// The error in the JSON format of a Connect RPC.
     pub(crate) fn rpc(&self) -> Value {
         let code = match self.status.as_u16() {
             _ if self.is_absent => "unavailable",

@@ -1,4 +1,4 @@
-//! `GET` and `POST /files`: the contents of files, also through an address that an SDK has signed.
+//! `GET` and `POST /files` download and upload files, with an access token or through a URL that an SDK has signed.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -25,13 +25,13 @@ use sha2::{Digest as _, Sha256};
 
 use crate::error::Refusal;
 use crate::filesystem::{METADATA_PREFIX, metadata_of, name_of};
-use crate::gzip::{self, Is};
+use crate::gzip::{self, Encoding};
 use crate::inside::{Address, Inside, header};
 
-/// Of one form.
+/// The maximum number of files in one multipart form.
 const FILES_MAX: usize = 100_000;
 
-/// What a form may have before the end of a part's headers: a few of the largest pieces. The parser keeps it in memory.
+/// How many bytes the multipart parser may buffer before a part's headers end. A few of the largest body chunks fit.
 const HEADERS_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Deserialize)]
@@ -42,7 +42,7 @@ struct Options {
     signature_expiration: Option<i64>,
 }
 
-/// The sandbox whose token has signed an address. Most such addresses name none.
+/// Finds the sandbox whose token has signed a URL. Most signed URLs do not name their sandbox.
 pub(crate) async fn signed(
     sandboxes: &Sandboxes,
     address: Option<Address>,
@@ -56,7 +56,7 @@ pub(crate) async fn signed(
     let user = username.unwrap_or_default();
     let operation = if method == Method::GET { "read" } else { "write" };
     let until = signature_expiration.map(|until| format!(":{until}")).unwrap_or_default();
-    // Once: anybody may send them, and they may be long.
+    // Hash the path and the user only once, because unauthenticated clients can send long values.
     let common = Sha256::new_with_prefix(format!("{path}:{operation}:{user}:"));
     let given = blake3::hash(signature.as_bytes());
     let has_signed = |sandbox: &Arc<Sandbox>| {
@@ -86,8 +86,8 @@ pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response,
     let (inside, path) = with_options(inside, &parts.uri)?;
     let headers = &parts.headers;
     let is = match header(headers, CONTENT_ENCODING.as_str()) {
-        None | Some("identity") => Is::Plain,
-        Some("gzip") => Is::Packed,
+        None | Some("identity") => Encoding::Plain,
+        Some("gzip") => Encoding::Gzip,
         Some(other) => return Err(Refusal::invalid(format!("Longshore does not take the encoding `{other}`"))),
     };
     let declared = body.size_hint().lower();
@@ -96,10 +96,10 @@ pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response,
     let Inside { sandboxes, sandbox, .. } = &inside;
     let Some(boundary) = header(headers, CONTENT_TYPE.as_str()).and_then(|it| multer::parse_boundary(it).ok()) else {
         let place = inside.place(path.ok_or_else(no_path)?);
-        let entry = sandboxes.write(sandbox, (place, action), declared, pieces.map_err(unreadable)).await?;
+        let entry = sandboxes.write(sandbox, place, action, declared, pieces.map_err(unreadable)).await?;
         return Ok(Json([written(&entry)]).into_response());
     };
-    // With a path the form has one file, and little else.
+    // If the query has a path, the form contains one file, so the form's size is close to the file's size.
     let declared = if path.is_some() { declared.saturating_sub(HEADERS_BYTES_MAX as u64) } else { 0 };
     let unread = Unread::default();
     let mut form = Multipart::new(unread.counting(pieces), boundary);
@@ -111,18 +111,19 @@ pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response,
         unread.reset();
         let name = path.as_deref().or(field.file_name()).ok_or_else(no_path)?.to_owned();
         let pieces = field.inspect_ok(|_| unread.reset()).map_err(unreadable);
-        all.push(written(&sandboxes.write(sandbox, (inside.place(name), action.clone()), declared, pieces).await?));
+        all.push(written(&sandboxes.write(sandbox, inside.place(name), action.clone(), declared, pieces).await?));
     }
     Ok(Json(all).into_response())
 }
 
-/// How much the parser of a form has taken since it last gave anything.
+/// How many bytes the multipart parser has consumed since it last produced output.
 #[derive(Default)]
 struct Unread(Arc<AtomicUsize>);
 
 impl Unread {
-    /// The parser takes all that is ready. So each piece makes it wait once, and give what it has. So does the end: if that
-    /// comes together with the first boundary, multer 3.1 calls the form incomplete.
+    /// The parser consumes all input that is ready, so the stream yields once per chunk to make it produce output. The
+    /// stream also yields at its end: if the end arrives with the first boundary, multer 3.1 reports an incomplete
+    /// form.
     fn counting<S: Stream<Item = io::Result<Bytes>> + Send>(
         &self,
         pieces: S,
@@ -145,7 +146,7 @@ impl Unread {
     }
 }
 
-/// The user and the path of the query.
+/// Reads the user and the path from the query string.
 fn with_options(inside: Inside, uri: &Uri) -> Result<(Inside, Option<String>), Refusal> {
     let Query(Options { path, username, .. }) = Query::try_from_uri(uri)?;
     Ok((Inside { user: username.filter(|user| !user.is_empty()).or(inside.user), ..inside }, path))

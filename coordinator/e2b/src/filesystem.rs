@@ -14,10 +14,10 @@ use crate::inside::Inside;
 use crate::rpc::{self, Rpc};
 use crate::timestamp;
 
-/// A file's metadata are its extended attributes below this.
+/// A file's metadata is stored in extended attributes with this prefix.
 pub(crate) const METADATA_PREFIX: &str = "user.e2b.";
 
-/// The fields of all its requests.
+/// The fields of all requests to this service.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Message {

@@ -1,4 +1,4 @@
-//! Finds out by its host or its path whether a request is about sandboxes, and brings those to the leader.
+//! Recognises sandbox requests by their host or path, and serves them or forwards them to the leader.
 
 use std::sync::Arc;
 
@@ -14,9 +14,10 @@ use longshore_sandboxes::Sandboxes;
 use longshore_wire::transport::{E2B_API_PATH, E2B_SANDBOX_PATH};
 use tower::ServiceExt as _;
 
+use crate::domain::{self, Prefix};
 use crate::error::Refusal;
-use crate::inside::{self, Address};
-use crate::{domain, key, link};
+use crate::inside::Address;
+use crate::{dispatch, key, link};
 
 struct Gateway {
     sandboxes: Arc<Sandboxes>,
@@ -24,21 +25,18 @@ struct Gateway {
     forwarder: Option<Forwarder>,
 }
 
-/// Where a client finds the API: what the addresses that it is given begin with.
-#[derive(Clone)]
-pub(crate) struct Prefix(pub(crate) &'static str);
-
 #[derive(Debug, PartialEq, Eq)]
 enum Target {
-    /// Below this part of the path.
+    /// E2B's API, under this path prefix.
     Api(&'static str),
-    /// Likewise. Without an address the request names its sandbox by headers, or by a signature.
+    /// A sandbox's processes, files or ports, under this path prefix. Without an address, the request identifies its
+    /// sandbox by headers or by a signature.
     Inside(&'static str, Option<Address>),
-    /// Of this worker.
+    /// The link of the worker with this id.
     Link(String),
 }
 
-/// Serves sandboxes before all that `own` serves.
+/// Puts E2B's routes in front of the router `own`, which receives all other requests.
 pub fn before(own: Router, sandboxes: Arc<Sandboxes>, forwarder: Option<Forwarder>) -> Router {
     let gateway = Arc::new(Gateway { api: crate::api(Arc::clone(&sandboxes)), sandboxes, forwarder });
     own.layer(from_fn_with_state(gateway, route))
@@ -73,7 +71,7 @@ fn target(host: &str, path: &str, domain: Option<&str>) -> Option<Target> {
 async fn serve(gateway: &Gateway, target: Target, request: Request) -> Result<Response, Refusal> {
     let sandboxes = &gateway.sandboxes;
     let (mut parts, body) = request.into_parts();
-    // Before a standby passes it on: the leader would count a wrong key against the standby's address.
+    // Authenticate before forwarding. Otherwise the leader would count a wrong key against the standby's address.
     match target {
         Target::Api(prefix) if parts.uri.path()[prefix.len()..].starts_with("/uploads/") => {}
         Target::Api(prefix) => {
@@ -96,7 +94,9 @@ async fn serve(gateway: &Gateway, target: Target, request: Request) -> Result<Re
             let Ok(response) = gateway.api.clone().oneshot(without_prefix(request, prefix)).await;
             Ok(protect(response).await)
         }
-        Target::Inside(prefix, address) => Ok(inside::serve(sandboxes, address, without_prefix(request, prefix)).await),
+        Target::Inside(prefix, address) => {
+            Ok(dispatch::serve(sandboxes, address, without_prefix(request, prefix)).await)
+        }
         Target::Link(worker) => link::accept(sandboxes, &worker, request).await,
     }
 }

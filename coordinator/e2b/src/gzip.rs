@@ -1,4 +1,4 @@
-//! Unpacks a body as it arrives.
+//! Decompresses a gzip request body as it arrives.
 
 use std::io::{self, Write as _};
 
@@ -6,29 +6,29 @@ use axum::body::{Body, BodyDataStream, Bytes};
 use flate2::write::GzDecoder;
 use futures_util::{Stream, StreamExt as _, stream};
 
-/// Of packed bytes at a time, which become 4 MB at most.
+/// How many compressed bytes are decoded at a time. They expand to at most 4 MB.
 const STEP_BYTES: usize = 4096;
 
 const MAGIC: u8 = 0x1f;
 
-/// Whether a body has gzip.
+/// Whether a body is compressed with gzip.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Is {
+pub(crate) enum Encoding {
     Plain,
-    Packed,
-    /// It is a tar, which begins with a name.
-    Perhaps,
+    Gzip,
+    /// The first byte decides. An uncompressed tar archive starts with a file name, not with gzip's magic byte.
+    Detect,
 }
 
 struct Decoding {
     pieces: BodyDataStream,
-    is: Is,
+    encoding: Encoding,
     rest: Bytes,
     decoder: Option<GzDecoder<Vec<u8>>>,
 }
 
-pub(crate) fn decoded(body: Body, is: Is) -> impl Stream<Item = io::Result<Bytes>> + Send {
-    let decoding = Decoding { pieces: body.into_data_stream(), is, rest: Bytes::new(), decoder: None };
+pub(crate) fn decoded(body: Body, encoding: Encoding) -> impl Stream<Item = io::Result<Bytes>> + Send {
+    let decoding = Decoding { pieces: body.into_data_stream(), encoding, rest: Bytes::new(), decoder: None };
     stream::try_unfold(decoding, async |mut decoding| Ok(decoding.next().await?.map(|piece| (piece, decoding))))
 }
 
@@ -40,10 +40,10 @@ impl Decoding {
                 None => return self.decoder.take().map(|decoder| decoder.finish().map(Bytes::from)).transpose(),
             }
         }
-        if self.is == Is::Perhaps {
-            self.is = if self.rest[0] == MAGIC { Is::Packed } else { Is::Plain };
+        if self.encoding == Encoding::Detect {
+            self.encoding = if self.rest[0] == MAGIC { Encoding::Gzip } else { Encoding::Plain };
         }
-        if self.is == Is::Plain {
+        if self.encoding == Encoding::Plain {
             return Ok(Some(std::mem::take(&mut self.rest)));
         }
         let decoder = self.decoder.get_or_insert_with(|| GzDecoder::new(Vec::new()));
@@ -65,13 +65,14 @@ mod tests {
         let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::default());
         encoder.write_all(&plain).unwrap();
         let packed = encoder.finish().unwrap();
-        let read = async |bytes: &[u8], is| {
-            decoded(bytes.to_vec().into(), is).try_collect::<Vec<_>>().await.map(|all| all.concat())
+        let read = async |bytes: &[u8], encoding| {
+            decoded(bytes.to_vec().into(), encoding).try_collect::<Vec<_>>().await.map(|all| all.concat())
         };
         assert!(
-            read(&packed, Is::Perhaps).await.unwrap() == plain && read(&plain, Is::Perhaps).await.unwrap() == plain
+            read(&packed, Encoding::Detect).await.unwrap() == plain
+                && read(&plain, Encoding::Detect).await.unwrap() == plain
         );
-        assert_eq!(read(&packed, Is::Plain).await.unwrap(), packed);
-        assert!(read(&packed[..packed.len() / 2], Is::Packed).await.is_err());
+        assert_eq!(read(&packed, Encoding::Plain).await.unwrap(), packed);
+        assert!(read(&packed[..packed.len() / 2], Encoding::Gzip).await.is_err());
     }
 }

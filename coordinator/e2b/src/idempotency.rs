@@ -11,11 +11,11 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
-use longshore_sandboxes::Sandboxes;
+use longshore_sandboxes::{Finish as _, Sandboxes};
 use longshore_service::ServiceError;
 use longshore_service::caller::Caller;
 use longshore_service::submit::{hash, key_id};
-use longshore_storage::store::documents::{Document, Kind};
+use longshore_storage::store::documents::{Collection, Kind};
 use longshore_wire::transport::IDEMPOTENCY_KEY;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -24,7 +24,7 @@ use tokio::sync::Mutex;
 use crate::error::Refusal;
 use crate::{BODY_BYTES_MAX, parse};
 
-/// Far longer than any client repeats a request.
+/// How long a response is stored. This is far longer than any client keeps retrying.
 const KEEP_MS: Millis = 24 * 60 * 60 * 1000;
 
 pub(crate) struct Keys {
@@ -40,6 +40,19 @@ struct Answer {
     body: String,
 }
 
+/// The stored responses, by the [`key_id`] of the tenant and the idempotency key.
+struct Answers;
+
+impl Collection for Answers {
+    const KIND: Kind = Kind::SandboxAnswer;
+    type Value = Answer;
+    type Key<'a> = &'a str;
+
+    fn id(key_id: Self::Key<'_>) -> String {
+        key_id.to_owned()
+    }
+}
+
 pub(crate) async fn once(State(keys): State<Arc<Keys>>, request: Request, next: Next) -> Result<Response, Refusal> {
     let key = request.headers().get(IDEMPOTENCY_KEY).filter(|_| request.method() == Method::POST);
     let Some((key, caller)) = key.zip(request.extensions().get::<Caller>()) else { return Ok(next.run(request).await) };
@@ -52,7 +65,7 @@ pub(crate) async fn once(State(keys): State<Arc<Keys>>, request: Request, next: 
 
     let lock = keys.lock_of(&id).lock_owned().await;
     let term = keys.sandboxes.term().await?;
-    match keys.sandboxes.service.store.read::<Answer>(Kind::SandboxAnswer, &id).await.map_err(ServiceError::from)? {
+    match keys.sandboxes.service.store.get::<Answers>(&id).await.map_err(ServiceError::from)? {
         Some(answer) if answer.request_hash == request_hash => return Ok(answer.response()),
         Some(_) => return Err(Refusal::new(StatusCode::CONFLICT, "this Idempotency-Key was used for another request")),
         None => {}
@@ -66,9 +79,9 @@ pub(crate) async fn once(State(keys): State<Arc<Keys>>, request: Request, next: 
         let body =
             to_bytes(response.into_body(), usize::MAX).await.map_err(|it| ServiceError::Internal(it.to_string()))?;
         let answer = Answer { request_hash, status, body: String::from_utf8_lossy(&body).into_owned() };
-        let document = Document::of(&answer, Some(wall_ms() + KEEP_MS));
+        let changes = Answers::put(&id, &answer, Some(wall_ms() + KEEP_MS));
         // The request has had its effect. An error would make the client repeat it.
-        if let Err(error) = keys.sandboxes.service.save([((Kind::SandboxAnswer, id), Some(document))].into()).await {
+        if let Err(error) = keys.sandboxes.service.save(changes).await {
             tracing::warn!(%error, "cannot store the answer for an idempotency key");
         }
         drop(lock);

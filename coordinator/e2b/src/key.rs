@@ -1,4 +1,5 @@
-//! An API key is a token. Older SDKs take only `e2b_` and hex digits, so it may come in that spelling.
+//! An API key is a Longshore token. Older SDKs accept only `e2b_` followed by hex digits, so a token may be encoded
+//! that way.
 
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;

@@ -1,11 +1,19 @@
 //! E2B's protocol, as a thin layer over [`sandboxes`](longshore_sandboxes), so that its SDKs work unchanged.
 //!
-//! The [`gateway`] tells its requests from our own. Those to its API are about [`sandboxes`] and [`templates`], and carry a
-//! [`key`]. Those for the [`inside`] of one sandbox carry its token: [`process`] and [`filesystem`] are [`rpc`]s, [`files`]
-//! passes contents, and [`ports`] leads to a server in it. A worker's [`link`] arrives here too.
-//!
-//! [`settings`] and [`network`] read what a client asks for, [`idempotency`] answers repeats, and [`domain`] names ports.
+//! | module | what it does |
+//! |---|---|
+//! | `gateway` | separates E2B's requests from Longshore's own, and forwards them to the leader |
+//! | `sandboxes`, `templates`, `key` | serve E2B's API, whose requests carry an API key |
+//! | `dispatch`, `inside` | route the requests that go into one sandbox, which carry its access token |
+//! | `process`, `filesystem`, `rpc` | serve the RPCs for processes and directories |
+//! | `files`, `gzip` | upload and download files |
+//! | `ports`, `domain` | proxy requests to a server in a sandbox, and give its port a host name |
+//! | `settings`, `network` | parse the settings that a client asks for |
+//! | `idempotency` | replays the response to a repeated request |
+//! | `link` | accepts the connection through which the leader reaches a worker's sandboxes |
+//! | `error` | turns errors into the responses that the SDKs expect |
 
+mod dispatch;
 mod domain;
 mod error;
 mod files;
@@ -39,7 +47,7 @@ use serde::de::DeserializeOwned;
 use self::error::Refusal;
 pub use self::gateway::before;
 
-/// Of a request to the API. A template's steps are the largest.
+/// The maximum body size of an API request. Requests with a template's steps are the largest.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// The routes of E2B's API that are served. Each request has its [`Caller`](longshore_service::caller::Caller).
@@ -77,7 +85,7 @@ fn api(sandboxes: Arc<Sandboxes>) -> Router {
         .with_state(sandboxes)
 }
 
-/// An empty body is an object without fields.
+/// Parses a JSON body. An empty body counts as `{}`.
 fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T, Refusal> {
     serde_json::from_slice(if body.is_empty() { b"{}" } else { body })
         .map_err(|error| Refusal::invalid(format!("the request: {error}")))

@@ -1,4 +1,4 @@
-//! Takes the [link](longshore_protocol::link) of a worker.
+//! Accepts the [link](longshore_protocol::link) that a worker opens to the leader.
 
 use std::sync::Arc;
 
@@ -18,11 +18,12 @@ use longshore_wire::tokens::Scope;
 
 use crate::error::Refusal;
 
-/// P33: whoever has a link gets all calls to that worker's sandboxes. With `--strict-workers` only the worker itself does.
+/// Checks who may open a worker's link (P33), because the link receives all calls to that worker's sandboxes. With
+/// `--strict-workers`, only the worker itself may open it.
 pub(crate) async fn check(service: &Service, request: &Parts, worker: &str) -> Result<(), Refusal> {
     let caller = identify(service, request).await?;
     caller.require(Scope::Worker)?;
-    // The tokens of `--tokens` have both scopes, and belong to tenants.
+    // Tokens from `--tokens` have both the `worker` and the `submit` scope, but belong to tenants.
     if caller.grant.allows(Scope::Submit) && !caller.grant.allows(Scope::Admin) {
         let reason = "a tenant's token serves no sandboxes; give workers one of `token add --scopes worker`";
         return Err(Refusal::new(StatusCode::FORBIDDEN, reason));

@@ -1,4 +1,4 @@
-//! E2B's network settings as ours: none, `internet`, or an allow list.
+//! Translates E2B's network settings into Longshore's: no network, `internet`, or an allow list.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::error::Refusal;
 
-/// How E2B says "all".
+/// The address ranges that mean all traffic in E2B's API.
 const EVERYWHERE: [&str; 2] = ["0.0.0.0/0", "::/0"];
 
 #[derive(Default, Deserialize)]
@@ -27,14 +27,14 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// What cannot be enforced is refused, and never widened.
+    /// Returns the egress rule. Settings that cannot be enforced are refused, and never replaced by a looser rule.
     pub(crate) fn egress(&self, allow_internet_access: Option<bool>) -> Result<Option<Egress>, Refusal> {
         refuse_others("network.", &self.others)?;
         let allowed = self.allow_out.as_deref().unwrap_or_default();
         let denied = self.deny_out.as_deref().unwrap_or_default();
         let has_all = |list: &[String]| list.iter().any(|it| EVERYWHERE.contains(&it.as_str()));
         let denies_all = has_all(denied) || allow_internet_access.or(self.allow_internet_access) == Some(false);
-        // What is allowed goes before what is denied.
+        // The allow list takes precedence over the deny list.
         if has_all(allowed) || (!denies_all && denied.is_empty()) {
             return Ok(Some(Egress::Internet));
         }
@@ -67,7 +67,7 @@ pub(crate) fn refuse_others(prefix: &str, others: &BTreeMap<String, Value>) -> R
     others.iter().try_for_each(|(name, value)| refuse_if_set(&format!("{prefix}{name}"), value))
 }
 
-/// For a setting that would otherwise be ignored.
+/// Refuses an unsupported setting that has a value, so that it is not silently ignored.
 pub(crate) fn refuse_if_set(name: &str, value: &Value) -> Result<(), Refusal> {
     let is_empty = value.is_null()
         || value.as_array().is_some_and(Vec::is_empty)

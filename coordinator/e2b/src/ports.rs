@@ -1,4 +1,5 @@
-//! Passes a request on to a server in a sandbox, whatever its network: the supervisor connects from inside.
+//! Proxies a request to a server in a sandbox. This works with any network setting, because the supervisor connects
+//! from inside the container.
 
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ pub(crate) async fn serve(
             format!("this sandbox's ports need its token in {PORT_TOKEN_HEADER}"),
         ));
     }
-    // What a server in the sandbox sees, its code knows.
+    // Remove credentials, because untrusted code in the sandbox can read every header.
     for name in [PORT_TOKEN_HEADER, TOKEN_HEADER, "x-api-key", FORWARDED.as_str()] {
         headers.remove(name);
     }
@@ -56,10 +57,10 @@ pub(crate) async fn serve(
     let broken = |error| {
         Refusal::new(StatusCode::BAD_GATEWAY, format!("the server at port {} of the sandbox: {error}", address.port))
     };
-    // Small servers compare the names of headers with their case.
+    // Some simple servers treat header names as case-sensitive.
     let handshake = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(socket));
     let (mut sender, connection) = handshake.await.map_err(broken)?;
-    // It ends with the answer, or is upgraded.
+    // This task ends after the response, or when the connection is upgraded.
     spawn(connection.with_upgrades());
     let near = hyper::upgrade::on(&mut request);
     let mut response = sender.send_request(request).await.map_err(broken)?;
@@ -67,7 +68,7 @@ pub(crate) async fn serve(
         let far = hyper::upgrade::on(&mut response);
         join(near, async { far.await.ok().map(TokioIo::new) });
     }
-    // The client's own connection may stay, whichever version the server speaks.
+    // Keep the client's connection alive, whichever HTTP version the sandbox's server uses.
     *response.version_mut() = axum::http::Version::HTTP_11;
     Ok(response.map(Body::new))
 }

@@ -18,7 +18,7 @@ use crate::error::Refusal;
 use crate::inside::Inside;
 use crate::rpc::{self, Rpc};
 
-/// The fields of all its requests.
+/// The fields of all requests to this service.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Message {
@@ -28,12 +28,12 @@ struct Message {
     stdin: Option<bool>,
     input: Input,
     signal: Value,
-    /// Our own: the client does not keep the output in memory.
+    /// A Longshore extension that lifts the output limit, for clients that do not keep the output in memory.
     #[serde(rename = "unlimitedOutput")]
     unlimited_output: bool,
 }
 
-/// What to start, or which one is meant.
+/// Describes a process to start, or selects an existing process.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Process {
@@ -104,7 +104,7 @@ pub(crate) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Respon
     }))
 }
 
-/// E2B names two. Any other is given by its number.
+/// E2B's protocol has names for two signals. Any other signal is given by its number.
 fn signal_number(signal: &Value) -> Result<u8, Refusal> {
     match signal.as_str() {
         Some("SIGNAL_SIGTERM") => Ok(15),
@@ -128,7 +128,7 @@ fn events(following: Following, memory_bytes: u64) -> impl Stream<Item = Result<
         let mut following = following?;
         let [out, err] = if following.has_terminal { ["pty"; 2] } else { ["stdout", "stderr"] };
         let data = |stream: &str, bytes: &[u8]| Ok(json!({ "data": { stream: STANDARD.encode(bytes) } }));
-        // In its output, which is where people and models look.
+        // Notes go into the command's output, which is where people and models look.
         let note = |text: &str| data(err, format!("longshore: {text}\n").as_bytes());
         let (events, goes_on) = match following.next().await {
             Ok(Output::Stdout(bytes)) => (vec![data(out, &bytes)], true),
@@ -156,7 +156,7 @@ fn events(following: Following, memory_bytes: u64) -> impl Stream<Item = Result<
     stream::iter([Ok(started)]).chain(rest.flatten()).map(|event| event.map(|event| json!({ "event": event })))
 }
 
-/// A signal has the exit code that a shell would report.
+/// The event for the end of a process. A process that a signal killed gets the exit code that a shell would report.
 fn end(status: Status, cause: Option<String>) -> Value {
     let text = match status {
         Status::Code(code) => format!("exit status {code}"),

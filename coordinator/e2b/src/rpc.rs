@@ -1,4 +1,5 @@
-//! Connect's calls in JSON: one request, and one answer or a stream of them (<https://connectrpc.com/docs/protocol>).
+//! The Connect RPC protocol with JSON: one request, and one response or a stream of responses
+//! (<https://connectrpc.com/docs/protocol>).
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -20,10 +21,10 @@ use crate::inside::header;
 
 const STREAM_TYPE: &str = "application/connect+json";
 
-/// Of a request: 4 MiB of input in base64, and some more.
+/// The maximum size of a request, which fits 4 MiB of input in base64 and the other fields.
 const BODY_BYTES_MAX: usize = 6 << 20;
 
-/// Proxies close connections after a minute of silence.
+/// The interval between keep-alive messages. Proxies close connections after a minute of silence.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 
 /// The flag of a stream's last frame.
@@ -31,7 +32,7 @@ const END: u8 = 2;
 
 pub(crate) struct Rpc {
     message: Bytes,
-    /// How long its client waits.
+    /// How long the client waits for the response.
     pub(crate) timeout_ms: Option<u64>,
 }
 
@@ -59,7 +60,7 @@ pub(crate) fn answer(message: Value) -> Response {
     Json(message).into_response()
 }
 
-/// Ends a stream when its client's time is over. Older SDKs leave that to the server.
+/// Ends a stream when the client's timeout expires. Older SDKs rely on the server to do so.
 pub(crate) fn within(
     timeout_ms: Option<u64>,
     messages: impl Stream<Item = Result<Value, Refusal>> + Send + 'static,
@@ -75,8 +76,8 @@ pub(crate) fn within(
     })
 }
 
-/// Sends messages until they end or one fails, and `keep_alive` while there is none. Clients read the error of a stream only
-/// in its last frame, also if it has never begun.
+/// Streams messages until they end or one fails, and sends `keep_alive` while idle. Clients look for an error only in
+/// the last frame, so an error goes there even if the stream never started.
 pub(crate) fn stream<S>(messages: Result<S, Refusal>, keep_alive: Value) -> Response
 where
     S: Stream<Item = Result<Value, Refusal>> + Send + 'static,

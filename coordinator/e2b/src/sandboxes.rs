@@ -1,4 +1,4 @@
-//! The life of sandboxes.
+//! The routes that create, list, pause, resume, fork and kill sandboxes.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use jiff::Timestamp;
-use longshore_documents::sandboxes::{OnTimeout, Phase, Record};
+use longshore_documents::sandboxes::{OnTimeout, Phase, Record, SandboxState};
 use longshore_protocol::features::Egress;
 use longshore_protocol::process::wall_ms;
-use longshore_sandboxes::{Patience, Sandbox, SandboxError, Sandboxes};
+use longshore_sandboxes::{Finish as _, Patience, Sandbox, SandboxError, Sandboxes};
 use longshore_service::caller::Caller;
 use longshore_supervisor::calls::{Call, Reply, Sample};
 use percent_encoding::percent_decode_str;
@@ -25,13 +25,13 @@ use crate::network::Network;
 use crate::settings::{Connect, New, millis};
 use crate::{parse, timestamp};
 
-/// Clients choose their features by it.
+/// The version of E2B's daemon `envd` that Longshore reports. Clients enable features based on this version.
 const ENVD_VERSION: &str = "0.6.4";
 
-/// Of one page, and of one fork.
+/// The maximum number of items in a page, and of forks in one request.
 const COUNT_MAX: usize = 100;
 
-/// Among the metadata of a sandbox whose last pause kept only its files.
+/// The metadata entry that marks a sandbox whose last pause kept only its files.
 const LOST_PROCESSES: (&str, &str) = ("longshore.processes", "lost");
 
 pub(crate) type SandboxesState = State<Arc<Sandboxes>>;
@@ -55,7 +55,7 @@ pub(crate) struct Filter {
     order: Option<String>,
 }
 
-/// Which part of a list.
+/// The pagination parameters of a list.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Page {
@@ -63,7 +63,7 @@ pub(crate) struct Page {
     next_token: Option<String>,
 }
 
-/// In seconds since the Unix epoch.
+/// The time range of requested metrics, in seconds since the Unix epoch.
 #[derive(Deserialize)]
 pub(crate) struct Period {
     start: Option<u64>,
@@ -85,7 +85,7 @@ pub(crate) async fn create(
     Ok((StatusCode::CREATED, Json(described(&sandboxes, &domain, &sandbox.record()))))
 }
 
-/// Newest first, unless it says otherwise.
+/// Lists sandboxes, newest first unless the query has `order=asc`.
 pub(crate) async fn list<const ONLY_RUNNING: bool>(
     State(sandboxes): SandboxesState,
     Extension(by): By,
@@ -118,7 +118,7 @@ pub(crate) async fn list<const ONLY_RUNNING: bool>(
 }
 
 impl Page {
-    /// The token is the key of the last item.
+    /// Responds with one page of `items`. The token for the next page is the key of this page's last item.
     pub(crate) fn of<T>(
         &self,
         mut items: Vec<(String, T)>,
@@ -144,7 +144,8 @@ pub(crate) async fn show(
     Ok(Json(described(&sandboxes, &domain, &existing(&sandboxes, &by, &id).await?.record())))
 }
 
-/// 404 for one that has ended, also by the fleet's fault: clean-up code expects nothing else.
+/// Kills a sandbox. An ended sandbox gets 404 even after an infrastructure failure, because clients' clean-up code
+/// expects no other error.
 pub(crate) async fn kill(
     State(sandboxes): SandboxesState,
     Extension(by): By,
@@ -188,7 +189,7 @@ pub(crate) async fn pause(
     }
 }
 
-/// 201 if it was paused.
+/// Connects to a sandbox. The status is 201 if the sandbox had to be resumed.
 pub(crate) async fn connect(
     domain: Domain,
     State(sandboxes): SandboxesState,
@@ -233,10 +234,12 @@ pub(crate) async fn fork(
     let sandbox = existing(&sandboxes, &by, &id).await?;
     let Options { timeout, count, .. } = parse(&body)?;
     let count = Some(count.unwrap_or(1)).filter(|count| (1..=COUNT_MAX).contains(count));
-    let wanted = (count.ok_or_else(|| Refusal::invalid(format!("`count` is 1 to {COUNT_MAX}")))?, millis(timeout));
+    let count = count.ok_or_else(|| Refusal::invalid(format!("`count` is 1 to {COUNT_MAX}")))?;
+    let timeout_ms = millis(timeout);
     let (patience, _waiting) = Patience::of_request();
     let forking = Arc::clone(&sandboxes);
-    let forks = sandbox.term().finish(async move { forking.fork(&by, &sandbox, wanted, patience).await }).await?;
+    let forks =
+        sandbox.term().finish(async move { forking.fork(&by, &sandbox, count, timeout_ms, patience).await }).await?;
     let result = |fork: Result<Arc<Sandbox>, SandboxError>| match fork {
         Ok(sandbox) => json!({ "sandbox": described(&sandboxes, &domain, &sandbox.record()) }),
         Err(error) => json!({ "error": Refusal::from(error).json() }),
@@ -295,10 +298,16 @@ fn state_of(record: &Record, now: u64) -> Option<&'static str> {
     }
 }
 
-/// Without its tokens.
+/// A sandbox's JSON for lists, which leaves out its tokens.
 fn listed(sandboxes: &Sandboxes, record: &Record, now: u64) -> Value {
     let mut metadata = record.metadata.clone();
     metadata.extend(record.lost_processes.then(|| (LOST_PROCESSES.0.to_owned(), LOST_PROCESSES.1.to_owned())));
+    // E2B has one field for the time at which a sandbox will stop running, or has stopped.
+    let end_at_ms = match record.state {
+        SandboxState::Running { times_out_at_ms, .. } => times_out_at_ms,
+        SandboxState::Stopped { paused_at_ms, .. } | SandboxState::Stored { paused_at_ms, .. } => paused_at_ms,
+        SandboxState::Ended { ended_at_ms, .. } => ended_at_ms,
+    };
     json!({
         "sandboxID": record.id,
         "templateID": record.template,
@@ -307,13 +316,13 @@ fn listed(sandboxes: &Sandboxes, record: &Record, now: u64) -> Value {
         "envdVersion": ENVD_VERSION,
         "state": state_of(record, now).unwrap_or("running"),
         "startedAt": timestamp(record.created_at_ms),
-        "endAt": timestamp(record.until_ms),
+        "endAt": timestamp(end_at_ms),
         "cpuCount": cpu_count(sandboxes, record),
         "memoryMB": record.container.memory_bytes >> 20,
         "diskSizeMB": 0,
         "metadata": metadata,
-        "pausedRetentionSeconds": (record.expires_at_ms() - record.until_ms) / 1000,
-        "expiresAt": (record.phase(now) == Phase::Paused).then(|| timestamp(record.expires_at_ms())),
+        "pausedRetentionSeconds": record.paused_ms_max() / 1000,
+        "expiresAt": (record.phase(now) == Phase::Paused).then(|| timestamp(end_at_ms + record.paused_ms_max())),
     })
 }
 
@@ -328,7 +337,7 @@ fn described(sandboxes: &Sandboxes, domain: &Domain, record: &Record) -> Value {
     all
 }
 
-/// A sandbox without a limit has the processors of its host. The count is 1 while the host is unknown.
+/// A sandbox without a CPU limit reports its host's CPUs, or 1 while the host is unknown.
 fn cpu_count(sandboxes: &Sandboxes, record: &Record) -> u64 {
     let of_host = || {
         let worker = &record.place()?.worker;

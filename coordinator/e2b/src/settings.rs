@@ -1,4 +1,4 @@
-//! The settings in requests about a sandbox. A setting is either served or refused by its name, and never ignored.
+//! The settings in requests about a sandbox. An unsupported setting is never ignored: it gets an error that names it.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::error::Refusal;
 use crate::network::{Network, refuse_others};
 
-/// What the SDKs ask for unless they are told otherwise.
+/// The SDKs' default timeout for a sandbox.
 const TIMEOUT_SECS: u32 = 300;
 
 /// How long E2B's API lets a paused sandbox be kept: an hour to 100 years.
@@ -98,7 +98,7 @@ impl Connect {
     }
 }
 
-/// A sandbox's timeout.
+/// A sandbox's timeout in milliseconds, or the default if the request has none.
 pub(crate) fn millis(seconds: Option<u32>) -> u64 {
     u64::from(seconds.unwrap_or(TIMEOUT_SECS)) * 1000
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::sandboxes::SandboxesState;
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -10,26 +9,29 @@ use axum::http::header::HOST;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::{Extension, Json};
+use longshore_documents::sandboxes::StartCommand;
 use longshore_http::body_limit;
 use longshore_http::port::Peer;
 use longshore_protocol::RunId;
-use longshore_sandboxes::{Action, BuildOrder, BuildState, Instruction, Recipe, Sandboxes, Template, TemplateName};
+use longshore_sandboxes::{
+    Action, BuildOrder, BuildState, Finish as _, Instruction, Recipe, Sandboxes, Template, TemplateName,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::domain::Prefix;
 use crate::error::Refusal;
-use crate::gateway::Prefix;
 use crate::network::refuse_if_set;
-use crate::sandboxes::{By, Page, existing};
+use crate::sandboxes::{By, Page, SandboxesState, existing};
 use crate::{gzip, parse, timestamp};
 
-/// What SDKs build from unless they are told otherwise. Here it is the template `base`.
+/// The SDKs' default base image. Longshore uses the template `base` in its place.
 const BASE_IMAGES: [&str; 2] = ["e2bdev/base", "e2bdev/base:latest"];
 
-/// Of one request.
+/// The maximum number of tags in one request.
 const TAGS_MAX: usize = 100;
 
-/// The bodies that name a template.
+/// The body of any request that names a template.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Named {
@@ -117,13 +119,14 @@ pub(crate) async fn announce(
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
-/// The address is that by which the client has come.
+/// Returns an upload URL for build files, with the scheme, host and prefix that the client used for this request.
 pub(crate) async fn files(
     State(sandboxes): SandboxesState,
     Extension(by): By,
     Extension(Prefix(prefix)): Extension<Prefix>,
     Path((_, hash)): Path<(String, String)>,
-    (headers, extensions): (HeaderMap, axum::http::Extensions),
+    headers: HeaderMap,
+    extensions: axum::http::Extensions,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
     let tenant = by.own_tenant()?;
     let present = sandboxes.build_files(&tenant, &hash).await?.is_some();
@@ -141,7 +144,7 @@ pub(crate) async fn upload(
     body: Body,
 ) -> Result<StatusCode, Refusal> {
     Ok(sandboxes
-        .upload(&secret, body_limit::incoming(Body::from_stream(gzip::decoded(body, gzip::Is::Perhaps))))
+        .upload(&secret, body_limit::incoming(Body::from_stream(gzip::decoded(body, gzip::Encoding::Detect))))
         .await
         .map(|()| StatusCode::OK)?)
 }
@@ -164,10 +167,11 @@ pub(crate) async fn start(
         let nonce = (start.force == Some(true) || step.force == Some(true)).then(|| build.to_string());
         recipe.instructions.push(Instruction { action: action(&sandboxes, &tenant, step).await?, nonce });
     }
-    // E2B waits once, for its snapshot. Here each sandbox would.
+    // Ignore a ready command that only sleeps. E2B runs it once before its snapshot, but here it would delay every
+    // sandbox.
     let only_sleeps = |text: &String| text.strip_prefix("sleep ").is_some_and(|seconds| seconds.parse::<f64>().is_ok());
-    let background =
-        start.start_cmd.filter(|it| !it.is_empty()).map(|it| (it, start.ready_cmd.filter(|it| !only_sleeps(it))));
+    let ready = start.ready_cmd.filter(|it| !only_sleeps(it));
+    let background = start.start_cmd.filter(|it| !it.is_empty()).map(|start| StartCommand { start, ready });
     Ok(sandboxes
         .term()
         .await?
@@ -269,7 +273,7 @@ pub(crate) async fn remove_tags(
     remove_some(sandboxes, by.own_tenant()?, named.text().to_owned(), Some(named.tags.unwrap_or_default())).await
 }
 
-/// A name without a tag stands for all its tags.
+/// Deletes a template's tag, or all its tags if the name has none.
 pub(crate) async fn remove(
     State(sandboxes): SandboxesState,
     Extension(by): By,
@@ -311,7 +315,7 @@ pub(crate) async fn snapshot(
     Ok((StatusCode::CREATED, Json(as_snapshot(&template))))
 }
 
-/// Newest first.
+/// Lists the tenant's snapshots, newest first.
 pub(crate) async fn list_snapshots(
     State(sandboxes): SandboxesState,
     Extension(by): By,

@@ -20,7 +20,7 @@ pub(crate) const LAST_STEP: &str = "finalize";
 
 const STEP_MS_MAX: u64 = 60 * 60 * 1000;
 
-/// Half of the time for which a build is remembered.
+/// How long a build step may wait in the queue: half of the time for which a build is remembered.
 const QUEUE_MS_MAX: u64 = 12 * 60 * 60 * 1000;
 
 /// Where a step gets the files to copy.
@@ -30,14 +30,14 @@ const ADD_USER: &str = include_str!("scripts/add-user.sh");
 const COPY: &str = include_str!("scripts/copy.sh");
 const OPEN_DIRECTORIES: &str = include_str!("scripts/open-directories.sh");
 
-/// Starts bash from `sh`, to explain an image without it.
+/// Starts bash from `sh`, so that an image without bash gets a clear error message.
 const FIND_BASH: &str = r#"test -x /bin/bash || { echo "the image has no /bin/bash, which runs every command" >&2; exit 1; }
 exec /bin/bash -p "$@""#;
 
 /// Removes the variables of a step before the shell of a `RUN` starts.
 ///
-/// Harbor gives every trial the environment with which such a shell was started. A trial need not have the build's network,
-/// so the script itself sets the proxy's variables, on its first line.
+/// Harbor gives every trial the environment with which such a shell was started. A trial need not have the build's
+/// network, so the script itself sets the proxy's variables, on its first line.
 const CLEAN_ENVIRONMENT: &str = r#"unset CI HOSTNAME "${!LONGSHORE_@}"
 for LONGSHORE_NAME in {http,https,all,no}_proxy {HTTP,HTTPS,ALL,NO}_PROXY NODE_USE_ENV_PROXY; do
     [ -n "${!LONGSHORE_NAME}" ] || continue
@@ -49,7 +49,7 @@ set -- -c "$LONGSHORE_PROXY$2"
 
 /// The steps so far, and what the instructions so far have set.
 struct Chain<'a> {
-    service: &'a Sandboxes,
+    sandboxes: &'a Sandboxes,
     image: &'a str,
     rules: Option<&'a PoolRules>,
     steps: Vec<PlannedStep>,
@@ -92,8 +92,8 @@ impl Sandboxes {
 }
 
 impl<'a> Chain<'a> {
-    fn new(service: &'a Sandboxes, recipe: &'a Recipe, rules: Option<&'a PoolRules>) -> Self {
-        Self { service, image: &recipe.image, rules, steps: Vec::new(), settings: Settings::default(), nonce: None }
+    fn new(sandboxes: &'a Sandboxes, recipe: &'a Recipe, rules: Option<&'a PoolRules>) -> Self {
+        Self { sandboxes, image: &recipe.image, rules, steps: Vec::new(), settings: Settings::default(), nonce: None }
     }
 
     /// Adds the step of an instruction, if it needs one.
@@ -146,7 +146,7 @@ impl<'a> Chain<'a> {
             Some(last) => Parent::Step(last.name.clone()),
             None => Parent::Image(self.image.to_owned()),
         };
-        let mut step = self.service.step(name, parent, command);
+        let mut step = self.sandboxes.step(name, parent, command);
         step.cache = Some(CacheRule::default());
         step.queue_timeout_ms = Some(QUEUE_MS_MAX);
         step.spec.timeout_ms = STEP_MS_MAX;
@@ -174,7 +174,7 @@ impl<'a> Chain<'a> {
     }
 }
 
-/// One of Longshore's own scripts.
+/// The command that runs one of Longshore's own scripts with bash.
 fn as_bash(script: &str) -> Command {
     Command::Script { script: script.to_owned(), shell: ["/bin/sh", "-c", FIND_BASH, "sh"].map(str::to_owned).into() }
 }
@@ -196,7 +196,8 @@ fn joined(directory: &str, path: &str) -> String {
     clean.display().to_string()
 }
 
-/// The file or directory that a pattern stands for. The tar has only its matches, so that is the part before any wildcard.
+/// The staged file or directory to copy for a pattern. The archive contains only matching files, so this is the part of
+/// the pattern before its first wildcard.
 fn staged(pattern: &str) -> String {
     let plain = pattern
         .split('/')

@@ -1,11 +1,10 @@
-//! Builds a template as a run: announced, given its files, started, and named once it has passed.
+//! Builds a template as a run. A client announces the build, uploads its files and starts it. The template is stored
+//! once the run has passed.
 
 use longshore_core::journal::Millis;
 use longshore_core::view::{RunOutcome, StepView};
 use longshore_documents::random;
-use longshore_documents::sandboxes::Container;
-use longshore_documents::sandboxes::StartCommand;
-use longshore_documents::sandboxes::read_pages;
+use longshore_documents::sandboxes::{Container, StartCommand, read_pages};
 use longshore_pipeline::{Blob, PlannedStep};
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::{Outcome, RunId};
@@ -14,7 +13,7 @@ use longshore_service::blobs::Incoming;
 use longshore_service::caller::Caller;
 use longshore_storage::blobs::BlobKind;
 use longshore_storage::logs::reader::LogReader;
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use longshore_storage::store::log_rows::Selection;
 use longshore_supervisor::calls::Settings;
 use longshore_wire::logs::event::{LogEvent, LogLine};
@@ -30,21 +29,23 @@ use crate::{SandboxError, Sandboxes, expansion};
 /// The label of a build's run. Its value is the template.
 const LABEL: &str = "longshore.template";
 
-/// How long a build can be asked about, and its files are known. A blob that no run has stays for a day.
+/// How long a build and its uploaded files are remembered. A blob that no run uses is also kept for a day.
 const KEEP_MS: Millis = 24 * 60 * 60 * 1000;
 
-/// How long the address for an upload works.
+/// How long an upload URL is valid.
 const UPLOAD_MS: Millis = 60 * 60 * 1000;
 
-/// Of one answer.
+/// A response stops reading the build's log once it has this many lines.
 const LINES_MAX: usize = 1000;
 
-/// What a template is to be, before its recipe is known.
+/// The names and limits of a template, which a client announces before it sends the recipe.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct BuildOrder {
-    /// One name with its tags.
+    /// The template's name, once with each of its tags.
     pub names: Vec<TemplateName>,
+    /// The memory limit of the template's sandboxes. `None` means the operator's default.
     pub memory_bytes: Option<u64>,
+    /// The CPU limit of the template's sandboxes. `None` means no limit.
     pub cpus: Option<f64>,
 }
 
@@ -53,7 +54,7 @@ struct Build {
     run: RunId,
     tenant: String,
     order: BuildOrder,
-    /// From its start until the template is stored.
+    /// Set from the start of the build until the template is stored.
     open: Option<Started>,
     /// Why the build has failed before its run was submitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -78,20 +79,70 @@ struct Upload {
     until_ms: Millis,
 }
 
+/// The builds of templates, by the id of their run.
+struct Builds;
+
+impl Collection for Builds {
+    const KIND: Kind = Kind::TemplateBuild;
+    type Value = Build;
+    type Key<'a> = RunId;
+
+    fn id(run: Self::Key<'_>) -> String {
+        run.0.simple().to_string()
+    }
+}
+
+/// The permissions to upload files, by the secret in the upload URL.
+struct Uploads;
+
+impl Collection for Uploads {
+    const KIND: Kind = Kind::BuildUpload;
+    type Value = Upload;
+    type Key<'a> = &'a str;
+
+    fn id(secret: Self::Key<'_>) -> String {
+        id_part(secret)
+    }
+}
+
+/// Identifies uploaded files by their tenant and the name that the client gave them.
+struct FilesKey<'a> {
+    tenant: &'a str,
+    name: &'a str,
+}
+
+/// The blobs that clients have uploaded for `COPY` instructions.
+struct BuildFiles;
+
+impl Collection for BuildFiles {
+    const KIND: Kind = Kind::BuildFiles;
+    type Value = Blob;
+    type Key<'a> = FilesKey<'a>;
+
+    fn id(key: Self::Key<'_>) -> String {
+        format!("{}/{}", id_part(key.tenant), id_part(key.name))
+    }
+}
+
+/// The progress of a template's build.
 pub enum BuildState {
-    /// For its recipe.
+    /// The build was announced and is waiting for its recipe.
     Waiting,
+    /// The build is running.
     Building,
+    /// The build has passed, and the template is stored.
     Ready,
-    /// The step is `base`, `finalize`, or the number of an instruction.
+    /// The build has failed.
     Failed {
+        /// The failed step: `base`, `finalize`, or the number of an instruction.
         step: String,
+        /// The error message for the user.
         reason: String,
     },
 }
 
 impl Sandboxes {
-    /// Returns the build's id.
+    /// Registers a build whose recipe will follow, and returns its id.
     pub async fn announce_build(&self, tenant: String, order: BuildOrder) -> Result<RunId, SandboxError> {
         let build = Build { run: RunId::new(), tenant, order, open: None, refusal: None };
         Ok(self.service.save(document(&build)).await.map(|()| build.run)?)
@@ -99,27 +150,23 @@ impl Sandboxes {
 
     /// The files that a tenant has uploaded under a name.
     pub async fn build_files(&self, tenant: &str, name: &str) -> Result<Option<Blob>, SandboxError> {
-        let Some((hash, _)) = self.service.store.read::<Blob>(Kind::BuildFiles, &files_id(tenant, name)).await? else {
+        let Some((hash, _)) = self.service.store.get::<BuildFiles>(FilesKey { tenant, name }).await? else {
             return Ok(None);
         };
         Ok(self.service.renew_blob(tenant, &hash).await?.map(|bytes| (hash, bytes)))
     }
 
-    /// Returns the secret with which such files are uploaded.
+    /// Returns a secret that allows one upload of build files under `name`.
     pub async fn allow_upload(&self, tenant: String, name: String) -> Result<String, SandboxError> {
         let secret = random::hex::<32>();
         let upload = Upload { tenant, name, until_ms: wall_ms() + UPLOAD_MS };
-        let document = Document::of(&upload, Some(upload.until_ms));
-        Ok(self
-            .service
-            .save([((Kind::BuildUpload, id_part(&secret)), Some(document))].into())
-            .await
-            .map(|()| secret)?)
+        self.service.save(Uploads::put(&secret, &upload, Some(upload.until_ms))).await?;
+        Ok(secret)
     }
 
-    /// Stores a tar, within its tenant's limit.
+    /// Stores an uploaded tar archive, if the tenant's storage limit allows it.
     pub async fn upload(&self, secret: &str, tar: Incoming) -> Result<(), SandboxError> {
-        let upload = self.service.store.read::<Upload>(Kind::BuildUpload, &id_part(secret)).await?;
+        let upload = self.service.store.get::<Uploads>(secret).await?;
         let Upload { tenant, name, .. } =
             upload.filter(|it| wall_ms() < it.until_ms).ok_or(ServiceError::NotFound("upload"))?;
         let hash = self
@@ -127,13 +174,13 @@ impl Sandboxes {
             .receive(self.service.limit_of(&Caller::acting_for(&tenant)).await, None, BlobKind::Source, tar)
             .await?;
         self.service.give_blob(&tenant, &hash).await?;
-        let files = Document::of(&(hash, 0), Some(wall_ms() + KEEP_MS));
-        let changes =
-            [((Kind::BuildFiles, files_id(&tenant, &name)), Some(files)), ((Kind::BuildUpload, id_part(secret)), None)];
-        Ok(self.service.save(changes.into()).await?)
+        let key = FilesKey { tenant: &tenant, name: &name };
+        let mut changes = BuildFiles::put(key, &(hash, 0), Some(wall_ms() + KEEP_MS));
+        changes.extend(Uploads::delete(secret));
+        Ok(self.service.save(changes).await?)
     }
 
-    /// The recipe that a build from another template continues.
+    /// Returns a template's recipe, so that a new build can add instructions to it.
     pub async fn recipe_of(&self, tenant: &str, name: &str) -> Result<Recipe, SandboxError> {
         match self.stored_template(tenant, name).await?.map(|template| template.source) {
             Some(Source::Build(_, recipe)) => Ok(recipe),
@@ -145,13 +192,13 @@ impl Sandboxes {
         }
     }
 
-    /// `service` has the template's background command, and the one that says when that is ready.
+    /// Starts an announced build. `service` is the background command of the template's sandboxes.
     pub async fn start_build(
         &self,
         by: &Caller,
         run: RunId,
         recipe: Recipe,
-        service: Option<(String, Option<String>)>,
+        service: Option<StartCommand>,
     ) -> Result<(), SandboxError> {
         let mut build = self.build(&by.own_tenant()?, run).await?;
         let first_run = build.open.as_ref().and_then(|started| started.expansion).unwrap_or(run);
@@ -165,7 +212,6 @@ impl Sandboxes {
             None => self.steps_of(&recipe, self.service.policy().await?.of(&self.config.pool)),
         };
         let expansion = script.map(|_| RunId::new());
-        let service = service.map(|(start, ready)| StartCommand { start, ready });
         build.open = Some(Started { recipe, settings, service, expansion });
         self.service.save(document(&build)).await?;
         self.submit_steps(by, expansion.unwrap_or(run), &build.order, steps).await
@@ -179,7 +225,7 @@ impl Sandboxes {
         steps: Vec<PlannedStep>,
     ) -> Result<(), SandboxError> {
         let name = order.names.first().map(ToString::to_string).unwrap_or_default();
-        self.submit(by, run, pipeline("template", (LABEL, &name), steps)).await.map(drop)
+        self.submit(by, run, pipeline("template", LABEL, &name, steps)).await.map(drop)
     }
 
     /// Submits the build's own run once the run that expands its variables has passed. This is idempotent.
@@ -203,7 +249,7 @@ impl Sandboxes {
         };
         match submitted.await {
             Ok(settings) => build.open = Some(Started { settings, expansion: None, ..started }),
-            // The tenant is at its limit of runs. The next look at the build tries again.
+            // The tenant is at its limit of runs. The next check of the build retries.
             Err(SandboxError::NoRoom(_)) => return Ok(BuildState::Building),
             Err(SandboxError::Service(error)) if error.is_temporary() => return Err(error.into()),
             Err(error) => build.refusal = Some(error.to_string()),
@@ -212,11 +258,12 @@ impl Sandboxes {
         Ok(BuildState::Building)
     }
 
+    /// Returns a build's progress, and stores its template if the build has just passed.
     pub async fn build_state(&self, tenant: &str, run: RunId) -> Result<BuildState, SandboxError> {
         self.advance_build(self.build(tenant, run).await?).await
     }
 
-    /// Some lines of all its steps, after the first `skipped`.
+    /// Returns the next log lines of all the build's steps, after the first `skipped` lines.
     pub async fn build_log(&self, run: RunId, skipped: usize) -> Result<Vec<LogLine>, SandboxError> {
         let selection = Selection { run, execution: None, attempt: None };
         let mut reader = LogReader::new(self.service.store.clone(), self.service.chunks.clone(), selection);
@@ -238,9 +285,9 @@ impl Sandboxes {
         Ok(lines)
     }
 
-    /// Stores the templates of those that have passed while nobody asked.
+    /// Stores the templates of builds that have passed while no client was polling them.
     pub(crate) async fn finish_builds(&self) -> Result<(), SandboxError> {
-        let all = read_pages(&*self.service.store, (Kind::TemplateBuild, ""), |it: &Build| build_id(it.run)).await?;
+        let all = read_pages::<Builds>(&*self.service.store, "", |build| Builds::id(build.run)).await?;
         for build in all.into_iter().filter(|build| build.open.is_some()) {
             self.advance_build(build).await?;
         }
@@ -248,7 +295,7 @@ impl Sandboxes {
     }
 
     async fn build(&self, tenant: &str, run: RunId) -> Result<Build, SandboxError> {
-        let found = self.service.store.read::<Build>(Kind::TemplateBuild, &build_id(run)).await?;
+        let found = self.service.store.get::<Builds>(run).await?;
         found
             .filter(|build| build.tenant == tenant)
             .ok_or_else(|| SandboxError::NotFound(format!("build {run} not found")))
@@ -264,7 +311,7 @@ impl Sandboxes {
         let Some(state) = self.service.store.run(build.run).await? else { return Ok(BuildState::Waiting) };
         let view = state.view;
         match view.summary.outcome {
-            // Until then its log may grow.
+            // The log may still grow until the run is marked as done.
             Some(_) if !self.service.store.summary(build.run).await?.is_some_and(|(_, is_done)| is_done) => {
                 Ok(BuildState::Building)
             }
@@ -317,13 +364,5 @@ fn failure(run: RunId, steps: &[StepView]) -> BuildState {
 }
 
 fn document(build: &Build) -> DocumentChanges {
-    [((Kind::TemplateBuild, build_id(build.run)), Some(Document::of(build, Some(wall_ms() + KEEP_MS))))].into()
-}
-
-fn build_id(run: RunId) -> String {
-    run.0.simple().to_string()
-}
-
-fn files_id(tenant: &str, name: &str) -> String {
-    format!("{}/{}", id_part(tenant), id_part(name))
+    Builds::put(build.run, build, Some(wall_ms() + KEEP_MS))
 }

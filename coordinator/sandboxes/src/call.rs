@@ -13,17 +13,18 @@ use longshore_supervisor::calls::{self, Call, Cause, Failure, Kind, PAYLOAD_BYTE
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Join};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::life::Resumption;
+use crate::finish::Finish as _;
 use crate::patience::Patience;
+use crate::requests::Resumption;
 use crate::{Sandbox, SandboxError, Sandboxes};
 
 /// How long a call waits for its worker's link: a restart takes seconds, and clients wait for a minute.
 pub(crate) const AWAY_MAX: Duration = Duration::from_secs(45);
 
-/// Between two tries.
+/// The pause before a retry.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// From a sandbox's end on its worker until the journal has the cause.
+/// How long to wait for the journal to record why a sandbox ended on its worker.
 const REPORT_WAIT: Duration = Duration::from_secs(5);
 
 const READ_BYTES: usize = 64 * 1024;
@@ -42,7 +43,7 @@ pub(crate) enum Frame {
 /// Why a call has no answer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
-    /// It may have arrived.
+    /// The connection broke. The call may or may not have reached the sandbox.
     #[error("the connection to its worker broke off")]
     BrokeOff(#[from] io::Error),
     #[error(transparent)]
@@ -50,7 +51,7 @@ pub(crate) enum CallError {
 }
 
 impl<T: AsyncRead + Unpin> Connection<T> {
-    /// It may be dropped at its await.
+    /// Reads the next frame. This is cancel-safe.
     pub(crate) async fn frame(&mut self) -> Result<Frame, CallError> {
         loop {
             let header = self.received.first_chunk().copied().map(calls::header).transpose()?;
@@ -65,7 +66,7 @@ impl<T: AsyncRead + Unpin> Connection<T> {
                     reply => Ok(Frame::Reply(reply)),
                 };
             }
-            // Most calls have a few bytes, and a thousand may wait.
+            // Keep the buffer small: most replies have a few bytes, and a thousand calls may be waiting.
             self.received.reserve(header.map_or(256, |(_, length)| length.min(READ_BYTES)));
             if self.channel.read_buf(&mut self.received).await? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
@@ -82,20 +83,20 @@ impl<T: AsyncRead + Unpin> Connection<T> {
 }
 
 impl Connection {
-    /// So that replies can be read while data is sent.
+    /// Splits the connection, so that replies can be read while data is sent.
     pub(crate) fn split(self) -> (Connection<impl AsyncRead + Unpin>, impl AsyncWrite + Unpin) {
         let (reader, writer) = tokio::io::split(self.channel);
         (Connection { channel: reader, received: self.received }, writer)
     }
 
-    /// What follows has no frames.
+    /// Turns the connection into a plain byte stream without frames.
     pub fn into_socket(self) -> Join<impl AsyncRead + Unpin + Send, impl AsyncWrite + Unpin + Send> {
         let (reader, writer) = tokio::io::split(self.channel);
         tokio::io::join(tokio::io::AsyncReadExt::chain(io::Cursor::new(self.received), reader), writer)
     }
 }
 
-/// Sends bytes of a file. None end it.
+/// Sends a piece of a file. An empty piece marks the end of the file.
 pub(crate) async fn send_data(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     let mut frame = Vec::with_capacity(5 + bytes.len());
     calls::frame(Kind::Data, bytes, &mut frame);
@@ -103,7 +104,7 @@ pub(crate) async fn send_data(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) 
 }
 
 impl Sandboxes {
-    /// Waits for the worker's link, without a limit.
+    /// Opens a channel to a sandbox. Waits for the worker's link without a timeout.
     pub(crate) async fn open_at(
         &self,
         place: &Place,
@@ -120,13 +121,14 @@ impl Sandboxes {
         loop {
             match self.links.of(&place.worker).await.open(order, &frame).await {
                 Ok(channel) => return Ok(Connection { channel, received: BytesMut::new() }),
-                // The link has just broken. A call that was not sent whole is none.
+                // The link has just broken. A partly sent call has no effect, so a retry is safe.
                 Err(_) => sleep(PAUSE).await,
             }
         }
     }
 
-    /// Whatever a record says. With the first reply. Only for calls that [may be repeated](may_repeat).
+    /// Sends a call regardless of the sandbox's recorded state, and returns the first reply. The call is retried, so it
+    /// must be [idempotent](may_repeat).
     pub(crate) async fn ask_at(
         &self,
         place: &Place,
@@ -142,7 +144,7 @@ impl Sandboxes {
         }
     }
 
-    /// One try. `give_up` bounds only the wait for the link.
+    /// Sends a call once. `give_up` limits only the wait for the worker's link.
     async fn ask_until(
         &self,
         give_up: Instant,
@@ -156,8 +158,8 @@ impl Sandboxes {
         Ok((connection.reply().await?, connection))
     }
 
-    /// A call of the sandbox's owner, with its first reply. It waits for a worker that restarts, and is sent again then if
-    /// that does no harm.
+    /// Sends a client's call and returns the first reply. If the worker is restarting, waits for it and retries the
+    /// call if it is idempotent.
     pub async fn ask(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
@@ -184,12 +186,12 @@ impl Sandboxes {
         }
     }
 
-    /// The same for a call with one reply.
+    /// Like [`ask`](Self::ask), for a call that has only one reply.
     pub async fn call(self: &Arc<Self>, sandbox: &Arc<Sandbox>, call: &Call) -> Result<Reply, SandboxError> {
         Ok(self.ask(sandbox, call).await?.0)
     }
 
-    /// A further frame of a call.
+    /// Reads the next frame of a call's response.
     pub(crate) async fn next_frame(
         &self,
         sandbox: &Sandbox,
@@ -201,7 +203,7 @@ impl Sandboxes {
         }
     }
 
-    /// The record of a sandbox that runs. One that dozes is woken.
+    /// Returns the record of a running sandbox. A paused sandbox with [`OnTimeout::Doze`] is resumed first.
     async fn awake(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<Arc<Record>, SandboxError> {
         let record = sandbox.record();
         match record.phase(wall_ms()) {
@@ -213,7 +215,7 @@ impl Sandboxes {
         }
     }
 
-    /// What a failed call means for the sandbox's owner.
+    /// Turns a failed call into the error that the client should see.
     pub(crate) async fn explain(&self, sandbox: &Sandbox, error: CallError) -> SandboxError {
         let record = sandbox.record();
         let wait = match error {
@@ -226,7 +228,7 @@ impl Sandboxes {
             && let Some(place) = record.place()
         {
             return match timeout(wait, self.wait_for_end(place)).await {
-                // It may have been stored.
+                // The run also ends when a pause keeps only the files.
                 Ok(_) if sandbox.record().phase(wall_ms()) == Phase::Paused => {
                     SandboxError::unusable(&sandbox.record())
                 }
@@ -240,16 +242,16 @@ impl Sandboxes {
     }
 }
 
-/// Boxed, because resuming makes calls too.
-fn wake(service: Arc<Sandboxes>, sandbox: Arc<Sandbox>) -> BoxFuture<'static, Result<bool, SandboxError>> {
+/// Resumes a sandbox for a call. The future is boxed because it is recursive: resuming makes calls too.
+fn wake(sandboxes: Arc<Sandboxes>, sandbox: Arc<Sandbox>) -> BoxFuture<'static, Result<bool, SandboxError>> {
     Box::pin(sandbox.term().finish(async move {
         let (patience, _waiting) = Patience::of_request();
         let timeout_ms = sandbox.record().timeout_ms;
-        service.resume(&sandbox, Resumption { timeout_ms, reboots: false, sizes: Sizes::default(), patience }).await
+        sandboxes.resume(&sandbox, Resumption { timeout_ms, reboots: false, sizes: Sizes::default(), patience }).await
     }))
 }
 
-/// Whether a call that arrives twice does what it does once. A start has its key for that.
+/// Whether a call is idempotent. `Call::Start` is, because it carries an idempotency key.
 fn may_repeat(call: &Call) -> bool {
     use longshore_supervisor::calls::FileAction::{MakeDir, Move};
     !matches!(

@@ -1,4 +1,5 @@
-//! Follows a process of a sandbox, also across a restart of its worker: no byte comes twice, and none is missing unsaid.
+//! Streams the output of a sandbox's process, even across a worker's restart. No byte is repeated, and gaps are
+//! reported.
 
 use std::sync::Arc;
 
@@ -9,39 +10,45 @@ use longshore_supervisor::calls::{Call, Ended, Kind, Reply, Start, Which};
 use crate::call::{CallError, Connection, Frame};
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// Of one command without a terminal. The SDKs keep all of it in memory.
+/// The maximum output of a command without a terminal. The SDKs keep all output in memory.
 const OUTPUT_BYTES_MAX: u64 = 128 << 20;
 
 const SIGKILL: u8 = 9;
 
+/// The output stream of one process in a sandbox.
 pub struct Following {
-    service: Arc<Sandboxes>,
+    sandboxes: Arc<Sandboxes>,
     sandbox: Arc<Sandbox>,
+    /// The process id inside the sandbox.
     pub pid: u32,
+    /// Whether the process runs in a pseudo-terminal.
     pub has_terminal: bool,
     connection: Connection,
-    /// How many bytes of its output have passed.
+    /// The offset in the output from which to continue after a reconnect.
     at: u64,
-    /// The process is killed when this many more have been sent.
+    /// How many more bytes the process may print before it is killed.
     bytes_left: u64,
 }
 
+/// One item of a process's output stream.
 pub enum Output {
+    /// Bytes from standard output or the terminal.
     Stdout(Bytes),
+    /// Bytes from standard error.
     Stderr(Bytes),
-    /// So many bytes are no longer kept.
+    /// This many bytes were skipped because the supervisor no longer has them.
     Gap(u64),
-    /// The last one.
+    /// The process has ended. This is the last item.
     Ended(Ended),
 }
 
 impl Sandboxes {
-    /// Starts a process, once.
+    /// Starts a process and follows its output. An idempotency key keeps retries from starting the process twice.
     pub async fn start(self: &Arc<Self>, sandbox: Arc<Sandbox>, start: Start) -> Result<Following, SandboxError> {
         self.follow(sandbox, &Call::Start(Start { key: random(), ..start })).await
     }
 
-    /// Follows a process from the first byte on that is still kept.
+    /// Follows an existing process, starting at the oldest output that the supervisor still has.
     pub async fn attach(self: &Arc<Self>, sandbox: Arc<Sandbox>, process: Which) -> Result<Following, SandboxError> {
         self.follow(sandbox, &Call::Attach { process, from: 0 }).await
     }
@@ -51,17 +58,18 @@ impl Sandboxes {
             return Err(SandboxError::unexpected());
         };
         let bytes_left = if has_terminal { u64::MAX } else { OUTPUT_BYTES_MAX };
-        Ok(Following { service: Arc::clone(self), sandbox, pid, has_terminal, connection, at: 0, bytes_left })
+        Ok(Following { sandboxes: Arc::clone(self), sandbox, pid, has_terminal, connection, at: 0, bytes_left })
     }
 }
 
 impl Following {
-    /// For a client that passes the output on.
+    /// Removes the output limit, for a client that does not keep the output in memory.
+    #[must_use]
     pub fn without_limit(self) -> Self {
         Self { bytes_left: u64::MAX, ..self }
     }
 
-    /// Waits for a worker that restarts.
+    /// Returns the next item of output. If the worker is restarting, waits for it and reconnects.
     pub async fn next(&mut self) -> Result<Output, SandboxError> {
         loop {
             let (bytes, output) = match self.connection.frame().await {
@@ -71,13 +79,13 @@ impl Following {
                 Ok(Frame::Reply(Reply::Ended(ended))) => (0, Output::Ended(ended)),
                 Ok(Frame::Reply(_)) => return Err(SandboxError::unexpected()),
                 Err(CallError::BrokeOff(_)) => {
-                    // A new term has read its record anew.
-                    self.sandbox = self.service.find(&self.sandbox.record().id).await?;
+                    // Look the sandbox up again, because a new term may have reloaded its record.
+                    self.sandbox = self.sandboxes.find(&self.sandbox.record().id).await?;
                     let again = Call::Attach { process: Which::Pid(self.pid), from: self.at };
-                    self.connection = self.service.ask(&self.sandbox, &again).await?.1;
+                    self.connection = self.sandboxes.ask(&self.sandbox, &again).await?.1;
                     continue;
                 }
-                Err(error) => return Err(self.service.explain(&self.sandbox, error).await),
+                Err(error) => return Err(self.sandboxes.explain(&self.sandbox, error).await),
             };
             self.at = self.at.saturating_add(bytes);
             if !matches!(output, Output::Gap(_)) {
@@ -89,13 +97,15 @@ impl Following {
     }
 
     async fn end_flood(&mut self) -> SandboxError {
-        // It may have ended by itself.
-        drop(self.service.call(&self.sandbox, &Call::Signal(Which::Pid(self.pid), SIGKILL)).await);
+        // The signal fails if the process has already ended.
+        if let Err(error) = self.sandboxes.call(&self.sandbox, &Call::Signal(Which::Pid(self.pid), SIGKILL)).await {
+            tracing::debug!(%error, "cannot kill a command that printed too much");
+        }
         let limit = OUTPUT_BYTES_MAX >> 20;
         SandboxError::Invalid(format!("the command was killed: it printed more than {limit} MiB; write that to a file"))
     }
 
-    /// Passes over all output.
+    /// Waits until the process ends, and discards its output.
     pub(crate) async fn finish(mut self) -> Result<Ended, SandboxError> {
         loop {
             if let Output::Ended(ended) = self.next().await? {

@@ -1,4 +1,4 @@
-//! What the operator says about sandboxes.
+//! The operator's settings for sandboxes.
 
 use longshore_protocol::PoolName;
 
@@ -9,12 +9,12 @@ pub struct SandboxConfig {
     pub image: String,
     /// The workers that run sandboxes and build their templates.
     pub pool: PoolName,
-    /// The limit of a sandbox whose template has none.
+    /// The memory limit of a sandbox whose template sets none.
     pub memory_bytes: u64,
-    /// A sandbox counts for its limit divided by this.
+    /// The scheduler reserves a sandbox's memory limit divided by this factor.
     pub overcommit: u32,
     /// How many containers are started in advance for each template that is in use.
     pub spares: u32,
-    /// With this, `service.DOMAIN` and `PORT-ID.DOMAIN` are served too.
+    /// If set, the host names `api.DOMAIN` and `PORT-ID.DOMAIN` are served too.
     pub domain: Option<String>,
 }

@@ -1,7 +1,7 @@
 //! Decides when a build creates the account `user`.
 //!
-//! E2B's clients expect that account in every template. A Dockerfile that was written for Docker expects its name and the
-//! id 1000 to be free. For a recipe that may need either, the account is created as late as possible.
+//! E2B's clients expect that account in every template. A Dockerfile that was written for Docker expects its name and
+//! the id 1000 to be free. For a recipe that may need either, the account is created as late as possible.
 
 use crate::recipe::{Action, Instruction};
 
@@ -17,7 +17,7 @@ pub(crate) struct DefaultUser {
 }
 
 impl DefaultUser {
-    /// The instructions have literal arguments.
+    /// Analyses a recipe's instructions, whose variables must already be expanded.
     pub(crate) fn of(instructions: &[Instruction]) -> Self {
         let actions: Vec<&Action> = instructions.iter().map(|instruction| &instruction.action).collect();
         // The SDKs begin every Dockerfile with Docker's defaults.

@@ -1,39 +1,47 @@
 //! Why something could not be done with a sandbox.
 
-use longshore_documents::sandboxes::{Ending, OnTimeout, Record, State};
+use longshore_documents::sandboxes::{Ending, OnTimeout, Record, SandboxState};
 use longshore_service::ServiceError;
 use longshore_storage::store::StoreError;
 use longshore_supervisor::calls::{Cause, Failure};
 
+/// Why an operation on a sandbox or a template failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SandboxError {
-    /// Also one of another tenant.
+    /// No sandbox has this id, or the sandbox belongs to another tenant.
     #[error("sandbox {0} was not found")]
     Unknown(String),
+    /// The sandbox with this id has ended.
     #[error("sandbox {0} was not found: {1}")]
     Ended(String, Ending),
+    /// The sandbox with this id is paused and must be resumed first.
     #[error("sandbox {0} was not found among those that run: it is paused; connect to it first")]
     Paused(String),
-    /// It may still be alive.
+    /// The sandbox with this id cannot be reached for the given reason. It may still be alive.
     #[error("sandbox {0} cannot be reached, which is the fleet's fault: {1}")]
     Unreachable(String, String),
-    /// A template, a snapshot or a build.
+    /// A template, a snapshot or a build does not exist.
     #[error("{0}")]
     NotFound(String),
+    /// No host has this template's files any longer.
     #[error("template '{0}' not found on any host: its files were lost; make it again")]
     FilesLost(String),
+    /// The request is invalid for the given reason.
     #[error("{0}")]
     Invalid(String),
-    /// The tenant or the fleet has no room for another one now.
+    /// The tenant or the fleet has no room for another sandbox now.
     #[error("the maximum number of concurrent sandboxes is reached: {0}")]
     NoRoom(String),
+    /// An infrastructure failure kept the sandbox from starting.
     #[error("the sandbox could not start, which is the fleet's fault: {0}")]
     NotStarted(String),
+    /// The client disconnected before its sandbox was ready.
     #[error("the client has disconnected before its sandbox was ready")]
     Abandoned,
-    /// The sandbox's own answer.
+    /// The sandbox's supervisor reported an error, such as a missing file.
     #[error(transparent)]
     Inside(Failure),
+    /// The service layer failed or refused the request.
     #[error(transparent)]
     Service(#[from] ServiceError),
 }
@@ -45,23 +53,27 @@ impl From<StoreError> for SandboxError {
 }
 
 impl SandboxError {
-    /// Why a sandbox that does not run takes no call.
+    /// The error for a call to a sandbox that is paused or has ended.
     pub(crate) fn unusable(record: &Record) -> Self {
         match &record.state {
-            State::Ended(ending) => Self::Ended(record.id.clone(), ending.clone()),
-            State::Running(_) if record.on_timeout == OnTimeout::End => {
+            SandboxState::Ended { ending, .. } => Self::Ended(record.id.clone(), ending.clone()),
+            SandboxState::Running { .. } if record.on_timeout == OnTimeout::End => {
                 Self::Ended(record.id.clone(), Ending::TimedOut)
             }
-            State::Running(_) | State::Stopped(_) | State::Stored(_) => Self::Paused(record.id.clone()),
+            SandboxState::Running { .. } | SandboxState::Stopped { .. } | SandboxState::Stored { .. } => {
+                Self::Paused(record.id.clone())
+            }
         }
     }
 
-    /// Whether a harness should try its task again, and not count it as failed.
+    /// Whether the infrastructure is at fault, so that an evaluation harness should retry its task and not count it as
+    /// failed.
     pub fn is_fleets_fault(&self) -> bool {
         matches!(self, Self::Ended(_, Ending::Lost(_)) | Self::Unreachable(..) | Self::NotStarted(_))
     }
 
-    /// A supervisor is among its sandbox's processes, so nothing is taken for granted about its answers.
+    /// The error for a reply that does not fit its call. A supervisor runs beside untrusted code, so its replies are
+    /// not trusted.
     pub fn unexpected() -> Self {
         Self::Inside(Cause::Other.because("the sandbox has given an answer that does not fit its call"))
     }

@@ -1,7 +1,7 @@
 //! Expands the variables in the arguments of `ENV`, `USER`, `WORKDIR` and `COPY`.
 //!
-//! Only the image knows what `$PATH` or `$NB_UID` is. A cached step therefore expands all arguments in a container of that
-//! image and reports them as values. The steps of the build are planned afterwards, from literal arguments.
+//! Only the image knows what `$PATH` or `$NB_UID` is. A cached step therefore expands all arguments in a container of
+//! that image and reports them as values. The steps of the build are planned afterwards, from literal arguments.
 
 use std::fmt::Write as _;
 

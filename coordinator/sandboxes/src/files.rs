@@ -1,4 +1,4 @@
-//! The files of a sandbox. Their bytes pass in pieces, so their size costs no memory here.
+//! Reads, writes, lists and watches a sandbox's files. Contents are streamed, so large files need no extra memory.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,16 +10,17 @@ use longshore_supervisor::calls::{Call, Cause, Change, Entry, FileAction, Place,
 use crate::call::{CallError, Frame, send_data};
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// Of a file that is read or written.
+/// The maximum size of a file that is read or written.
 const FILE_BYTES_MAX: u64 = 16 << 30;
 
-/// Of one listing, which is answered in one piece.
+/// The maximum number of entries in a listing, which is sent as a single response.
 const ENTRIES_MAX: usize = 100_000;
 
-/// Of a frame.
+/// The maximum number of file bytes in one frame.
 const PIECE_BYTES: usize = 256 * 1024;
 
 impl Sandboxes {
+    /// Lists a directory down to `depth` levels.
     pub async fn list(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
@@ -41,7 +42,7 @@ impl Sandboxes {
         Ok(entries)
     }
 
-    /// A file's bytes. They end with an error if they are not all.
+    /// Streams a file's contents. The stream ends with an error if it is incomplete.
     pub async fn read(
         self: &Arc<Self>,
         sandbox: Arc<Sandbox>,
@@ -51,19 +52,21 @@ impl Sandboxes {
             return Err(SandboxError::unexpected());
         };
         check_size(entry.bytes)?;
-        Ok(stream::try_unfold((Arc::clone(self), sandbox, connection), async |(service, sandbox, mut connection)| {
-            Ok(match service.next_frame(&sandbox, &mut connection).await? {
-                Frame::Bytes(_, bytes) => Some((bytes, (service, sandbox, connection))),
+        Ok(stream::try_unfold((Arc::clone(self), sandbox, connection), async |(sandboxes, sandbox, mut connection)| {
+            Ok(match sandboxes.next_frame(&sandbox, &mut connection).await? {
+                Frame::Bytes(_, bytes) => Some((bytes, (sandboxes, sandbox, connection))),
                 Frame::Reply(_) => None,
             })
         }))
     }
 
-    /// `action` is a write, and `declared` its size as far as that is known. After an error the file may have a part.
+    /// Writes a file. `action` must be a write, and `declared` is the file's size as far as it is known. After an
+    /// error, the file may be partly written.
     pub async fn write(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
-        (place, action): (Place, FileAction),
+        place: Place,
+        action: FileAction,
         declared: u64,
         pieces: impl Stream<Item = Result<Bytes, SandboxError>>,
     ) -> Result<Entry, SandboxError> {
@@ -76,7 +79,7 @@ impl Sandboxes {
                 bytes += piece.len() as u64;
                 check_size(bytes)?;
                 for part in piece.chunks(PIECE_BYTES) {
-                    // The reply says why.
+                    // If sending fails, the supervisor's reply gives the reason.
                     if send_data(&mut to, part).await.is_err() {
                         break 'all;
                     }
@@ -97,16 +100,16 @@ impl Sandboxes {
         }
     }
 
-    /// The changes in a directory from now on. They end only with an error.
+    /// Streams the changes in a directory from now on. The stream ends only with an error.
     pub async fn watch(
         self: &Arc<Self>,
         sandbox: Arc<Sandbox>,
         watch: Watch,
     ) -> Result<impl Stream<Item = Result<Vec<Change>, SandboxError>> + use<>, SandboxError> {
         let (_, connection) = self.ask(&sandbox, &Call::Watch(watch)).await?;
-        Ok(stream::try_unfold((Arc::clone(self), sandbox, connection), async |(service, sandbox, mut connection)| {
-            match service.next_frame(&sandbox, &mut connection).await? {
-                Frame::Reply(Reply::Changes(changes)) => Ok(Some((changes, (service, sandbox, connection)))),
+        Ok(stream::try_unfold((Arc::clone(self), sandbox, connection), async |(sandboxes, sandbox, mut connection)| {
+            match sandboxes.next_frame(&sandbox, &mut connection).await? {
+                Frame::Reply(Reply::Changes(changes)) => Ok(Some((changes, (sandboxes, sandbox, connection)))),
                 _ => Err(SandboxError::unexpected()),
             }
         }))

@@ -21,27 +21,27 @@ use tokio::time::timeout;
 
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// Of the run of each sandbox.
+/// The name of every sandbox's run.
 const NAME: &str = "sandbox";
 
-/// Clients wait for a minute.
+/// How long a sandbox may wait in the queue. Clients give up after a minute.
 const QUEUE_MS_MAX: u64 = 45_000;
 
-/// From a cancel until nothing runs: milliseconds, unless the worker is away.
+/// How long to wait for a cancelled run to end. That takes milliseconds unless the worker is unreachable.
 const CANCEL_WAIT: Duration = Duration::from_secs(3);
 
-/// All that the run of a sandbox depends on.
+/// Everything that determines a sandbox's run.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Launch {
     pub(crate) tenant: String,
-    /// For people.
+    /// The template's name, for labels and error messages.
     pub(crate) template: String,
     pub(crate) container: Container,
     pub(crate) egress: Option<Egress>,
 }
 
 impl Sandboxes {
-    /// Refused like any other run: by the policy, or the tenant's limits.
+    /// Submits a sandbox's run. The policy and the tenant's limits apply as they do to any other run.
     pub(crate) async fn submit_launch(
         &self,
         by: &Caller,
@@ -76,10 +76,10 @@ impl Sandboxes {
             shape: Shape { sudo, ..Shape::default() },
             ..Features::default()
         };
-        Ok(pipeline(NAME, (SANDBOX_LABEL, &launch.template), vec![step]))
+        Ok(pipeline(NAME, SANDBOX_LABEL, &launch.template, vec![step]))
     }
 
-    /// A step in the pool of sandboxes that has nothing but its command.
+    /// A step in the sandbox pool, with a command and otherwise default settings.
     pub(crate) fn step(&self, name: &str, parent: Parent, command: Command) -> PlannedStep {
         let spec = StepSpec {
             command,
@@ -87,7 +87,7 @@ impl Sandboxes {
             workdir: None,
             user: None,
             sources: Vec::new(),
-            timeout_ms: TIMEOUT_MS_MAX, // a sandbox's own time is its supervisor's business
+            timeout_ms: TIMEOUT_MS_MAX, // the supervisor enforces the sandbox's own timeout
             grace_ms: 1000,
             output_max: None,
             exclusive: false,
@@ -119,7 +119,7 @@ impl Sandboxes {
         }
     }
 
-    /// Waits until a sandbox takes calls.
+    /// Waits until a sandbox accepts calls.
     pub(crate) async fn wait_for_start(&self, run: RunId, template: &str) -> Result<Place, SandboxError> {
         let started = |step: &StepView| {
             if let Some(outcome) = &step.outcome {
@@ -136,7 +136,7 @@ impl Sandboxes {
         self.wait_for(place.claim.run, |step| step.outcome.as_ref().map(ending_of)).await
     }
 
-    /// `None` while it has not ended.
+    /// Why the sandbox's run ended. `None` while the run is still open.
     pub(crate) async fn ending(&self, sandbox: &Sandbox, run: RunId) -> Result<Option<Ending>, SandboxError> {
         let saved = self.service.live.as_ref().ok_or(ServiceError::ReadOnly)?.feed.subscribe(run);
         let Some(state) = self.service.store.run(run).await? else {
@@ -159,22 +159,30 @@ impl Sandboxes {
         }
     }
 
-    /// Those of spares too.
+    /// The open runs of all sandboxes and spares.
     pub(crate) async fn open_runs(&self) -> Result<BTreeSet<RunId>, SandboxError> {
         let filter = RunFilter { name: Some(NAME.to_owned()), state: Some(RunPhase::Open), ..RunFilter::default() };
         let runs = self.service.store.list_runs(&filter, u32::MAX).await?;
         Ok(runs.into_iter().filter(|run| run.labels.contains_key(SANDBOX_LABEL)).map(|run| run.run).collect())
     }
 
-    /// Ends a sandbox's run. Unless its worker is away, nothing of it runs when this returns, and its quota is free.
+    /// Cancels a sandbox's run. When this returns, its processes are gone and its quota is free, unless the worker is
+    /// unreachable.
     pub(crate) async fn cancel(&self, run: RunId) -> Result<(), SandboxError> {
         self.service.command(|reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
         drop(timeout(CANCEL_WAIT, self.wait_for(run, |step| step.outcome.as_ref().map(drop))).await);
         Ok(())
     }
+
+    /// Cancels a run as a clean-up, where no caller could act on an error.
+    pub(crate) async fn cancel_or_log(&self, run: RunId) {
+        if let Err(error) = self.cancel(run).await {
+            tracing::warn!(%run, %error, "cannot cancel the run of a sandbox");
+        }
+    }
 }
 
-pub(crate) fn pipeline(name: &str, (label, value): (&str, &str), steps: Vec<PlannedStep>) -> Pipeline {
+pub(crate) fn pipeline(name: &str, label: &str, value: &str, steps: Vec<PlannedStep>) -> Pipeline {
     let labels = [(label.to_owned(), value.chars().take(60).collect())].into();
     Pipeline { name: name.to_owned(), labels, timeout_ms: None, no_cache: false, concurrency: None, steps }
 }

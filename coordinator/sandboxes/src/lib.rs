@@ -1,18 +1,41 @@
 //! Sandboxes: containers in which a program runs command after command (P34, `docs/internals/decisions/sandboxes.md`).
 //!
-//! A sandbox is a run of one step, so it is placed, charged and limited like any other. What the core need not know is in
-//! its [`Record`]. Only the leader serves sandboxes, and nothing here knows the protocol of [their clients](longshore_e2b).
+//! A sandbox is a run with one step, so it is scheduled, charged and limited like any other run. What the core does not
+//! need to know is in the sandbox's [`Record`](longshore_documents::sandboxes::Record). Only the leader serves
+//! sandboxes.
+//!
+//! # Adding another protocol
+//!
+//! This crate knows neither HTTP nor any client protocol, so a new protocol needs no change here. Each protocol is a
+//! crate that translates its requests into calls on [`Sandboxes`]. `coordinator/e2b` is the example to follow.
+//!
+//! 1. Create a crate beside `coordinator/e2b` that depends on this crate, and add it to the workspace.
+//! 2. Authenticate each request with `longshore_http::auth::identify`, and require `Scope::Sandbox`. On a standby,
+//!    pass the request to the leader with `longshore_http::forwarder::Forwarder`.
+//! 3. Get a sandbox from [`Sandboxes::create`], or from [`Sandboxes::find_of`], which checks the tenant. Then call
+//!    methods such as [`start`](Sandboxes::start), [`read`](Sandboxes::read), [`write`](Sandboxes::write),
+//!    [`pause`](Sandboxes::pause), [`fork`](Sandboxes::fork) and [`kill`](Sandboxes::kill).
+//! 4. Wrap each call that changes a sandbox's record or a template in [`Finish::finish`], so that a client that
+//!    disconnects cannot leave the change half done. [`Sandbox::term`] and [`Sandboxes::term`] return the term for it.
+//! 5. Map [`SandboxError`] to the protocol's errors.
+//! 6. Mount the routes in `Coordinator::router` (`coordinator/src/coordinator.rs`), next to `longshore_e2b::before`.
+//!    The E2B crate already accepts the workers' links, which all protocols share.
+//!
+//! # Modules
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`life`], [`snapshots`] | create, pause, resume and kill; snapshot and fork |
-//! | [`commands`], [`files`], [`listeners`] | run and follow processes; read and write files; check a port |
-//! | [`builds`], [`recipe`], [`templates`] | build templates as cached steps; find what a name stands for |
-//! | [`expansion`], [`build_steps`], [`default_user`] | turn a recipe into those steps |
-//! | [`upkeep`] | does what is due, and notices what has ended |
-//! | [`launch`], [`spares`], [`room`], [`patience`] | start the run of a sandbox, on demand or in advance, and find memory for it |
-//! | [`call`], [`links`] | reach a sandbox's supervisor through its worker |
-//! | [`table`], [`term`], [`record`], [`config`], [`error`] | what all of these share |
+//! | `lifecycle` | defines what can happen to a sandbox in each state |
+//! | `operations`, `requests` | create, pause, resume and kill a sandbox |
+//! | `snapshots`, `unwanted` | snapshot and fork a sandbox; list the snapshots to delete |
+//! | `commands`, `files`, `listeners` | run and follow processes; read and write files; check a port |
+//! | `builds`, `recipe`, `templates` | build templates as cached steps; resolve a template's name |
+//! | `expansion`, `build_steps`, `default_user` | turn a recipe into the steps of a build |
+//! | `upkeep` | handles timeouts, and notices sandboxes that have ended |
+//! | `launch`, `spares`, `room`, `patience` | start a sandbox's run, on demand or in advance, and find memory for it |
+//! | `call`, `links` | reach a sandbox's supervisor through its worker |
+//! | `table` | keeps the records of all sandboxes in the leader's memory |
+//! | `finish`, `config`, `error` | define types that the other modules share |
 
 mod build_steps;
 mod builds;
@@ -23,18 +46,21 @@ mod default_user;
 mod error;
 mod expansion;
 mod files;
+mod finish;
 mod launch;
-mod life;
+mod lifecycle;
 mod links;
 mod listeners;
+mod operations;
 mod patience;
 mod recipe;
+mod requests;
 mod room;
 mod snapshots;
 mod spares;
-pub mod table;
+mod table;
 mod templates;
-mod term;
+mod unwanted;
 mod upkeep;
 
 use std::sync::Arc;
@@ -46,29 +72,33 @@ pub use self::builds::{BuildOrder, BuildState};
 pub use self::commands::{Following, Output};
 pub use self::config::SandboxConfig;
 pub use self::error::SandboxError;
-pub use self::life::{Resumption, Wanted};
+pub use self::finish::Finish;
 use self::links::Links;
 pub use self::patience::Patience;
 pub use self::recipe::{Action, Instruction, Recipe};
+pub use self::requests::{Resumption, Wanted};
 use self::spares::Spares;
 pub use self::table::Sandbox;
 use self::table::Table;
 pub use self::templates::{Template, TemplateName};
 
-/// The service.
+/// All operations on sandboxes and templates.
 pub struct Sandboxes {
+    /// The operator's settings for sandboxes.
     pub config: SandboxConfig,
+    /// The service layer, through which runs are submitted and documents are stored.
     pub service: Arc<Service>,
     table: Table,
     links: Links,
     spares: Spares,
-    /// Held while tags change.
+    /// Held while the tags of a template change.
     naming: Mutex<()>,
-    /// Held while a paused sandbox gives its memory back.
+    /// Held while a paused sandbox is being stored to free its memory.
     making_room: Mutex<()>,
 }
 
 impl Sandboxes {
+    /// Creates the sandbox service. It serves requests only while [`run`](Self::run) is running.
     pub fn new(config: SandboxConfig, service: Arc<Service>) -> Self {
         Self {
             config,

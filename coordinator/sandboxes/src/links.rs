@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::join_all;
-use longshore_documents::sandboxes::State;
+use longshore_documents::sandboxes::SandboxState;
+use longshore_driver::leadership::Term;
 use longshore_protocol::WorkerId;
 use longshore_protocol::link::Opener;
 use longshore_protocol::process::watch;
@@ -13,12 +14,12 @@ use longshore_supervisor::calls::Call;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::term::Term;
 use crate::{Sandbox, Sandboxes};
 
 #[derive(Default)]
 pub(crate) struct Links {
-    /// Oldest first, each with its number: a worker may open a new one before the end of the last shows here.
+    /// Each worker's links with their serial numbers, oldest first. A worker may open a new link before the leader
+    /// notices that the previous link has closed.
     all: Mutex<BTreeMap<WorkerId, Vec<(u64, Opener)>>>,
     last: AtomicU64,
     opened: watch::Sender<()>,
@@ -29,7 +30,7 @@ impl Links {
         self.all.lock().contains_key(worker)
     }
 
-    /// Waits until a worker has one.
+    /// Returns the worker's newest link, and waits if it has none.
     pub(crate) async fn of(&self, worker: &WorkerId) -> Opener {
         let mut opened = self.opened.subscribe();
         loop {
@@ -44,7 +45,7 @@ impl Links {
 }
 
 impl Sandboxes {
-    /// Carries a worker's link until it breaks, or the term ends. The worker then finds the next leader.
+    /// Serves a worker's link until it breaks or the term ends. The worker then connects to the next leader.
     pub async fn carry_link(&self, term: Term, worker: WorkerId, io: impl AsyncRead + AsyncWrite + Unpin) {
         let Ok((opener, carried)) = Opener::new(io).await else { return };
         let links = &self.links;
@@ -66,7 +67,9 @@ impl Sandboxes {
         });
     }
 
-    /// Any call tells a restarted worker what a sandbox may reach. A pause may have been lost with the link before.
+    /// Sends a call to each sandbox of a worker that has just connected. Every call carries the sandbox's network
+    /// rules, which a restarted worker needs. Pauses are repeated, because they may have been lost with the previous
+    /// link.
     async fn greet(&self, worker: &WorkerId) {
         let mut here = self.table.all();
         here.retain(|sandbox| sandbox.record().place().is_some_and(|place| place.worker == *worker));
@@ -74,12 +77,14 @@ impl Sandboxes {
     }
 
     async fn remind(&self, sandbox: Arc<Sandbox>) {
-        let is_stopped = || matches!(sandbox.record().state, State::Stopped(_));
+        let is_stopped = || matches!(sandbox.record().state, SandboxState::Stopped { .. });
         let turn = if is_stopped() { Some(sandbox.turn.lock().await) } else { None };
         let record = sandbox.record();
         let call = if turn.is_some() && is_stopped() { Call::Pause } else { Call::Ping };
-        if let Some(place) = record.place() {
-            drop(self.ask_at(place, &record.reach, &call).await);
+        if let Some(place) = record.place()
+            && let Err(error) = self.ask_at(place, &record.reach, &call).await
+        {
+            tracing::debug!(sandbox = record.id, %error, "cannot reach a sandbox through the new link");
         }
     }
 }

@@ -8,7 +8,7 @@ use longshore_supervisor::calls::{Cause, Place};
 
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// The kernel lists the listening sockets first, and this holds thousands of them.
+/// How much of the kernel's socket table is read. Listening sockets come first, and thousands of them fit.
 const TABLE_BYTES_MAX: usize = 1 << 20;
 
 /// The state of a listening socket in the kernel's tables.

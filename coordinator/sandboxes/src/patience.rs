@@ -5,9 +5,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// The SDKs wait for a minute. Harnesses ask again after a 429, but give a trial up after a timeout.
+/// The SDKs time out after a minute. Evaluation harnesses retry after a 429, but abandon a trial after a timeout.
 const ANSWER_WITHIN: Duration = Duration::from_secs(50);
 
+/// Tracks a request's deadline, and whether its client is still connected.
 #[derive(Clone)]
 pub struct Patience {
     until: Instant,
@@ -15,7 +16,8 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// The request's handler holds the guard. The server drops the handler when the client disconnects.
+    /// Starts tracking a request. The handler must hold the guard: the server drops the handler when the client
+    /// disconnects, and the guard then signals the disconnect.
     pub fn of_request() -> (Self, DropGuard) {
         let left = CancellationToken::new();
         (Self { until: Instant::now() + ANSWER_WITHIN, left: left.clone() }, left.drop_guard())

@@ -5,44 +5,62 @@ use serde::{Deserialize, Serialize};
 
 const INSTRUCTIONS_MAX: usize = 256;
 
-/// Each step's script sets them all, and a script has at most 128 KiB.
+/// The maximum total size of a recipe's variables. Each step's script sets them all, and is limited to 128 KiB.
 const VARIABLES_BYTES_MAX: usize = 32 * 1024;
 
+/// How to build a template, much like a Dockerfile.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Recipe {
+    /// The Docker image that the build starts from.
     pub image: String,
+    /// The instructions, in the order in which they run.
     pub instructions: Vec<Instruction>,
 }
 
+/// One instruction of a recipe.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Instruction {
+    /// What the instruction does.
     pub action: Action,
-    /// With a new one, it and all after it run again although nothing has changed.
+    /// A new nonce bypasses the cache for this instruction and all later instructions.
     pub nonce: Option<String>,
 }
 
+/// The kinds of instruction, named as in a Dockerfile.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
+    /// Runs a script.
     Run {
+        /// The bash script.
         script: String,
+        /// The user who runs the script. `None` means the recipe's current user.
         user: Option<String>,
     },
-    /// `files` is a tar of what the pattern `from` matches, and `mode` is octal.
+    /// Copies uploaded files into the template.
     Copy {
+        /// A tar archive of the files that match `from`.
         files: Blob,
+        /// The source path or pattern on the client.
         from: String,
+        /// The destination path in the template.
         to: String,
+        /// The owner of the copies. `None` means the recipe's current user.
         owner: Option<String>,
+        /// The permissions of the copies, in octal.
         mode: Option<String>,
     },
+    /// Sets environment variables, given as names and values.
     Env(Vec<(String, String)>),
+    /// Sets the working directory, and creates it if necessary.
     Workdir(String),
+    /// Sets the user for later instructions and for the template's sandboxes.
     User(String),
 }
 
 impl Recipe {
-    /// Call before [`steps_of`](crate::Sandboxes::steps_of), which copies all variables into each step.
+    /// Checks the recipe's size and variable names. Call this before [`steps_of`](crate::Sandboxes::steps_of), which
+    /// copies all variables into each step.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.instructions.len() > INSTRUCTIONS_MAX {
             return Err(format!("a template has at most {INSTRUCTIONS_MAX} instructions"));

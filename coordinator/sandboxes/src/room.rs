@@ -1,4 +1,5 @@
-//! A sandbox that waits for memory gets that of spares, and then of paused sandboxes, which keep only their files.
+//! Frees memory for a sandbox that is waiting to start. Spares are cancelled first. Then paused sandboxes lose their
+//! processes and keep only their files.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use longshore_core::view::WaitsFor;
-use longshore_documents::sandboxes::{Container, State};
+use longshore_documents::sandboxes::{Container, SandboxState};
 use longshore_driver::request::Request;
 use longshore_protocol::{RunId, WorkerId};
 use tokio::time::sleep;
@@ -14,25 +15,25 @@ use tokio::time::sleep;
 use crate::patience::Patience;
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// How often a sandbox that has not started asks whether it waits for memory.
+/// How often to check whether a sandbox that has not started is waiting for memory.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Where a sandbox waits for memory.
 enum Waits {
     Anywhere,
-    /// This worker has claimed it.
+    /// This worker has claimed the sandbox's step.
     At(WorkerId),
-    /// No worker has claimed it, and more memory would not help.
+    /// No worker has claimed the step, and more memory would not help.
     Unclaimed,
 }
 
 impl Sandboxes {
-    /// The memory that a sandbox counts for.
+    /// The memory that the scheduler reserves for a sandbox.
     pub(crate) fn reserved_bytes(&self, container: &Container) -> u64 {
         container.memory_bytes / u64::from(self.config.overcommit.max(1))
     }
 
-    /// Runs for as long as the sandbox of this run has not started. Returns only if its client can wait no longer.
+    /// Keeps freeing memory until the caller drops this future. Returns only if the client can wait no longer.
     pub(crate) async fn keep_making_room(
         self: &Arc<Self>,
         run: RunId,
@@ -51,12 +52,12 @@ impl Sandboxes {
             if (waits.is_some() || has_waited_for_room) && patience.is_due() {
                 return SandboxError::NoRoom("no worker had room in time".to_owned());
             }
-            // A cancel that is dropped half-way leaves a spare, which ends by itself.
+            // If this future is dropped during a cancel, a spare is left behind and later ends by itself.
             if let Some(waits @ (Waits::Anywhere | Waits::At(_))) = waits
                 && !self.drop_spares(|_| true).await
                 && let Some(paused) = self.gives_way(&waits, self.reserved_bytes(container))
             {
-                paused.term().in_background(Arc::clone(self).take_memory_of(paused));
+                paused.term().spawn(Arc::clone(self).take_memory_of(paused));
             }
         }
     }
@@ -73,17 +74,18 @@ impl Sandboxes {
         }))
     }
 
-    /// The one that was paused longest ago, on a host that would have so many bytes without its paused ones.
+    /// Chooses the sandbox that has been paused longest, on a host where storing paused sandboxes can make room for
+    /// `bytes`.
     fn gives_way(&self, waits: &Waits, bytes: u64) -> Option<Arc<Sandbox>> {
         let mut hosts = self.service.workers();
         hosts.retain(|host| !host.draining && self.links.has(&host.worker));
         let mut room: BTreeMap<_, _> =
             hosts.into_iter().map(|host| (host.worker, host.capacity.memory_bytes.unwrap_or(u64::MAX))).collect();
-        // One that is larger than any host runs alone on the largest.
+        // A sandbox that is larger than every host runs alone on the largest host.
         let bytes = bytes.min(*room.values().max()?);
-        let mut all = self.table.all();
+        let all = self.table.all();
         for record in all.iter().map(|sandbox| sandbox.record()) {
-            if let State::Running(place) = &record.state
+            if let SandboxState::Running { place, .. } = &record.state
                 && let Some(room) = room.get_mut(&place.worker)
             {
                 *room = room.saturating_sub(self.reserved_bytes(&record.container));
@@ -92,15 +94,21 @@ impl Sandboxes {
         let would_help = |worker: &WorkerId| {
             room.get(worker).is_some_and(|room| *room >= bytes) && !matches!(waits, Waits::At(other) if other != worker)
         };
-        all.retain(|it| matches!(&it.record().state, State::Stopped(place) if would_help(&place.worker)));
-        all.retain(|it| it.turn.try_lock().is_ok());
-        all.into_iter().min_by_key(|it| (it.failed_stores.load(Ordering::Relaxed), it.record().until_ms))
+        let candidates = all.into_iter().filter_map(|sandbox| {
+            let record = sandbox.record();
+            let SandboxState::Stopped { place, paused_at_ms } = &record.state else { return None };
+            let can_give_way = would_help(&place.worker) && sandbox.turn.try_lock().is_ok();
+            let rank = (sandbox.failed_stores.load(Ordering::Relaxed), *paused_at_ms);
+            can_give_way.then_some((rank, sandbox))
+        });
+        candidates.min_by_key(|(rank, _)| *rank).map(|(_, sandbox)| sandbox)
     }
 
-    /// One at a time: the next one gives way only if that was not enough.
+    /// Stores a paused sandbox to free its memory. Only one is stored at a time, because one may be enough.
     async fn take_memory_of(self: Arc<Self>, paused: Arc<Sandbox>) {
-        let (Ok(_alone), Ok(_turn)) = (self.making_room.try_lock(), paused.turn.try_lock()) else { return };
-        if matches!(paused.record().state, State::Stopped(_))
+        let Ok(_alone) = self.making_room.try_lock() else { return };
+        let Ok(_turn) = paused.turn.try_lock() else { return };
+        if matches!(paused.record().state, SandboxState::Stopped { .. })
             && let Err(error) = self.store(&paused).await
             && paused.failed_stores.fetch_add(1, Ordering::Relaxed) == 0
         {

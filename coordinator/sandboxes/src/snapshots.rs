@@ -4,37 +4,29 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use longshore_core::journal::Millis;
-use longshore_documents::sandboxes::{Container, Ending, Phase, Record, Sizes, State};
+use longshore_documents::sandboxes::{Container, Ending, Phase, Record, Sizes};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::link::Order;
 use longshore_protocol::process::{ordered_id, wall_ms};
-use longshore_protocol::{Attempt, EngineId, ExecutionId, Fence, SnapshotId};
+use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId};
 use longshore_service::caller::Caller;
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
 use longshore_supervisor::calls::{Call, Reply};
-use serde::{Deserialize, Serialize};
 
 use crate::call::CallError;
-use crate::life::Wanted;
+use crate::lifecycle::{self, Event};
 use crate::patience::Patience;
-use crate::table::id_part;
+use crate::requests::Wanted;
 use crate::templates::{Source, Template, TemplateName};
+use crate::unwanted::{unwanted, wanted};
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// A snapshot that nothing has claimed by then was left by a crash. Longer than a commit and the start of its forks.
+/// A snapshot that is still unused after this time was left by a crash. The time is longer than a commit and the start
+/// of its forks take.
 const CLAIM_MS: Millis = 60 * 60 * 1000;
 
-/// The document of a snapshot that is to be removed from all hosts.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Unwanted {
-    pub(crate) snapshot: SnapshotId,
-    pub(crate) engine: EngineId,
-    pub(crate) from_ms: Millis,
-}
-
 impl Sandboxes {
-    /// Makes a template of a sandbox's files. Without a name it gets a random one.
+    /// Saves a sandbox's files as a template. Without `name`, the template gets a random name.
     pub async fn snapshot(&self, sandbox: &Sandbox, name: Option<TemplateName>) -> Result<Template, SandboxError> {
         let (record, files) = self.commit_in_turn(sandbox).await?;
         let name = name.unwrap_or_else(TemplateName::random);
@@ -42,18 +34,19 @@ impl Sandboxes {
         self.set_templates(std::slice::from_ref(&template), wanted(&files.snapshot)).await.map(|()| template)
     }
 
-    /// New sandboxes with a sandbox's files and settings. Each starts or fails by itself.
+    /// Creates `count` sandboxes with this sandbox's files and settings. Each fork starts or fails independently.
     pub async fn fork(
         self: &Arc<Self>,
         by: &Caller,
         sandbox: &Sandbox,
-        (count, timeout_ms): (usize, Millis),
+        count: usize,
+        timeout_ms: Millis,
         patience: Patience,
     ) -> Result<Vec<Result<Arc<Sandbox>, SandboxError>>, SandboxError> {
         let (record, files) = self.commit_in_turn(sandbox).await?;
         let template = template_of(&record, TemplateName::random(), files.clone());
         let Record { on_timeout, metadata, reach, ports, retention_ms, .. } = Record::clone(&record);
-        let like_it = Wanted {
+        let like_parent = Wanted {
             timeout_ms,
             on_timeout,
             env: [].into(),
@@ -64,29 +57,30 @@ impl Sandboxes {
             retention_ms,
             patience,
         };
-        let forks = (0..count).map(|_| self.create_from(by, (&record.template, &template), like_it.clone(), false));
+        let forks = (0..count).map(|_| self.create_from(by, &record.template, &template, like_parent.clone(), false));
         let forks = join_all(forks).await;
-        if like_it.patience.has_left() {
+        if like_parent.patience.has_left() {
             // Some forks may have started while the client was still waiting for the others.
-            join_all(forks.iter().flatten().map(|fork| self.end(fork, Ending::Killed))).await;
+            let ended = join_all(forks.iter().flatten().map(|fork| self.end(fork, Ending::Killed))).await;
+            for error in ended.into_iter().filter_map(Result::err) {
+                tracing::warn!(%error, "cannot end a fork whose client has disconnected");
+            }
         }
-        // Their containers keep the files. If this fails, the snapshot goes later.
-        drop(self.service.save(unwanted(&files, 0)).await);
+        // The forks' containers now hold the files. If this save fails, the snapshot is deleted after `CLAIM_MS`.
+        if let Err(error) = self.service.save(unwanted(&files, 0)).await {
+            tracing::warn!(%error, "cannot schedule the deletion of a fork's snapshot");
+        }
         Ok(forks)
     }
 
-    /// Keeps only the files of a sandbox that is paused. The caller has its turn.
+    /// Saves a paused sandbox's files and deletes its container. The caller holds the sandbox's `turn` lock.
     pub(crate) async fn store(&self, sandbox: &Sandbox) -> Result<(), SandboxError> {
         let record = sandbox.record();
         let Some(run) = record.place().map(|place| place.claim.run) else { return Ok(()) };
         let files = self.commit(sandbox).await?;
         let keep = wanted(&files.snapshot);
-        self.update(
-            sandbox,
-            Record { state: State::Stored(files), lost_processes: true, ..Record::clone(&record) },
-            keep,
-        )
-        .await?;
+        let stored = lifecycle::next(&record, Event::StoreFiles(files), wall_ms())?;
+        self.update(sandbox, stored, keep).await?;
         self.cancel(run).await
     }
 
@@ -95,7 +89,8 @@ impl Sandboxes {
         Ok((sandbox.record(), self.commit(sandbox).await?))
     }
 
-    /// Holds a sandbox's processes while its worker commits. The snapshot is removed later, unless it is [`wanted`].
+    /// Suspends a sandbox's processes while its worker takes a snapshot. The snapshot is deleted later, unless the
+    /// caller marks it as [`wanted`].
     async fn commit(&self, sandbox: &Sandbox) -> Result<KeptFiles, SandboxError> {
         let record = sandbox.record();
         let place = record
@@ -119,7 +114,7 @@ impl Sandboxes {
             let (_, mut held) = self.ask_at(place, &record.reach, &Call::Hold).await?;
             tokio::select! {
                 biased;
-                // Its processes may run again, so the files may be of no one moment.
+                // The processes may be running again, so the snapshot may be inconsistent.
                 released = held.reply() => released.and(Err(CallError::BrokeOff(std::io::ErrorKind::InvalidData.into()))),
                 reply = async { self.open_at(place, &order, None).await?.reply().await } => reply,
             }
@@ -143,15 +138,4 @@ fn template_of(record: &Record, name: TemplateName, files: KeptFiles) -> Templat
         service: record.service.clone(),
         source: Source::Sandbox(record.id.clone()),
     }
-}
-
-/// Has a snapshot removed from then on, once no sandbox waits for it.
-pub(crate) fn unwanted(files: &KeptFiles, from_ms: Millis) -> DocumentChanges {
-    let unwanted = Unwanted { snapshot: files.snapshot.clone(), engine: files.engine.clone(), from_ms };
-    [((Kind::UnwantedSnapshot, id_part(files.snapshot.as_str())), Some(Document::of(&unwanted, None)))].into()
-}
-
-/// Takes that back.
-pub(crate) fn wanted(snapshot: &SnapshotId) -> DocumentChanges {
-    [((Kind::UnwantedSnapshot, id_part(snapshot.as_str())), None)].into()
 }

@@ -1,5 +1,5 @@
-//! Containers that are started in advance for the templates in use. Each is a sandbox's run that nobody has claimed; its
-//! supervisor ends it if nobody does.
+//! Spares are containers that are started in advance for the templates in use. Each spare is a sandbox run that no
+//! client has claimed yet. Its supervisor ends it if it stays unclaimed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use tokio::time::Instant;
 use crate::Sandboxes;
 use crate::launch::Launch;
 
-/// A template is in use if it was asked for within this, and a spare is as old at most.
+/// How long a template counts as in use after a request. This is also the maximum age of a spare.
 const FRESH: Duration = Duration::from_millis(UNCLAIMED_MS / 4 * 3);
 
-/// Of all tenants. The one that was used longest ago makes room.
+/// The maximum number of templates with spares, across all tenants. The least recently used template is evicted.
 const TEMPLATES_MAX: usize = 32;
 
-/// Below any sandbox that somebody waits for.
+/// Spares have a lower priority than any sandbox that a client is waiting for.
 const PRIORITY: i32 = -1;
 
 #[derive(Default)]
@@ -31,16 +31,16 @@ pub(crate) struct Spares(Mutex<Vec<Stock>>);
 struct Stock {
     launch: Launch,
     used_at: Instant,
-    /// Whether it was asked for twice.
+    /// Whether the template was requested at least twice.
     is_in_use: bool,
-    /// Oldest first, each with the time of its submission. Not all have started.
+    /// The spares' runs with their submission times, oldest first. Some may not have started yet.
     runs: VecDeque<(Instant, RunId)>,
-    /// Being submitted.
+    /// The number of spares that are being submitted.
     coming: usize,
 }
 
 impl Spares {
-    /// Notes a use, and takes the oldest spare. Also returns those that are no longer wanted.
+    /// Records a use of the template and takes its oldest spare. Also returns the spares that should be cancelled.
     fn take(&self, launch: &Launch) -> (Option<RunId>, Vec<RunId>) {
         let mut all = self.0.lock();
         let now = Instant::now();
@@ -62,12 +62,12 @@ impl Spares {
         self.0.lock().iter().flat_map(|stock| &stock.runs).filter(|(since, _)| since.elapsed() < FRESH).count()
     }
 
-    /// The term has ended.
+    /// Forgets all spares at the end of a term.
     pub(crate) fn clear(&self) {
         self.0.lock().clear();
     }
 
-    /// Forgets some, and returns them.
+    /// Forgets the spares that match `is_meant`, and returns their runs.
     fn remove(&self, is_meant: impl Fn(&Launch) -> bool) -> Vec<RunId> {
         let mut all = self.0.lock();
         all.iter_mut()
@@ -89,15 +89,16 @@ impl Sandboxes {
         taken
     }
 
-    /// If that fails, the term has ended, and the next leader does it.
+    /// Cancels runs without waiting. If a cancel fails, the term has ended, and the next leader cancels the run.
     pub(crate) fn cancel_in_background(self: &Arc<Self>, runs: Vec<RunId>) {
         for run in runs {
-            let service = Arc::clone(self);
-            spawn(async move { drop(service.cancel(run).await) });
+            let sandboxes = Arc::clone(self);
+            spawn(async move { sandboxes.cancel_or_log(run).await });
         }
     }
 
-    /// Starts what a template lacks, in the background. Not for a tenant whose limits they would use up.
+    /// Starts a template's missing spares in the background. A tenant with a limit on runs or steps gets no spares,
+    /// because they would count against that limit.
     pub(crate) fn restock(self: &Arc<Self>, launch: &Launch) {
         let Some(term) = self.table.term() else { return };
         let limits = self.service.limits.of(&launch.tenant);
@@ -108,12 +109,12 @@ impl Sandboxes {
             lacking
         });
         for _ in 0..lacking.unwrap_or(0) {
-            let service = Arc::clone(self);
+            let sandboxes = Arc::clone(self);
             let launch = launch.clone();
-            term.clone().in_background(async move {
+            term.spawn(async move {
                 let since = Instant::now();
-                let run = service.submit_launch(&Caller::acting_for(&launch.tenant), &launch, PRIORITY).await;
-                service.spares.of(&launch, |stock| {
+                let run = sandboxes.submit_launch(&Caller::acting_for(&launch.tenant), &launch, PRIORITY).await;
+                sandboxes.spares.of(&launch, |stock| {
                     stock.coming = stock.coming.saturating_sub(1);
                     stock.runs.extend(run.map(|run| (since, run)));
                 });
@@ -121,9 +122,9 @@ impl Sandboxes {
         }
     }
 
-    /// Gives the memory of some back. Returns whether there were any.
+    /// Cancels the spares that match `is_meant` to free their memory. Returns whether there were any.
     pub(crate) async fn drop_spares(&self, is_meant: impl Fn(&Launch) -> bool) -> bool {
-        // If that fails, they end by themselves.
-        !join_all(self.spares.remove(is_meant).into_iter().map(|run| self.cancel(run))).await.is_empty()
+        // A spare that cannot be cancelled ends by itself later.
+        !join_all(self.spares.remove(is_meant).into_iter().map(|run| self.cancel_or_log(run))).await.is_empty()
     }
 }

@@ -1,41 +1,43 @@
-//! The leader's copy of all records. A call reads no store.
+//! The leader's in-memory copy of all sandbox records, so that calls do not have to read the store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
-use longshore_documents::sandboxes::{ENDED_MS, Phase, Record, State};
+use longshore_documents::sandboxes::{Phase, Record, SandboxRecords};
 use longshore_driver::clock_jumps::ClockReading;
+use longshore_driver::leadership::Term;
 use longshore_protocol::RunId;
 use longshore_protocol::process::{wall_ms, watch};
 use longshore_service::ServiceError;
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::term::Term;
+use crate::lifecycle::{self, Event};
 use crate::{SandboxError, Sandboxes};
 
-/// A coordinator leads 3 s after the one before was killed.
+/// How long a request waits for this node to lead and load the records. A failover takes 3 s after a leader is killed.
 const LOAD_WAIT: Duration = Duration::from_secs(8);
 
 #[derive(Default)]
 pub(crate) struct Table {
     all: Mutex<BTreeMap<String, Arc<Sandbox>>>,
-    /// Set while `all` is of this term.
+    /// The current term, once `all` has been loaded for it.
     term: watch::Sender<Option<Term>>,
 }
 
+/// The leader's handle to one sandbox. It is valid for one term.
 pub struct Sandbox {
     /// The stored record, and the reading of the clock to which its times refer.
     record: watch::Sender<(Arc<Record>, ClockReading)>,
     term: Term,
-    /// Held while its record changes, and with it what its supervisor knows.
+    /// Held while the record changes and the supervisor is told about the change.
     pub(crate) turn: tokio::sync::Mutex<()>,
-    /// A run of it that had not ended, and the changes of that run since then.
+    /// The sandbox's run if it was still open at the last check, and a receiver that signals later changes to that run.
     pub(crate) watched: Mutex<Option<(RunId, watch::Receiver<()>)>>,
-    /// How often it could not give its memory back. Others are asked first then.
+    /// How often storing this sandbox to free its memory has failed. Sandboxes with fewer failures are tried first.
     pub(crate) failed_stores: AtomicU32,
 }
 
@@ -51,22 +53,23 @@ impl Sandbox {
         })
     }
 
-    /// Whether it has a run that may have ended. Asks no store.
+    /// Whether the sandbox's run may have ended since the last check. This does not read the store.
     pub(crate) fn has_news(&self) -> bool {
         let Some(run) = self.record().place().map(|place| place.claim.run) else { return false };
         !matches!(&*self.watched.lock(), Some((its, saved)) if *its == run && matches!(saved.has_changed(), Ok(false)))
     }
 
-    /// In which its record was read. All its changes belong there.
+    /// The term in which the record was loaded. All changes to the sandbox must run within this term.
     pub fn term(&self) -> Term {
         self.term.clone()
     }
 
-    /// If the clock has jumped since the record was stored, `until_ms` moves with it: the sandbox keeps its remaining time.
+    /// The current record. If the clock has jumped since the record was stored, the state's time is corrected, so that
+    /// the sandbox keeps its remaining time.
     pub fn record(&self) -> Arc<Record> {
         let (record, clock) = self.record.borrow().clone();
-        let Some(jump_ms) = clock.jump_ms() else { return record };
-        Arc::new(Record { until_ms: record.until_ms.saturating_add_signed(jump_ms), ..Record::clone(&record) })
+        let Some(by_ms) = clock.jump_ms() else { return record };
+        lifecycle::next(&record, Event::ClockJumped { by_ms }, wall_ms()).map_or(record, Arc::new)
     }
 
     /// Whether the clock has jumped since the record was stored.
@@ -74,77 +77,76 @@ impl Sandbox {
         self.record.borrow().1.jump_ms().is_some()
     }
 
-    /// Says how it has ended, if it has.
+    /// Fails with the reason if the sandbox has ended.
     pub fn check_exists(&self) -> Result<(), SandboxError> {
         let record = self.record();
         if record.phase(wall_ms()) == Phase::Ended { Err(SandboxError::unusable(&record)) } else { Ok(()) }
     }
 
-    /// Likewise if it is paused.
+    /// Fails with the reason if the sandbox is paused or has ended.
     pub fn check_runs(&self) -> Result<(), SandboxError> {
         let record = self.record();
         if record.phase(wall_ms()) == Phase::Running { Ok(()) } else { Err(SandboxError::unusable(&record)) }
     }
 
-    /// Waits until its record says that it has ended.
+    /// Waits until the sandbox's end has been recorded.
     pub(crate) async fn ended(&self) {
-        drop(self.record.subscribe().wait_for(|(record, _)| matches!(record.state, State::Ended(_))).await);
+        drop(self.record.subscribe().wait_for(|(record, _)| record.ending().is_some()).await);
     }
 }
 
 impl Table {
-    /// A term has begun.
-    pub(crate) fn load(&self, records: Vec<Record>) {
-        let term = Term::default();
+    /// Fills the table at the start of a term.
+    pub(crate) fn load(&self, term: Term, records: Vec<Record>) {
         let entry = |record: Record| (record.id.clone(), Sandbox::new(record, term.clone()));
         *self.all.lock() = records.into_iter().map(entry).collect();
         self.term.send_replace(Some(term));
     }
 
-    /// It has ended.
+    /// Empties the table at the end of a term.
     pub(crate) fn unload(&self) {
-        self.term.send_replace(None).inspect(Term::end);
+        self.term.send_replace(None);
         self.all.lock().clear();
     }
 
-    /// `None` between two.
+    /// `None` while this node is not the leader, or has not loaded the records yet.
     pub(crate) fn term(&self) -> Option<Term> {
         self.term.borrow().clone()
     }
 
-    /// Oldest first.
+    /// All sandboxes, oldest first.
     pub(crate) fn all(&self) -> Vec<Arc<Sandbox>> {
         self.all.lock().values().cloned().collect()
     }
 
-    /// Its document expires by itself.
+    /// Removes a sandbox from memory. Its stored document expires by itself.
     pub(crate) fn forget(&self, id: &str) {
         self.all.lock().remove(id);
     }
 }
 
 impl Sandboxes {
-    /// Waits a little for one.
+    /// Returns the current term. If this node is not the leader, waits a few seconds for it to take over.
     pub async fn term(&self) -> Result<Term, SandboxError> {
         let mut term = self.table.term.subscribe();
         drop(timeout(LOAD_WAIT, async { drop(term.wait_for(Option::is_some).await) }).await);
         Ok(self.table.term().ok_or(ServiceError::NotLeading)?)
     }
 
-    /// Whoever its tenant is. It may have ended.
+    /// Finds a sandbox of any tenant. The sandbox may have ended.
     pub async fn find(&self, id: &str) -> Result<Arc<Sandbox>, SandboxError> {
         self.term().await?;
         self.table.all.lock().get(id).cloned().ok_or_else(|| SandboxError::Unknown(id.to_owned()))
     }
 
-    /// Another tenant's does not exist.
+    /// Finds a sandbox of `tenant`. Another tenant's sandbox is reported as unknown.
     pub async fn find_of(&self, tenant: &str, id: &str) -> Result<Arc<Sandbox>, SandboxError> {
         Some(self.find(id).await?)
             .filter(|it| it.record().tenant == tenant)
             .ok_or_else(|| SandboxError::Unknown(id.to_owned()))
     }
 
-    /// Of all tenants, oldest first.
+    /// The sandboxes of all tenants, oldest first.
     pub async fn all(&self) -> Result<Vec<Arc<Sandbox>>, SandboxError> {
         self.term().await?;
         Ok(self.table.all())
@@ -159,7 +161,7 @@ impl Sandboxes {
         Ok(sandbox)
     }
 
-    /// Stores a change, and `also` in the same transaction. The caller has the sandbox's turn.
+    /// Stores a changed record, and `also` in the same transaction. The caller holds the sandbox's `turn` lock.
     pub(crate) async fn update(
         &self,
         sandbox: &Sandbox,
@@ -176,11 +178,10 @@ impl Sandboxes {
 }
 
 fn document(record: &Record) -> DocumentChanges {
-    let expires_at_ms = matches!(record.state, State::Ended(_)).then_some(record.until_ms + ENDED_MS);
-    [((Kind::Sandbox, record.id.clone()), Some(Document::of(record, expires_at_ms)))].into()
+    SandboxRecords::put(&record.id, record, record.forgotten_at_ms())
 }
 
-/// Any text as a part of a document's id.
+/// Hashes arbitrary text into characters that are allowed in a document id.
 pub(crate) fn id_part(text: &str) -> String {
     blake3::hash(text.as_bytes()).to_hex()[..32].to_owned()
 }

@@ -1,4 +1,4 @@
-//! What a template's name stands for: a build or a snapshot of the tenant, `base`, a step of a run, or an image.
+//! Resolves a template's name to a tenant's build or snapshot, to `base`, to a step of a run, or to an image.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,41 +7,43 @@ use std::str::FromStr;
 use longshore_core::journal::Millis;
 use longshore_core::lineage::kept_files;
 use longshore_documents::random;
-use longshore_documents::sandboxes::Container;
-use longshore_documents::sandboxes::StartCommand;
-use longshore_documents::sandboxes::read_pages;
+use longshore_documents::sandboxes::{Container, StartCommand, read_pages};
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::process::blocking;
 use longshore_protocol::{RunId, StepName};
 use longshore_service::ServiceError;
 use longshore_service::caller::Caller;
 use longshore_service::runs::steps::step_of;
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use longshore_supervisor::calls::Settings;
 use longshore_wire::tokens::Scope;
 use serde::{Deserialize, Serialize};
 
 use crate::recipe::Recipe;
-use crate::snapshots::unwanted;
 use crate::table::id_part;
+use crate::unwanted::unwanted;
 use crate::{SandboxError, Sandboxes};
 
-/// The operator's image, unless the tenant has a template of this name.
+/// The name of the operator's default image. A tenant's own template of this name takes precedence.
 const BASE: &str = "base";
 
-/// What a name without a tag stands for.
+/// The tag that is used when a name has none.
 const DEFAULT_TAG: &str = "default";
 
-/// `run:ID/STEP`
+/// The prefix of `run:ID/STEP`, which uses a step's files as a template.
 const OF_RUN: &str = "run:";
 
-/// Of a name, and of a tag.
+/// The maximum length of a template's name or tag.
 const NAME_BYTES_MAX: usize = 128;
 
+/// The files and settings from which sandboxes start.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Template {
+    /// The tenant that owns the template.
     pub tenant: String,
+    /// The template's name and tag.
     pub name: TemplateName,
+    /// When the build finished or the snapshot was taken.
     pub created_at_ms: Millis,
     pub(crate) container: Container,
     pub(crate) settings: Settings,
@@ -52,27 +54,30 @@ pub struct Template {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Source {
-    /// It is not stored.
+    /// The name itself identifies an image or a step, so the template is not stored.
     Named,
-    /// A snapshot of this sandbox. INVARIANT: its files go with its last tag.
+    /// A snapshot of the sandbox with this id. INVARIANT: the files are deleted with the snapshot's last tag.
     Sandbox(String),
-    /// INVARIANT: the run is pinned for as long as it has a tag.
+    /// The result of a build. INVARIANT: the run stays pinned as long as a tag refers to it.
     Build(RunId, Recipe),
 }
 
+/// A template's full name, written `NAME:TAG`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TemplateName {
+    /// The part before the colon.
     pub name: String,
+    /// The part after the colon, or `default` if there is none.
     pub tag: String,
 }
 
 impl Template {
-    /// The sandbox whose snapshot it is.
+    /// The id of the original sandbox, if this template is a snapshot.
     pub fn sandbox(&self) -> Option<&str> {
         if let Source::Sandbox(id) = &self.source { Some(id) } else { None }
     }
 
-    /// The run that has made its files.
+    /// The run that produced the template's files.
     pub fn run(&self) -> Option<RunId> {
         match &self.source {
             Source::Build(run, _) => Some(*run),
@@ -80,7 +85,8 @@ impl Template {
         }
     }
 
-    /// The same under another tag.
+    /// Returns a copy of this template under another name or tag.
+    #[must_use]
     pub fn named(&self, name: TemplateName) -> Self {
         Self { name, ..self.clone() }
     }
@@ -88,9 +94,18 @@ impl Template {
     fn rest_of_id(&self) -> String {
         format!("{}/{}", id_part(&self.name.name), id_part(&self.name.tag))
     }
+}
 
-    fn place(&self) -> (Kind, String) {
-        (Kind::Template, format!("{}/{}", id_part(&self.tenant), self.rest_of_id()))
+/// The stored templates, by tenant, name and tag.
+struct Templates;
+
+impl Collection for Templates {
+    const KIND: Kind = Kind::Template;
+    type Value = Template;
+    type Key<'a> = &'a Template;
+
+    fn id(template: Self::Key<'_>) -> String {
+        format!("{}/{}", id_part(&template.tenant), template.rest_of_id())
     }
 }
 
@@ -131,7 +146,7 @@ impl fmt::Display for TemplateName {
 }
 
 impl Sandboxes {
-    /// Any name that is nothing else is taken for an image.
+    /// Resolves a template's name. A name that matches nothing else is treated as a Docker image.
     pub(crate) async fn template(&self, by: &Caller, name: &str) -> Result<Template, SandboxError> {
         let tenant = by.own_tenant()?;
         if let Some(found) = self.stored_template(&tenant, name).await? {
@@ -160,7 +175,8 @@ impl Sandboxes {
         })
     }
 
-    /// By a tag, or the id of a build that has one. An error if the name is known, and the tag is not.
+    /// Finds a stored template by `NAME:TAG`, where the id of a tagged build can replace the tag. Fails if the name
+    /// exists but the tag does not.
     pub async fn stored_template(&self, tenant: &str, name: &str) -> Result<Option<Template>, SandboxError> {
         let Ok(wanted) = name.parse::<TemplateName>() else { return Ok(None) };
         let all = self.tags_of(tenant, &wanted.name).await?;
@@ -172,7 +188,7 @@ impl Sandboxes {
         }
     }
 
-    /// Whether a name is that of a template, and not only of an image.
+    /// Whether `name` is a stored template or `base`. Image names do not count.
     pub async fn has_template(&self, tenant: &str, name: &str) -> Result<bool, SandboxError> {
         match self.stored_template(tenant, name).await {
             Err(SandboxError::NotFound(_)) => Ok(!name.contains(':')),
@@ -180,17 +196,19 @@ impl Sandboxes {
         }
     }
 
+    /// The tenant's templates with this name, one for each tag.
     pub async fn tags_of(&self, tenant: &str, name: &str) -> Result<Vec<Template>, SandboxError> {
         let prefix = format!("{}/{}/", id_part(tenant), id_part(name));
-        Ok(read_pages(&*self.service.store, (Kind::Template, &prefix), |it: &Template| id_part(&it.name.tag)).await?)
+        Ok(read_pages::<Templates>(&*self.service.store, &prefix, |it| id_part(&it.name.tag)).await?)
     }
 
+    /// All stored templates of a tenant, including snapshots.
     pub async fn templates_of(&self, tenant: &str) -> Result<Vec<Template>, SandboxError> {
-        Ok(read_pages(&*self.service.store, (Kind::Template, &format!("{}/", id_part(tenant))), Template::rest_of_id)
+        Ok(read_pages::<Templates>(&*self.service.store, &format!("{}/", id_part(tenant)), Template::rest_of_id)
             .await?)
     }
 
-    /// The image of a step's files, and their snapshot.
+    /// Returns a step's base image and the snapshot of its files.
     pub(crate) async fn files_of_step(
         &self,
         by: &Caller,
@@ -210,15 +228,15 @@ impl Sandboxes {
         Ok((image, files.ok_or_else(not_kept)?))
     }
 
-    /// Stores tags of one name, each in place of what it stood for, and `also` in the same transaction.
+    /// Stores templates that share one name, replacing any with the same tags. Saves `also` in the same transaction.
     pub async fn set_templates(&self, new: &[Template], mut also: DocumentChanges) -> Result<(), SandboxError> {
         let Some(first) = new.first() else { return Ok(()) };
-        also.extend(new.iter().map(|it| (it.place(), Some(Document::of(it, None)))));
+        also.extend(new.iter().flat_map(|template| Templates::put(template, template, None)));
         let is_replaced = |old: &Template| new.iter().any(|it| it.name == old.name);
-        self.replace((&first.tenant, &first.name.name), is_replaced, new, also).await.map(drop)
+        self.replace(&first.tenant, &first.name.name, is_replaced, new, also).await.map(drop)
     }
 
-    /// Removes tags of one name; without `tags`, all. Returns whether there was any.
+    /// Deletes the given tags of a name, or all its tags if `tags` is `None`. Returns whether any tag was deleted.
     pub async fn remove_templates(
         &self,
         tenant: &str,
@@ -226,28 +244,32 @@ impl Sandboxes {
         tags: Option<&[String]>,
     ) -> Result<bool, SandboxError> {
         let is_removed = |old: &Template| tags.is_none_or(|tags| tags.contains(&old.name.tag));
-        self.replace((tenant, name), is_removed, &[], DocumentChanges::new()).await
+        self.replace(tenant, name, is_removed, &[], DocumentChanges::new()).await
     }
 
-    /// Removes its tag, unless that stands for other files by now.
+    /// Deletes a template's tag, unless the tag now refers to other files.
     pub(crate) async fn remove_template(&self, it: &Template) -> Result<(), SandboxError> {
         let is_it = |old: &Template| old.name == it.name && old.run() == it.run();
-        self.replace((&it.tenant, &it.name.name), is_it, &[], DocumentChanges::new()).await.map(drop)
+        self.replace(&it.tenant, &it.name.name, is_it, &[], DocumentChanges::new()).await.map(drop)
     }
 
-    /// Lets go of the files that no tag stands for afterwards. Returns whether any tag went.
+    /// Deletes the tags that match `goes`, and releases the files that no tag refers to afterwards. Returns whether any
+    /// tag matched.
     async fn replace(
         &self,
-        (tenant, name): (&str, &str),
+        tenant: &str,
+        name: &str,
         goes: impl Fn(&Template) -> bool,
         new: &[Template],
-        mut changes: DocumentChanges,
+        also: DocumentChanges,
     ) -> Result<bool, SandboxError> {
         let _turn = self.naming.lock().await;
         let (gone, kept): (Vec<_>, Vec<_>) = self.tags_of(tenant, name).await?.into_iter().partition(goes);
+        let mut changes: DocumentChanges = gone.iter().flat_map(Templates::delete).collect();
+        // Writing a tag overrides the deletion of the template that had this tag before.
+        changes.extend(also);
         let mut builds = BTreeSet::new();
         for old in &gone {
-            changes.entry(old.place()).or_insert(None);
             let mut others = kept.iter().chain(new);
             match (&old.source, &old.container.files) {
                 (Source::Build(run, _), _) if others.all(|it| it.run() != Some(*run)) => drop(builds.insert(*run)),
@@ -266,7 +288,7 @@ impl Sandboxes {
         Ok(!gone.is_empty())
     }
 
-    /// The cleanup keeps the snapshots of the runs that it keeps.
+    /// Pins or unpins a run. The cleanup keeps pinned runs and their snapshots.
     pub(crate) async fn pin(&self, run: RunId, pinned: bool) -> Result<(), SandboxError> {
         let Some(collector) = self.service.live.as_ref().and_then(|live| live.collector.as_ref()) else {
             return Ok(());

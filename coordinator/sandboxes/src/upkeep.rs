@@ -1,78 +1,64 @@
-//! What the leader does for sandboxes unasked. Their supervisors keep their time, so none of this is urgent.
+//! The leader's background work for sandboxes. Supervisors enforce the timeouts, so none of this work is urgent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_core::journal::Millis;
-use longshore_documents::sandboxes::read_pages;
-use longshore_documents::sandboxes::{Ending, OnTimeout, Phase, Record, State, stored};
+use longshore_documents::sandboxes::{Ending, Phase, Record, SandboxState, read_pages, stored};
+use longshore_driver::leadership::{Term, while_leading};
 use longshore_driver::request::Request;
 use longshore_protocol::process::wall_ms;
-use longshore_storage::store::documents::{DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges};
 use tokio::time::sleep;
 
-use crate::life::live;
-use crate::snapshots::{Unwanted, wanted};
-use crate::table::id_part;
+use crate::lifecycle::{self, Due, Event};
+use crate::operations::live;
+use crate::unwanted::{Unwanted, UnwantedSnapshots, wanted};
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-const TURN: Duration = Duration::from_millis(500);
+const TICK: Duration = Duration::from_millis(500);
 
-/// Every so many turns it looks after what can wait: long pauses, snapshots and builds.
-const TURNS_PER_LOOK: u32 = 10;
-
-/// How late a supervisor may be with ending its sandbox.
-const LATE_MS: Millis = 2000;
-
-/// How long a paused sandbox keeps its processes if nothing needs its memory sooner.
-const STOPPED_MS_MAX: Millis = 24 * 60 * 60 * 1000;
+/// The number of ticks between two sweeps. A sweep handles long pauses, unwanted snapshots and finished builds.
+const TICKS_PER_SWEEP: u32 = 10;
 
 impl Sandboxes {
-    /// Serves sandboxes whenever this coordinator leads. Never returns.
+    /// Serves sandboxes whenever this coordinator leads. Returns when the coordinator is gone.
     pub async fn run(self: Arc<Self>) {
-        let Some(mut leading) = self.service.live.as_ref().map(|live| live.leading.clone()) else { return };
-        // Also when this is dropped: links end with the term.
-        let _leading = Leading(&self);
-        while leading.wait_for(|leading| *leading).await.is_ok() {
-            tokio::select! {
-                biased;
-                _ = leading.changed() => {}
-                () = self.lead() => {}
-            }
-            drop(Leading(&self));
-        }
+        let Some(leading) = self.service.live.as_ref().map(|live| live.leading.clone()) else { return };
+        while_leading(leading, |term| self.lead(term)).await;
     }
 
-    async fn lead(self: &Arc<Self>) {
-        while let Err(error) = self.take_over().await {
+    async fn lead(self: &Arc<Self>, term: Term) {
+        let _leading = Leading(self);
+        while let Err(error) = self.take_over(&term).await {
             tracing::warn!(%error, "cannot read the sandboxes, and tries again");
-            sleep(TURN).await;
+            sleep(TICK).await;
         }
-        for turn in (0..TURNS_PER_LOOK).cycle() {
-            self.turn(turn == 0);
-            if turn == 0
-                && let Err(error) = self.look().await
+        for tick in (0..TICKS_PER_SWEEP).cycle() {
+            self.tick(tick == 0);
+            if tick == 0
+                && let Err(error) = self.sweep().await
             {
                 tracing::warn!(%error, "cannot look after templates and snapshots now");
             }
-            sleep(TURN).await;
+            sleep(TICK).await;
         }
     }
 
-    /// Ends the runs that no record names: the spares of the leader before, and what it was about to create or to end.
-    async fn take_over(self: &Arc<Self>) -> Result<(), SandboxError> {
+    /// Loads the records, and cancels the sandbox runs that no record refers to. Those runs are the previous leader's
+    /// spares, and sandboxes that it was about to create or end.
+    async fn take_over(self: &Arc<Self>, term: &Term) -> Result<(), SandboxError> {
         let records = stored(&*self.service.store).await?;
         let mut unnamed = self.open_runs().await?;
         for place in records.iter().filter_map(Record::place) {
             unnamed.remove(&place.claim.run);
         }
-        self.table.load(records);
+        self.table.load(term.clone(), records);
         self.cancel_in_background(unnamed.into_iter().collect());
         Ok(())
     }
 
-    fn turn(self: &Arc<Self>, looks: bool) {
+    fn tick(self: &Arc<Self>, sweeps: bool) {
         let all = self.table.all();
         let now = wall_ms();
         let count = |phase| all.iter().filter(|sandbox| sandbox.record().phase(now) == phase).count();
@@ -84,31 +70,34 @@ impl Sandboxes {
         for sandbox in all {
             let record = sandbox.record();
             let is_due = match record.state {
-                State::Running(_) => now >= record.until_ms,
-                State::Stopped(_) => looks && now >= record.expires_at_ms().min(record.until_ms + STOPPED_MS_MAX),
-                State::Stored(_) => looks && now >= record.expires_at_ms(),
-                State::Ended(_) => false,
+                // From its timeout on, the sandbox's run may have ended.
+                SandboxState::Running { times_out_at_ms, .. } => now >= times_out_at_ms,
+                SandboxState::Stopped { .. } | SandboxState::Stored { .. } => {
+                    sweeps && lifecycle::due(&record, now).is_some()
+                }
+                SandboxState::Ended { .. } => false,
             };
             if record.is_forgotten(now) {
                 self.table.forget(&record.id);
             } else if is_due || sandbox.has_news() || sandbox.has_clock_jumped() {
-                self.in_background(sandbox);
+                self.catch_up_in_background(sandbox);
             }
         }
     }
 
-    /// Unless somebody else is changing it: a worker that is away holds up no other's sandboxes.
-    fn in_background(self: &Arc<Self>, sandbox: Arc<Sandbox>) {
-        let service = Arc::clone(self);
-        sandbox.term().in_background(async move {
+    /// Updates a sandbox in its own task, so that an unreachable worker does not delay other sandboxes. Does nothing if
+    /// another task is changing the sandbox.
+    fn catch_up_in_background(self: &Arc<Self>, sandbox: Arc<Sandbox>) {
+        let sandboxes = Arc::clone(self);
+        sandbox.term().spawn(async move {
             let Ok(_turn) = sandbox.turn.try_lock() else { return };
-            if let Err(error) = service.catch_up(&sandbox).await {
+            if let Err(error) = sandboxes.catch_up(&sandbox).await {
                 tracing::debug!(sandbox = sandbox.record().id, %error, "cannot look after a sandbox now");
             }
         });
     }
 
-    /// Makes a record say what has happened, and does what is due.
+    /// Records the end of a sandbox's run or a clock jump, or else does what is [due](lifecycle::due).
     async fn catch_up(&self, sandbox: &Sandbox) -> Result<(), SandboxError> {
         let record = sandbox.record();
         let now = wall_ms();
@@ -120,41 +109,37 @@ impl Sandboxes {
         if sandbox.has_clock_jumped() {
             // The next leader must find the corrected time.
             self.update(sandbox, Record::clone(&sandbox.record()), DocumentChanges::new()).await?;
-            // If this host was suspended, the time has really passed for the supervisor, which may have paused the sandbox.
-            if let (State::Running(place), Phase::Running) = (&record.state, record.phase(now))
+            // If this host was suspended, the time has really passed for the supervisor, which may have paused the
+            // sandbox.
+            if let (SandboxState::Running { place, .. }, Phase::Running) = (&record.state, record.phase(now))
                 && let Err(error) = self.ask_at(place, &record.reach, &live(&sandbox.record())).await
             {
                 return Err(self.explain(sandbox, error).await);
             }
             return Ok(());
         }
-        let only_files = record.on_timeout == OnTimeout::Store;
-        match (&record.state, record.phase(now)) {
-            (State::Running(_), Phase::Ended) if now >= record.until_ms + LATE_MS => {
-                self.end_in_turn(sandbox, Ending::TimedOut).await
-            }
-            (State::Running(place), Phase::Paused) => {
-                let stopped = Record { state: State::Stopped(place.clone()), ..Record::clone(&record) };
+        match lifecycle::due(&record, now) {
+            Some(due @ (Due::AutoPause | Due::AutoPauseAndStoreFiles)) => {
+                let stopped = lifecycle::next(&record, Event::AutoPause, now)?;
                 self.update(sandbox, stopped, DocumentChanges::new()).await?;
-                if only_files { self.store(sandbox).await } else { Ok(()) }
+                if due == Due::AutoPauseAndStoreFiles { self.store(sandbox).await } else { Ok(()) }
             }
-            (State::Stopped(_) | State::Stored(_), _) if now >= record.expires_at_ms() => {
-                self.end_in_turn(sandbox, Ending::TimedOut).await
-            }
-            (State::Stopped(_), _) if now >= record.until_ms + STOPPED_MS_MAX => self.store(sandbox).await,
-            _ => Ok(()),
+            Some(Due::StoreFiles) => self.store(sandbox).await,
+            Some(Due::End) => self.end_in_turn(sandbox, Ending::TimedOut).await,
+            None => Ok(()),
         }
     }
 
-    async fn look(&self) -> Result<(), SandboxError> {
+    async fn sweep(&self) -> Result<(), SandboxError> {
         self.remove_snapshots().await?;
         self.finish_builds().await
     }
 
-    /// A snapshot's document stays while a sandbox waits for it, or no worker is beside its Engine.
+    /// Deletes unwanted snapshots. A snapshot stays on the list while a sandbox is waiting to start from it, or while
+    /// its Docker Engine has no live worker.
     async fn remove_snapshots(&self) -> Result<(), SandboxError> {
-        let id = |it: &Unwanted| id_part(it.snapshot.as_str());
-        let mut due = read_pages(&*self.service.store, (Kind::UnwantedSnapshot, ""), id).await?;
+        let id = |it: &Unwanted| UnwantedSnapshots::id(&it.snapshot);
+        let mut due = read_pages::<UnwantedSnapshots>(&*self.service.store, "", id).await?;
         let engines: BTreeSet<_> =
             self.service.workers().into_iter().filter(|it| it.alive).map(|it| it.engine).collect();
         due.retain(|it| wall_ms() >= it.from_ms && engines.contains(&it.engine));
@@ -169,7 +154,7 @@ impl Sandboxes {
     }
 }
 
-/// Forgets what was the leader's when it is dropped.
+/// A guard that clears the leader's in-memory state when the term ends.
 struct Leading<'a>(&'a Sandboxes);
 
 impl Drop for Leading<'_> {

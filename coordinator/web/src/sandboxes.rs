@@ -1,4 +1,4 @@
-//! The sandboxes that run, are paused, or have just ended.
+//! The web UI's list of sandboxes that are running, are paused, or have recently ended.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::render::{Answer, page};
 
-/// The newest.
+/// The maximum number of sandboxes in the list. Ended and older sandboxes are left out first.
 const ROWS_MAX: usize = 500;
 
 pub(crate) async fn list(State(service): State<Arc<Service>>, Extension(caller): Extension<Caller>) -> Answer {
@@ -32,7 +32,7 @@ pub(crate) async fn list(State(service): State<Arc<Service>>, Extension(caller):
             "place": record.place(),
             "memory_bytes": record.container.memory_bytes,
             "created_at_ms": record.created_at_ms,
-            "left_ms": record.until_ms.saturating_sub(now) / 1000 * 1000,
+            "left_ms": record.remaining_ms(now) / 1000 * 1000,
         })
     });
     let shown = json!({ "rows": rows.collect::<Vec<_>>(), "more": all.len().saturating_sub(ROWS_MAX) });

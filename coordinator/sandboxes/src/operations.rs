@@ -1,13 +1,12 @@
-//! A sandbox from its creation to its end. Callers let the term [`finish`](crate::term::Term::finish) these futures.
+//! Creates, pauses, resumes and kills sandboxes. [`lifecycle`] decides each change of state, and this module performs
+//! the side effects. Callers wrap these futures in [`finish`](crate::Finish::finish).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_core::journal::Millis;
 use longshore_documents::random;
-use longshore_documents::sandboxes::StartCommand;
-use longshore_documents::sandboxes::{Ending, OnTimeout, Phase, Place, Ports, Record, Sizes, State};
+use longshore_documents::sandboxes::{Ending, OnTimeout, Phase, Place, Record, SandboxState, StartCommand};
 use longshore_driver::request::Request;
 use longshore_pipeline::TIMEOUT_MS_MAX;
 use longshore_protocol::RunId;
@@ -15,6 +14,7 @@ use longshore_protocol::features::Egress;
 use longshore_protocol::link::Reach;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::process::{ordered_id, wall_ms};
+use longshore_service::audit::Audited;
 use longshore_service::caller::Caller;
 use longshore_service::policy::by_step;
 use longshore_storage::store::documents::DocumentChanges;
@@ -25,48 +25,30 @@ use tokio::time::{Instant, sleep};
 
 use crate::call::CallError;
 use crate::launch::Launch;
+use crate::lifecycle::{self, Event};
 use crate::patience::Patience;
-use crate::snapshots::unwanted;
+use crate::requests::{Resumption, Wanted};
 use crate::templates::{Source, Template};
+use crate::unwanted::unwanted;
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// Clients start every command with it.
+/// The shell with which clients start every command.
 const SHELL: &str = "/bin/bash";
 
-/// Of metadata and variables together. The leader keeps them in memory.
+/// The maximum combined size of a sandbox's metadata and variables, which the leader keeps in memory.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
 
-/// How long a template's service may take to get ready, and how often it is asked.
+/// How long a template's service may take to become ready, and the pause between two checks.
 const READY_MAX: Duration = Duration::from_secs(50);
 const READY_PAUSE: Duration = Duration::from_millis(100);
 
 const READY_TOOLS: &str = include_str!("scripts/ready-tools.sh");
 
-/// What somebody wants of a new sandbox.
-#[derive(Clone)]
-pub struct Wanted {
-    pub timeout_ms: Millis,
-    pub on_timeout: OnTimeout,
-    pub env: BTreeMap<String, String>,
-    pub metadata: BTreeMap<String, String>,
-    /// `None`: no network.
-    pub egress: Option<Egress>,
-    pub ports: Ports,
-    pub sizes: Sizes,
-    pub retention_ms: Option<Millis>,
-    pub patience: Patience,
-}
-
-/// How a paused sandbox is resumed. A sandbox that is running takes only the timeout.
-pub struct Resumption {
-    pub timeout_ms: Millis,
-    /// Whether the sandbox starts anew from its files, even if its processes were kept.
-    pub reboots: bool,
-    pub sizes: Sizes,
-    pub patience: Patience,
-}
+/// Makes a sandbox's record once it is known where its container has started.
+type RecordAt<'a> = dyn Fn(Place) -> Result<Record, SandboxError> + Sync + 'a;
 
 impl Sandboxes {
+    /// Creates a sandbox from the template `name`, and waits until it is ready for commands.
     pub async fn create(
         self: &Arc<Self>,
         by: &Caller,
@@ -74,19 +56,21 @@ impl Sandboxes {
         wanted: Wanted,
     ) -> Result<Arc<Sandbox>, SandboxError> {
         let template = self.template(by, name).await?;
-        let created = self.create_from(by, (name, &template), wanted, true).await;
+        let created = self.create_from(by, name, &template, wanted, true).await;
         if let (Err(SandboxError::FilesLost(_)), Source::Build(..)) = (&created, &template.source) {
-            // Clients build a template only if it has no name.
+            // Clients rebuild a template only if its name is unknown, so delete the name.
             self.remove_template(&template).await?;
         }
         created
     }
 
-    /// `takes_spares`: whether more are likely to start from the same.
+    /// Creates a sandbox from a template. Set `takes_spares` if more sandboxes are likely to use this template, so that
+    /// spare containers are worthwhile.
     pub(crate) async fn create_from(
         self: &Arc<Self>,
         by: &Caller,
-        (name, template): (&str, &Template),
+        name: &str,
+        template: &Template,
         wanted: Wanted,
         takes_spares: bool,
     ) -> Result<Arc<Sandbox>, SandboxError> {
@@ -98,101 +82,119 @@ impl Sandboxes {
         }
         let mut settings = template.settings.clone();
         settings.env.extend(env);
-        let mut record = Record {
-            id: ordered_id().simple().to_string(),
+        let id = ordered_id().simple().to_string();
+        let launch = Launch {
             tenant: by.own_tenant()?,
             template: name.to_owned(),
             container: template.container.resized(sizes),
-            settings,
-            service: template.service.clone(),
-            reach: Reach { egress, revision: 0 },
-            ports,
-            metadata,
-            token: random::hex::<32>(),
-            created_at_ms: wall_ms(),
-            until_ms: 0,
-            timeout_ms,
-            on_timeout,
-            retention_ms,
-            lost_processes: false,
-            state: State::Ended(Ending::Killed),
+            egress: egress.filter(needs_proxy),
         };
-        let launch = launch_of(&record);
-        record.reach.egress.clone_from(&launch.egress);
+        let token = random::hex::<32>();
+        let created_at_ms = wall_ms();
+        let record_at = |place| {
+            Ok(Record {
+                id: id.clone(),
+                tenant: launch.tenant.clone(),
+                template: launch.template.clone(),
+                container: launch.container.clone(),
+                settings: settings.clone(),
+                service: template.service.clone(),
+                reach: Reach { egress: launch.egress.clone(), revision: 0 },
+                ports: ports.clone(),
+                metadata: metadata.clone(),
+                token: token.clone(),
+                created_at_ms,
+                timeout_ms,
+                on_timeout,
+                retention_ms,
+                lost_processes: false,
+                state: lifecycle::first_state(place, timeout_ms, wall_ms()),
+            })
+        };
         let spare = takes_spares.then(|| self.take_spare(&launch)).flatten();
-        let claimed = match spare {
-            Some(run) => self.claim_spare(by, run, &launch, &mut record, &patience).await?,
-            None => false,
+        let in_spare = match spare {
+            Some(run) => self.claim_spare(by, run, &launch, &record_at, &patience).await?,
+            None => None,
         };
-        if !claimed {
+        let container = if in_spare.is_some() { "spare" } else { "new" };
+        let record = if let Some(record) = in_spare {
+            record
+        } else {
             let run = self.submit_launch(by, &launch, 0).await?;
-            self.claim(run, &mut record, &patience).await?;
-        }
+            self.claim(run, &launch, &record_at, &patience).await?
+        };
         let place = record.place().cloned();
         let sandbox = self.or_cancel(place, self.insert(record).await).await?;
         if takes_spares && !patience.has_left() {
             self.restock(&launch);
         }
         if let Err(error) = self.start_service(&sandbox).await {
-            drop(self.end(&sandbox, Ending::Failed(error.to_string())).await);
+            if let Err(error) = self.end(&sandbox, Ending::Failed(error.to_string())).await {
+                tracing::warn!(%error, "cannot end a sandbox whose start command failed");
+            }
             return Err(error);
         }
         if patience.has_left() {
             return self.end(&sandbox, Ending::Killed).await.and(Err(SandboxError::Abandoned));
         }
-        let container = if claimed { "spare" } else { "new" };
         metrics::histogram!("longshore_sandbox_start_seconds", "container" => container).record(began.elapsed());
         Ok(sandbox)
     }
 
-    /// `false` if the spare is of no use.
+    /// Claims a spare container. Returns `None` if the spare is unusable.
     async fn claim_spare(
         self: &Arc<Self>,
         by: &Caller,
         run: RunId,
         launch: &Launch,
-        record: &mut Record,
+        record_at: &RecordAt<'_>,
         patience: &Patience,
-    ) -> Result<bool, SandboxError> {
-        // The policy may have changed since it was started, and the audit log does not have it yet.
+    ) -> Result<Option<Record>, SandboxError> {
+        // The policy may have changed since the spare started, and its run is not in the audit log yet.
         self.check_launch(launch).await?;
-        match self.claim(run, record, patience).await {
-            Ok(()) if by.holder().is_some() => {
-                let deed = (Action::Submit, Some(run), "sandbox".to_owned());
+        match self.claim(run, launch, record_at, patience).await {
+            Ok(record) if by.holder().is_some() => {
+                let audited = Audited { action: Action::Submit, run: Some(run), subject: "sandbox".to_owned() };
                 let changes = DocumentChanges::new();
-                let noted = self.service.audited(by, deed, |reply| Request::Documents { changes, reply }).await;
-                self.or_cancel(record.place().cloned(), noted.map(|()| true).map_err(SandboxError::from)).await
+                let noted = self.service.audited(by, audited, |reply| Request::Documents { changes, reply }).await;
+                self.or_cancel(record.place().cloned(), noted.map(|()| Some(record)).map_err(SandboxError::from)).await
             }
             Err(error @ (SandboxError::NoRoom(_) | SandboxError::Abandoned))
                 if patience.is_due() || patience.has_left() =>
             {
                 Err(error)
             }
-            claimed => Ok(claimed.is_ok()),
+            claimed => Ok(claimed.ok()),
         }
     }
 
-    /// Ends a sandbox that was claimed and could not be stored: nobody would find it.
+    /// Cancels the run of a claimed sandbox if `stored` is an error, because nobody could find that sandbox.
     async fn or_cancel<T>(&self, place: Option<Place>, stored: Result<T, SandboxError>) -> Result<T, SandboxError> {
         if let (Some(place), Err(_)) = (place, &stored) {
-            drop(self.cancel(place.claim.run).await);
+            self.cancel_or_log(place.claim.run).await;
         }
         stored
     }
 
-    /// Waits for a run's start, and makes it the record's.
-    async fn claim(self: &Arc<Self>, run: RunId, record: &mut Record, patience: &Patience) -> Result<(), SandboxError> {
+    /// Waits until the run has started, and sends its supervisor the sandbox's settings. The returned record is not
+    /// stored yet.
+    async fn claim(
+        self: &Arc<Self>,
+        run: RunId,
+        launch: &Launch,
+        record_at: &RecordAt<'_>,
+        patience: &Patience,
+    ) -> Result<Record, SandboxError> {
         let place = tokio::select! {
             biased;
-            started = self.wait_for_start(run, &record.template) => started?,
-            error = self.keep_making_room(run, &record.container, patience) => {
+            started = self.wait_for_start(run, &launch.template) => started?,
+            error = self.keep_making_room(run, &launch.container, patience) => {
                 return self.cancel(run).await.and(Err(error));
             }
         };
-        record.until_ms = wall_ms() + record.timeout_ms;
-        record.state = State::Running(place.clone());
+        let record = record_at(place.clone())?;
         let shell = Call::File(FilePlace { user: Some("0".to_owned()), path: SHELL.to_owned() }, FileAction::Stat);
-        let live = live(record);
+        let live = live(&record);
         let reach = &record.reach;
         let (has_shell, lives) = tokio::join!(self.ask_at(&place, reach, &shell), self.ask_at(&place, reach, &live));
         let error = match (has_shell, lives) {
@@ -204,9 +206,9 @@ impl Sandboxes {
                 "{error}; the log of worker {} says whether it reaches its --coordinator",
                 place.worker
             )),
-            (_, Ok(_)) => return Ok(()),
+            (_, Ok(_)) => return Ok(record),
         };
-        drop(self.cancel(run).await);
+        self.cancel_or_log(run).await;
         Err(error)
     }
 
@@ -226,7 +228,7 @@ impl Sandboxes {
         Err(SandboxError::Invalid(format!("the template's `{ready}` did not pass within {} s", READY_MAX.as_secs())))
     }
 
-    /// Lets a sandbox that runs go on for so long from now.
+    /// Makes a running sandbox time out `timeout_ms` from now.
     pub async fn set_timeout(&self, sandbox: &Sandbox, timeout_ms: Millis) -> Result<(), SandboxError> {
         let _turn = sandbox.turn.lock().await;
         let record = sandbox.record();
@@ -236,7 +238,7 @@ impl Sandboxes {
         }
     }
 
-    /// Lets a sandbox run for at least so long from now. Returns whether it was paused.
+    /// Makes a sandbox run for at least the requested timeout from now. Returns whether the sandbox was paused.
     pub async fn resume(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
@@ -248,20 +250,20 @@ impl Sandboxes {
         let record = sandbox.record();
         let now = wall_ms();
         match (record.phase(now), &record.state) {
-            (Phase::Running, _) if record.until_ms >= now.saturating_add(timeout_ms) => Ok(false),
-            (Phase::Ended, _) | (_, State::Ended(_)) => Err(SandboxError::unusable(&record)),
-            (phase, State::Running(place) | State::Stopped(place)) => {
+            (Phase::Running, _) if record.remaining_ms(now) >= timeout_ms => Ok(false),
+            (Phase::Ended, _) | (_, SandboxState::Ended { .. }) => Err(SandboxError::unusable(&record)),
+            (phase, SandboxState::Running { place, .. } | SandboxState::Stopped { place, .. }) => {
                 self.run_for(sandbox, place, timeout_ms).await.map(|()| phase == Phase::Paused)
             }
-            (_, State::Stored(files)) => {
+            (_, SandboxState::Stored { files, .. }) => {
                 check_timeout(timeout_ms)?;
-                let mut next =
-                    Record { timeout_ms, container: record.container.resized(sizes), ..Record::clone(&record) };
-                next.container.files = Some(files.clone());
-                let launch = launch_of(&next);
-                next.reach.egress.clone_from(&launch.egress);
-                let run = self.submit_launch(&Caller::acting_for(&next.tenant), &launch, 0).await?;
-                self.claim(run, &mut next, &patience).await?;
+                let mut stored = Record { container: record.container.resized(sizes), ..Record::clone(&record) };
+                stored.container.files = Some(files.clone());
+                let launch = launch_of(&stored);
+                stored.reach.egress.clone_from(&launch.egress);
+                let run = self.submit_launch(&Caller::acting_for(&stored.tenant), &launch, 0).await?;
+                let record_at = |place| lifecycle::next(&stored, Event::Restart { place, timeout_ms }, wall_ms());
+                let next = self.claim(run, &launch, &record_at, &patience).await?;
                 let place = next.place().cloned();
                 self.or_cancel(place, self.update(sandbox, next, unwanted(files, 0)).await).await?;
                 drop(turn);
@@ -270,7 +272,7 @@ impl Sandboxes {
         }
     }
 
-    /// Drops the processes of a paused sandbox that is to start anew. The caller has the sandbox's turn.
+    /// Discards the processes of a paused sandbox if the client asked for a reboot. The caller holds the `turn` lock.
     async fn prepare_reboot(&self, sandbox: &Sandbox, resumption: &Resumption) -> Result<(), SandboxError> {
         let record = sandbox.record();
         if record.phase(wall_ms()) != Phase::Paused || record.place().is_none() {
@@ -291,28 +293,24 @@ impl Sandboxes {
         }
     }
 
-    /// Refuses what a submission would refuse as invalid, or by the pool's policy.
+    /// Checks that a launch is valid and that the pool's policy allows it, without submitting a run.
     async fn check_launch(&self, launch: &Launch) -> Result<(), SandboxError> {
         let pipeline = self.pipeline_of(launch, 0).await?;
         longshore_pipeline::validate(&pipeline).map_err(SandboxError::Invalid)?;
         Ok(self.service.check_policy(&launch.tenant, &pipeline, by_step).await?)
     }
 
-    /// The supervisor hears it first: it is the one that ends a sandbox.
+    /// Sets a new timeout. The supervisor enforces the timeout, so it is told before the record changes.
     async fn run_for(&self, sandbox: &Sandbox, place: &Place, timeout_ms: Millis) -> Result<(), SandboxError> {
         check_timeout(timeout_ms)?;
-        let until_ms = wall_ms() + timeout_ms;
-        let state = State::Running(place.clone());
-        let mut next = Record { until_ms, state, ..Record::clone(&sandbox.record()) };
-        next.timeout_ms = if timeout_ms > 0 { timeout_ms } else { next.timeout_ms };
-        next.lost_processes &= sandbox.record().phase(wall_ms()) == Phase::Running;
+        let next = lifecycle::next(&sandbox.record(), Event::RunFor { timeout_ms }, wall_ms())?;
         if let Err(error) = self.ask_at(place, &next.reach, &live(&next)).await {
             return Err(self.explain(sandbox, error).await);
         }
         self.update(sandbox, next, DocumentChanges::new()).await
     }
 
-    /// Stops a sandbox's processes; without `keeps_processes`, keeps only its files. `false` if it was paused before.
+    /// Pauses a sandbox. Without `keeps_processes`, only its files are kept. Returns `false` if it was already paused.
     pub async fn pause(&self, sandbox: &Sandbox, keeps_processes: bool) -> Result<bool, SandboxError> {
         let _turn = sandbox.turn.lock().await;
         let record = sandbox.record();
@@ -321,8 +319,8 @@ impl Sandboxes {
             (Phase::Paused, _) => return Ok(false),
             _ => return Err(SandboxError::unusable(&record)),
         };
-        // The record first: if the call is lost, the worker's next link gets it again.
-        let next = Record { until_ms: wall_ms(), state: State::Stopped(place.clone()), ..Record::clone(&record) };
+        // Store the record first. If the call is lost, it is then sent again when the worker reconnects.
+        let next = lifecycle::next(&record, Event::Pause, wall_ms())?;
         self.update(sandbox, next, DocumentChanges::new()).await?;
         if let Err(error) = self.ask_at(place, &record.reach, &Call::Pause).await {
             return Err(self.explain(sandbox, error).await);
@@ -330,7 +328,7 @@ impl Sandboxes {
         if keeps_processes { Ok(true) } else { self.store(sandbox).await.map(|()| true) }
     }
 
-    /// Replaces what a sandbox may reach. Its connections that are open end.
+    /// Replaces the network destinations that a sandbox may connect to, and closes its open connections.
     pub async fn set_egress(&self, sandbox: &Sandbox, egress: Option<Egress>) -> Result<(), SandboxError> {
         let _turn = sandbox.turn.lock().await;
         let mut next = Record::clone(&sandbox.record());
@@ -344,7 +342,7 @@ impl Sandboxes {
             return Err(SandboxError::Invalid(reason.to_owned()));
         }
         self.check_launch(&Launch { egress: egress.clone(), ..launch_of(&next) }).await?;
-        // It keeps its proxy, so that it can get a network again.
+        // The sandbox keeps its proxy, so that network access can be allowed again later.
         let egress = egress.or_else(|| next.reach.egress.as_ref().map(|_| Egress::Allow(Vec::new())));
         next.reach = Reach { egress, revision: next.reach.revision + 1 };
         self.update(sandbox, next, DocumentChanges::new()).await?;
@@ -354,17 +352,18 @@ impl Sandboxes {
         }
     }
 
+    /// Ends a sandbox at a client's request. Fails if the sandbox has already ended.
     pub async fn kill(&self, by: &Caller, sandbox: &Sandbox) -> Result<(), SandboxError> {
         sandbox.check_exists()?;
-        // Before the turn, which a snapshot may hold for long.
+        // Cancel the run before taking the `turn` lock, which a snapshot may hold for a long time.
         if let Some(run) = sandbox.record().place().map(|place| place.claim.run) {
-            let deed = (Action::Cancel, Some(run), String::new());
-            self.service.audited(by, deed, |reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
+            let audited = Audited { action: Action::Cancel, run: Some(run), subject: String::new() };
+            self.service.audited(by, audited, |reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
         }
         self.end(sandbox, Ending::Killed).await
     }
 
-    /// Removes what a sandbox has, and notes why.
+    /// Deletes a sandbox's container or stored files, and records why it ended.
     pub(crate) async fn end(&self, sandbox: &Sandbox, ending: Ending) -> Result<(), SandboxError> {
         let _turn = sandbox.turn.lock().await;
         self.end_in_turn(sandbox, ending).await
@@ -373,26 +372,25 @@ impl Sandboxes {
     pub(crate) async fn end_in_turn(&self, sandbox: &Sandbox, ending: Ending) -> Result<(), SandboxError> {
         let record = sandbox.record();
         let also = match &record.state {
-            State::Ended(_) => return Ok(()),
-            State::Stored(files) => unwanted(files, 0),
-            State::Running(place) | State::Stopped(place) => {
+            SandboxState::Ended { .. } => return Ok(()),
+            SandboxState::Stored { files, .. } => unwanted(files, 0),
+            SandboxState::Running { place, .. } | SandboxState::Stopped { place, .. } => {
                 self.cancel(place.claim.run).await.map(|()| DocumentChanges::new())?
             }
         };
         metrics::counter!("longshore_sandboxes_ended_total", "cause" => <&'static str>::from(&ending)).increment(1);
-        // Its variables may be secrets.
-        let ended = Record {
-            until_ms: wall_ms(),
-            settings: Settings::default(),
-            state: State::Ended(ending),
-            ..Record::clone(&record)
-        };
+        let ended = lifecycle::next(&record, Event::End(ending), wall_ms())?;
         self.update(sandbox, ended, also).await
     }
 }
 
+/// An empty allow list means no network, so the container starts without a proxy.
+fn needs_proxy(egress: &Egress) -> bool {
+    *egress != Egress::Allow(Vec::new())
+}
+
 fn launch_of(record: &Record) -> Launch {
-    let egress = record.reach.egress.clone().filter(|egress| *egress != Egress::Allow(Vec::new()));
+    let egress = record.reach.egress.clone().filter(needs_proxy);
     Launch {
         tenant: record.tenant.clone(),
         template: record.template.clone(),
@@ -401,9 +399,9 @@ fn launch_of(record: &Record) -> Launch {
     }
 }
 
-/// Tells a supervisor what its record says.
+/// The call that sends a sandbox's timeout and settings to its supervisor.
 pub(crate) fn live(record: &Record) -> Call {
-    let for_ms = record.until_ms.saturating_sub(wall_ms());
+    let for_ms = record.remaining_ms(wall_ms());
     let pauses = record.on_timeout != OnTimeout::End;
     let processors = record.container.processors().and_then(|count| count.try_into().ok());
     Call::Live { for_ms, pauses, settings: Settings { processors, ..record.settings.clone() } }

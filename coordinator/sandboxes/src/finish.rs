@@ -1,0 +1,25 @@
+//! Keeps a change from being dropped half-way when its client disconnects.
+
+use longshore_driver::leadership::Term;
+use longshore_service::ServiceError;
+
+use crate::error::SandboxError;
+
+/// Runs changes to sandboxes and templates as tasks of the leader's [`Term`].
+pub trait Finish {
+    /// Completes `change` even if the caller stops waiting. The end of the term drops the change, as a crash would.
+    fn finish<T: Send + 'static>(
+        self,
+        change: impl Future<Output = Result<T, SandboxError>> + Send + 'static,
+    ) -> impl Future<Output = Result<T, SandboxError>> + Send;
+}
+
+impl Finish for Term {
+    async fn finish<T: Send + 'static>(
+        self,
+        change: impl Future<Output = Result<T, SandboxError>> + Send + 'static,
+    ) -> Result<T, SandboxError> {
+        let done = self.spawn(change).await.map_err(|panic| ServiceError::Internal(panic.to_string()))?;
+        done.ok_or(ServiceError::NotLeading)?
+    }
+}

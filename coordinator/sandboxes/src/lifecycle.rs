@@ -1,0 +1,252 @@
+//! Everything that can happen to a sandbox, as pure functions. Every change of state goes through [`next`].
+//!
+//! A sandbox gets its record when its container has started, so its [first state](first_state) is `Running`. `Stopped`
+//! means paused with its processes, and `Stored` means paused with only its files. A dash marks an event that is
+//! refused.
+//!
+//! | event         | cause                                              | `Running` | `Stopped` | `Stored`  | `Ended` |
+//! |---------------|----------------------------------------------------|-----------|-----------|-----------|---------|
+//! | `RunFor`      | a client sets the timeout, or resumes the sandbox  | `Running` | `Running` | -         | -       |
+//! | `Restart`     | a client resumes the sandbox in a new container    | -         | -         | `Running` | -       |
+//! | `Pause`       | a client pauses the sandbox                        | `Stopped` | -         | -         | -       |
+//! | `AutoPause`   | the supervisor paused the sandbox at its timeout   | `Stopped` | -         | -         | -       |
+//! | `StoreFiles`  | a paused sandbox gives up its container            | `Stored`  | `Stored`  | -         | -       |
+//! | `End`         | a kill, a timeout, a failure or a lost worker      | `Ended`   | `Ended`   | `Ended`   | -       |
+//! | `ClockJumped` | the coordinator's clock jumped                     | `Running` | `Stopped` | `Stored`  | `Ended` |
+//!
+//! Time alone makes these events [due]:
+//!
+//! | state               | when                                         | event                          |
+//! |---------------------|----------------------------------------------|--------------------------------|
+//! | `Running`           | 2 s after the timeout, with `OnTimeout::End` | `End`                          |
+//! | `Running`           | at the timeout, with `Pause` or `Doze`       | `AutoPause`                    |
+//! | `Running`           | at the timeout, with `Store`                 | `AutoPause`, then `StoreFiles` |
+//! | `Stopped`           | 24 hours after the pause                     | `StoreFiles`                   |
+//! | `Stopped`, `Stored` | after the retention time (7 days by default) | `End`                          |
+//!
+//! The supervisor in the container enforces the timeout, so a record can still say `Running` shortly after it. Clients
+//! already see such a sandbox as paused or ended ([`Record::phase`]). With `OnTimeout::Doze`, any call resumes a paused
+//! sandbox. The record of an ended sandbox is forgotten after 15 minutes.
+
+use longshore_core::journal::Millis;
+use longshore_documents::sandboxes::SandboxState::{self, Ended, Running, Stopped, Stored};
+use longshore_documents::sandboxes::{Ending, OnTimeout, Phase, Place, Record};
+use longshore_protocol::features::KeptFiles;
+use longshore_supervisor::calls::Settings;
+
+use crate::error::SandboxError;
+
+/// How long after a timeout the leader waits for the supervisor to end the sandbox, before it does so itself.
+const LATE_MS: Millis = 2000;
+
+/// How long a paused sandbox keeps its processes if nothing needs its memory sooner.
+const STOPPED_MS_MAX: Millis = 24 * 60 * 60 * 1000;
+
+/// Something that changes the state of a sandbox.
+#[derive(Clone, Debug)]
+pub(crate) enum Event {
+    /// The sandbox runs in its current container for `timeout_ms` from now.
+    RunFor { timeout_ms: Millis },
+    /// A new container has started from the stored files.
+    Restart { place: Place, timeout_ms: Millis },
+    /// A client pauses the sandbox now.
+    Pause,
+    /// The supervisor paused the sandbox at its timeout.
+    AutoPause,
+    /// The files are in a snapshot, and the container will be deleted. Apart from the passing of time, the causes are a
+    /// pause without memory, a resume with `reboot`, and another sandbox that needs the memory.
+    StoreFiles(KeptFiles),
+    /// The sandbox ends for good.
+    End(Ending),
+    /// The wall clock has jumped. The state's time moves with it, so that the sandbox keeps its remaining time.
+    ClockJumped { by_ms: i64 },
+}
+
+/// What the leader must do to a sandbox because time has passed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Due {
+    AutoPause,
+    AutoPauseAndStoreFiles,
+    StoreFiles,
+    End,
+}
+
+/// The state of a new sandbox whose container has just started.
+pub(crate) fn first_state(place: Place, timeout_ms: Millis, now: Millis) -> SandboxState {
+    Running { place, times_out_at_ms: now + timeout_ms }
+}
+
+/// Returns the record after `event`, or an error if the sandbox's state does not allow the event.
+pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record, SandboxError> {
+    let mut next = record.clone();
+    next.state = match (next.state, event) {
+        (Running { place, .. } | Stopped { place, .. }, Event::RunFor { timeout_ms }) => {
+            // A call that wakes the sandbox reuses the last timeout, and could do nothing with 0.
+            if timeout_ms > 0 {
+                next.timeout_ms = timeout_ms;
+            }
+            // If this event ends a pause, that pause has kept the processes.
+            next.lost_processes &= record.phase(now) == Phase::Running;
+            Running { place, times_out_at_ms: now + timeout_ms }
+        }
+        (Stored { .. }, Event::Restart { place, timeout_ms }) => {
+            next.timeout_ms = timeout_ms;
+            Running { place, times_out_at_ms: now + timeout_ms }
+        }
+        (Running { place, .. }, Event::Pause) => Stopped { place, paused_at_ms: now },
+        (Running { place, times_out_at_ms }, Event::AutoPause) => Stopped { place, paused_at_ms: times_out_at_ms },
+        // The record still says `Running` if a client reboots the sandbox before `AutoPause` was recorded.
+        (Running { times_out_at_ms: paused_at_ms, .. } | Stopped { paused_at_ms, .. }, Event::StoreFiles(files)) => {
+            next.lost_processes = true;
+            Stored { files, paused_at_ms }
+        }
+        (Running { .. } | Stopped { .. } | Stored { .. }, Event::End(ending)) => {
+            // The environment variables may contain secrets.
+            next.settings = Settings::default();
+            Ended { ending, ended_at_ms: now }
+        }
+        (mut state, Event::ClockJumped { by_ms }) => {
+            let (Running { times_out_at_ms: time, .. }
+            | Stopped { paused_at_ms: time, .. }
+            | Stored { paused_at_ms: time, .. }
+            | Ended { ended_at_ms: time, .. }) = &mut state;
+            *time = time.saturating_add_signed(by_ms);
+            state
+        }
+        _ => return Err(SandboxError::unusable(record)),
+    };
+    Ok(next)
+}
+
+/// Returns what is due for a sandbox at the time `now`.
+pub(crate) fn due(record: &Record, now: Millis) -> Option<Due> {
+    match record.state {
+        Running { times_out_at_ms, .. } if now >= times_out_at_ms => match record.on_timeout {
+            OnTimeout::End => (now >= times_out_at_ms + LATE_MS).then_some(Due::End),
+            OnTimeout::Pause | OnTimeout::Doze => Some(Due::AutoPause),
+            OnTimeout::Store => Some(Due::AutoPauseAndStoreFiles),
+        },
+        Stopped { paused_at_ms, .. } | Stored { paused_at_ms, .. } if now >= paused_at_ms + record.paused_ms_max() => {
+            Some(Due::End)
+        }
+        Stopped { paused_at_ms, .. } if now >= paused_at_ms + STOPPED_MS_MAX => Some(Due::StoreFiles),
+        Running { .. } | Stopped { .. } | Stored { .. } | Ended { .. } => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use longshore_documents::sandboxes::{Container, Ports};
+    use longshore_protocol::event::AttemptId;
+    use longshore_protocol::link::Reach;
+    use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId};
+
+    use super::*;
+
+    const DAY_MS: Millis = 86_400_000;
+
+    fn place(worker: &str) -> Place {
+        let id = "00000000-0000-0000-0000-000000000001".parse().unwrap();
+        let claim = AttemptId { run: RunId(id), execution: ExecutionId(id), attempt: Attempt(1) };
+        Place { claim, worker: worker.parse().unwrap() }
+    }
+
+    fn files() -> KeptFiles {
+        let snapshot = SnapshotId("s".to_owned());
+        KeptFiles { snapshot, made_by: place("old").claim, engine: "e".into(), image: None, bytes: 1 }
+    }
+
+    fn running(times_out_at_ms: Millis) -> SandboxState {
+        Running { place: place("old"), times_out_at_ms }
+    }
+
+    fn stopped(paused_at_ms: Millis) -> SandboxState {
+        Stopped { place: place("old"), paused_at_ms }
+    }
+
+    fn stored(paused_at_ms: Millis) -> SandboxState {
+        Stored { files: files(), paused_at_ms }
+    }
+
+    fn ended(ended_at_ms: Millis) -> SandboxState {
+        Ended { ending: Ending::Killed, ended_at_ms }
+    }
+
+    fn record(state: SandboxState) -> Record {
+        Record {
+            id: "0a1b".to_owned(),
+            tenant: "acme".to_owned(),
+            template: "base".to_owned(),
+            container: Container { image: "debian".to_owned(), files: None, memory_bytes: 1, cpus: None },
+            settings: Settings { env: [("KEY".to_owned(), "secret".to_owned())].into(), ..Settings::default() },
+            service: None,
+            reach: Reach { egress: None, revision: 0 },
+            ports: Ports::default(),
+            metadata: [].into(),
+            token: String::new(),
+            created_at_ms: 0,
+            timeout_ms: 60,
+            on_timeout: OnTimeout::Pause,
+            retention_ms: None,
+            lost_processes: false,
+            state,
+        }
+    }
+
+    #[test]
+    fn every_event_in_every_state() {
+        let states = [first_state(place("old"), 60, 40), stopped(20), stored(30), ended(40)];
+        let restarted = Running { place: place("new"), times_out_at_ms: 57 };
+        for (event, row) in [
+            (Event::RunFor { timeout_ms: 7 }, [Some(running(57)), Some(running(57)), None, None]),
+            (Event::Restart { place: place("new"), timeout_ms: 7 }, [None, None, Some(restarted), None]),
+            (Event::Pause, [Some(stopped(50)), None, None, None]),
+            (Event::AutoPause, [Some(stopped(100)), None, None, None]),
+            (Event::StoreFiles(files()), [Some(stored(100)), Some(stored(20)), None, None]),
+            (Event::End(Ending::Killed), [Some(ended(50)), Some(ended(50)), Some(ended(50)), None]),
+            (Event::ClockJumped { by_ms: -5 }, [running(95), stopped(15), stored(25), ended(35)].map(Some)),
+        ] {
+            for (state, expected) in states.iter().zip(row) {
+                let after = next(&record(state.clone()), event.clone(), 50);
+                assert_eq!(after.ok().map(|record| record.state), expected, "{event:?} in {state:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_record_remembers_its_last_pause_and_timeout_and_forgets_its_secrets() {
+        let mut record = record(stopped(20));
+        for (event, lost_processes, timeout_ms) in [
+            (Event::StoreFiles(files()), true, 60),
+            (Event::Restart { place: place("new"), timeout_ms: 7 }, true, 7),
+            (Event::RunFor { timeout_ms: 8 }, true, 8),
+            (Event::Pause, true, 8),
+            (Event::RunFor { timeout_ms: 0 }, false, 8),
+        ] {
+            record = next(&record, event.clone(), 50).unwrap();
+            assert_eq!(record.lost_processes, lost_processes, "{event:?}");
+            assert_eq!(record.timeout_ms, timeout_ms, "{event:?}");
+        }
+        assert!(!record.settings.env.is_empty());
+        assert!(next(&record, Event::End(Ending::Killed), 50).unwrap().settings.env.is_empty());
+    }
+
+    #[test]
+    fn each_deadline_is_due_at_its_millisecond() {
+        let timing_out = |on_timeout| Record { on_timeout, ..record(running(100)) };
+        for (record, at_ms, before, after) in [
+            (timing_out(OnTimeout::End), 2100, None, Some(Due::End)),
+            (timing_out(OnTimeout::Pause), 100, None, Some(Due::AutoPause)),
+            (timing_out(OnTimeout::Doze), 100, None, Some(Due::AutoPause)),
+            (timing_out(OnTimeout::Store), 100, None, Some(Due::AutoPauseAndStoreFiles)),
+            (record(stopped(20)), 20 + DAY_MS, None, Some(Due::StoreFiles)),
+            (record(stopped(20)), 20 + 7 * DAY_MS, Some(Due::StoreFiles), Some(Due::End)),
+            (Record { retention_ms: Some(5), ..record(stopped(20)) }, 25, None, Some(Due::End)),
+            (record(stored(30)), 30 + 7 * DAY_MS, None, Some(Due::End)),
+            (record(ended(40)), 40 + 7 * DAY_MS, None, None),
+        ] {
+            assert_eq!(due(&record, at_ms - 1), before, "{record:?}");
+            assert_eq!(due(&record, at_ms), after, "{record:?}");
+        }
+    }
+}
