@@ -1,4 +1,4 @@
-//! The audit log: commands that leave an entry, and the list.
+//! Lists the audit log.
 
 use std::sync::Arc;
 
@@ -6,9 +6,8 @@ use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use longshore_http::ApiError;
-use longshore_service::{Service, paging};
-use longshore_storage::store::documents::{DocumentRange, Kind};
-use longshore_wire::audit::{AuditEntry, AuditList};
+use longshore_service::Service;
+use longshore_wire::audit::AuditList;
 
 use crate::page_query::Page;
 
@@ -17,8 +16,5 @@ pub(crate) async fn list(
     page: Result<Query<Page>, QueryRejection>,
 ) -> Result<Json<AuditList>, ApiError> {
     let Query(Page { limit, cursor }) = page?;
-    let after = cursor.unwrap_or_default();
-    let read = |limit| service.store.read_all(DocumentRange { kind: Kind::Audit, prefix: "", after: &after, limit });
-    let (entries, next_cursor) = paging::page(limit, read, |last: &AuditEntry| last.id.clone()).await?;
-    Ok(Json(AuditList { entries, next_cursor }))
+    Ok(Json(service.audit_log(limit, cursor.as_deref()).await?))
 }

@@ -1,4 +1,5 @@
-//! Blobs: check, download, upload. A tenant has those whose content it has shown, or that its steps have made.
+//! Checks, downloads and uploads blobs. A tenant may use the blobs that it has uploaded or that its steps have
+//! produced.
 
 use std::sync::Arc;
 
@@ -26,13 +27,14 @@ const ANY_BYTES: &str = "application/octet-stream";
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Options {
-    /// The client got other bytes than the name says. If the stored ones are damaged, they are removed first.
+    /// Set this after a download did not match its hash. The stored blob is verified first, and deleted if it is
+    /// damaged.
     #[serde(default)]
     verify: bool,
-    /// For a worker: it is part of a snapshot, which the fleet can do without, and which no tenant has.
+    /// For workers: the blob is a snapshot layer. Layers are expendable, and belong to no tenant.
     #[serde(default)]
     layer: bool,
-    /// For a worker: the tenant whose step has made it.
+    /// For workers: the tenant whose step produced the blob.
     made_by: Option<String>,
 }
 
@@ -45,7 +47,7 @@ pub(crate) async fn get(
     hash: Named,
     options: Result<Query<Options>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    // Before the name: workers ask for one that is none, to learn whether they are refused.
+    // Check the pass before the hash: workers request an invalid hash to test whether they are authorized.
     let pass = service.require_pass(worker_pass(&headers)).await?;
     let Path(hash) = hash?;
     if let Some(pass) = pass {
@@ -57,13 +59,13 @@ pub(crate) async fn get(
     download(&service, &hash, ANY_BYTES).await
 }
 
-/// The caller has checked who may have it.
+/// Streams a blob. The calling handler must have checked access to it.
 pub(crate) async fn download(service: &Service, blob: &BlobHash, media_type: &str) -> Result<Response, ApiError> {
     let (pieces, bytes) = service.blobs.read(blob).await?.ok_or(ServiceError::NotFound("blob"))?;
     Ok(answer(media_type, bytes, Body::from_stream(pieces)))
 }
 
-/// Whoever asks this skips an upload, so the blob is renewed (P27).
+/// Checks whether a blob exists. The client will then skip its upload, so the blob's retention is renewed (P27).
 pub(crate) async fn head(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -111,7 +113,7 @@ pub(crate) async fn put(
     Ok(service.give_blob(tenant, &hash).await.map(|()| StatusCode::CREATED)?)
 }
 
-/// 201 once the layer is stored, under the hash of what arrived. `Location` has that name.
+/// Stores a snapshot layer under the hash of its content. Responds with 201, and with the hash in `Location`.
 pub(crate) async fn post_layer(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -122,13 +124,13 @@ pub(crate) async fn post_layer(
     let pass = service.require_pass(worker_pass(&headers)).await?;
     let hash = service.receive(None, None, BlobKind::Layer, body_limit::incoming(body)).await?;
     if pass.is_none() {
-        // A released worker checks its upload with a plain HEAD.
+        // Older workers verify their upload with a plain HEAD request, which finds only the tenant's blobs.
         service.give_blob(&caller.grant.tenant, &hash).await?;
     }
     Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/blobs/{hash}"))]).into_response())
 }
 
-/// 201 once it is stored. What is in it shows when a pipeline file names it.
+/// Stores a project archive and responds with 201. The content is checked only when a pipeline file uses the archive.
 pub(crate) async fn post_archive(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

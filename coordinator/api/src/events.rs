@@ -40,7 +40,7 @@ pub(crate) async fn follow(
     let Path(run) = run?;
     let found = service.run_of(&caller, run).await?;
     if found.summary.interrupted && !found.is_own {
-        // Nothing will come, and a client connects again after a stream that ends without `end`.
+        // The run will never change again. Fail now, because a client reconnects when a stream closes without `end`.
         return Err(ServiceError::OtherProcess(run).into());
     }
     let detached = found.summary.detached;
@@ -50,10 +50,10 @@ pub(crate) async fn follow(
     if let Some(seen) = last_event_id(&headers)? {
         follower.seen = seen;
     } else {
-        let service = found.state().await?;
-        follower.seen = service.change;
-        follower.detached = service.view.summary.detached;
-        follower.next.push_back((service.change, RunEvent::View { view: service.view }));
+        let state = found.state().await?;
+        follower.seen = state.change;
+        follower.detached = state.view.summary.detached;
+        follower.next.push_back((state.change, RunEvent::View { view: state.view }));
     }
     let events = stream::unfold(follower, async |mut follower| {
         let (id, event) = follower.next().await?;
@@ -73,7 +73,7 @@ struct Follower {
     store: Arc<dyn Store>,
     run: RunId,
     wake: Option<Wake>,
-    /// As the run's last summary has it.
+    /// Whether the run is detached, according to its latest summary.
     detached: bool,
     /// The last change that was read.
     seen: u64,
@@ -97,7 +97,7 @@ impl Follower {
                     None => self.over = true,
                 },
                 Err(error) => {
-                    // The status is sent already. So the stream ends, and the client connects again.
+                    // The HTTP status has already been sent, so the stream just ends and the client reconnects.
                     tracing::warn!(%error, run = %self.run, "a stream of events ended early");
                     return None;
                 }

@@ -1,4 +1,4 @@
-//! The [excerpt](longshore_storage::logs::excerpt) of a step's log, for the API, the page and a forge's check.
+//! Serves the [excerpt](longshore_storage::logs::excerpt) of a step's log.
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use longshore_service::{Service, ServiceError};
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde_json::json;
 
-/// The process is up.
+/// The liveness probe, which succeeds whenever the process is running.
 pub(crate) async fn healthz() -> &'static str {
     "ok\n"
 }
@@ -30,13 +30,13 @@ pub(crate) async fn readyz(State(service): State<Arc<Service>>) -> Response {
     (status, Json(what)).into_response()
 }
 
-/// For Prometheus.
+/// Renders the metrics in Prometheus's text format.
 pub(crate) async fn metrics(
     State(service): State<Arc<Service>>,
     State(metrics): State<Option<PrometheusHandle>>,
 ) -> Result<Response, ApiError> {
     let metrics = metrics.ok_or(ServiceError::NotFound("page: this process records no metrics"))?;
-    // Not by the writer: a standby has none.
+    // This gauge is set here and not by the driver's writer, because a standby has no writer.
     let connected = service.live.as_ref().is_some_and(|live| (live.broker_connected)());
     metrics::gauge!("longshore_broker_connected").set(u8::from(connected));
     // Prometheus reads the format's version from the content type.

@@ -1,13 +1,15 @@
-//! The HTTP API: JSON, errors as [`types::Problem`], streams as server-sent events, logs also as they are stored.
+//! The HTTP API. Bodies are JSON, errors are problem details, and streams are server-sent events. Logs are also
+//! available in their stored form.
 //!
-//! [`routes`] is the list of all routes, each with its scope and its handler. The router and the [`openapi`] document
-//! are both made from it. A request passes [`auth`] (who is it?), [`forward`] (is it for the leader?), the check of its
-//! scope, [`warnings`], and then its handler.
+//! `routes` lists every route with its scopes and its handler. Both the router and the [`openapi`] document are built
+//! from that list. A request is [authenticated](longshore_http::auth), [forwarded](forward) if it needs the leader,
+//! checked for its scope, checked for unknown parameters (`warnings`), and then handled. Handlers translate between
+//! HTTP and the [`Service`], with one module for each resource.
 //!
-//! A token sees the runs and blobs of its tenant; those of others are `not_found`. Workers and metrics are the whole
-//! fleet's. [`visitors`] have no token, and see only repositories.
+//! A token sees the runs and blobs of its own tenant, and gets `not_found` for any others. Workers and metrics belong
+//! to the whole fleet. Visitors, who have no token, see only repositories.
 //!
-//! Leader and standbys answer reads from the store. Writes need the leader's driver.
+//! Both the leader and the standbys serve reads from the store. Writes need the leader's driver.
 
 mod audit;
 mod blobs;
@@ -56,7 +58,8 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use self::debug::relay::Sessions;
 use self::state::ApiState;
 
-/// Every route. The state is shared, because each request clones it once for each layer and handler.
+/// Builds the router with all routes. The state's parts are reference-counted, because each request clones the state
+/// for every layer and handler.
 pub fn router(
     service: Arc<Service>,
     repositories: Arc<Repositories>,
@@ -83,13 +86,8 @@ pub fn router(
         .method_not_allowed_fallback(async || ApiError::MethodNotAllowed)
         .layer(from_fn_with_state(forwarder, forward::forward))
         .layer(from_fn_with_state(Arc::clone(&service), authenticate))
-        // Each route has its own.
+        // Each route sets its own body limit.
         .layer(DefaultBodyLimit::disable());
-    guarded.merge(open).route_layer(map_response(origin::protect)).with_state(ApiState {
-        service,
-        repositories,
-        metrics,
-        sessions: Sessions::default(),
-        followers: Arc::default(),
-    })
+    let state = ApiState { service, repositories, metrics, sessions: Sessions::default(), followers: Arc::default() };
+    guarded.merge(open).route_layer(map_response(origin::protect)).with_state(state)
 }

@@ -15,6 +15,7 @@ const ABOUT: &str = "Send a token as `Authorization: Bearer TOKEN`. It sees the 
                      not exist. An admin reaches them with `tenant=NAME` or `tenant=*` in the query. Ignore fields that \
                      you do not know. Times are milliseconds since the Unix epoch.";
 
+/// The OpenAPI document, which is built on first use.
 pub static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
 
 fn document() -> Value {
@@ -37,7 +38,7 @@ fn document() -> Value {
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Longshore", "version": env!("CARGO_PKG_VERSION"), "description": ABOUT },
-        // Relative to this document, for a proxy that adds a prefix.
+        // The server URL is relative to this document, so that it works behind a proxy that adds a path prefix.
         "servers": [{ "url": "." }],
         "tags": tags,
         "paths": paths,
@@ -77,11 +78,12 @@ fn operation(route: &Route, topic: &str, schemas: &mut SchemaGenerator) -> Value
 fn content(content: Content, schemas: &mut SchemaGenerator) -> Map<String, Value> {
     let (media_type, described) = match content {
         Content::Json(schema) => ("application/json", json!({ "schema": schema(schemas) })),
-        // 3.1 has no word for the schema of a stream's items. Some tools take `schema` for that, others for the whole.
+        // OpenAPI 3.1 cannot describe the items of a stream. Some tools apply `schema` to each item, and others to the
+        // whole stream.
         Content::Events(schema) => ("text/event-stream", json!({ "schema": {}, "x-data": schema(schemas) })),
         Content::Bytes(media_type) => {
             let bytes = json!({ "schema": { "type": "string", "format": "binary" } });
-            // Generators drop an answer whose media type they do not know. To them it is the second one.
+            // Client generators drop responses with unknown media types, so a generic type is listed too.
             return [media_type, "application/octet-stream"]
                 .map(|kind| (kind.to_owned(), bytes.clone()))
                 .into_iter()
@@ -97,14 +99,17 @@ fn content(content: Content, schemas: &mut SchemaGenerator) -> Map<String, Value
 }
 
 fn parameters(route: &Route, schemas: &mut SchemaGenerator) -> Vec<Value> {
-    let optional = |place, (name, description): (&str, &str)| json!({ "name": name, "in": place, "description": description, "schema": { "type": "string" } });
+    let optional = |place, name: &str, description: &str| {
+        let schema = json!({ "type": "string" });
+        json!({ "name": name, "in": place, "description": description, "schema": schema })
+    };
     let in_path = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let mut all: Vec<Value> = in_path.map(path_parameter).collect();
     all.extend(route.queries.iter().flat_map(|query| query_parameters(*query, schemas)));
     if route.path.starts_with("/v1/runs/") || route.path.starts_with("/v1/repositories") || route.id == "listRuns" {
-        all.push(optional("query", ("tenant", "For an admin: another tenant than the token's, or `*` for all.")));
+        all.push(optional("query", "tenant", "For an admin: another tenant than the token's, or `*` for all."));
     }
-    all.extend(route.headers.iter().map(|header| optional("header", *header)));
+    all.extend(route.headers.iter().map(|(name, description)| optional("header", name, description)));
     all
 }
 

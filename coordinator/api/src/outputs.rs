@@ -1,4 +1,4 @@
-//! The files that a settled step handed out: all as a tar, their names, or one of them.
+//! Serves the output files of a settled step: as one tar, as a list of names, or one file at a time.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use serde::Deserialize;
 use crate::blobs;
 use crate::page_query::Page;
 
-/// What a browser may show as it is, by its first bytes. None of these can run a script.
+/// The image formats that a browser may display, by their magic bytes. None of them can run a script.
 const PICTURES: [(&[u8], &str); 3] =
     [(b"\x89PNG", "image/png"), (b"\xff\xd8\xff", "image/jpeg"), (b"GIF8", "image/gif")];
 
@@ -32,9 +32,9 @@ type StepPath = Result<Path<(RunId, StepName)>, PathRejection>;
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Wanted {
-    /// Its name among the outputs.
+    /// The file's path within the step's outputs.
     path: String,
-    /// Whether a browser saves it, although it could show it.
+    /// Make a browser save the file instead of displaying it.
     #[serde(default)]
     download: bool,
 }
@@ -44,7 +44,7 @@ pub(crate) async fn tar(
     Extension(caller): Extension<Caller>,
     path: StepPath,
 ) -> Result<Response, ApiError> {
-    let files = files_of(&service, &caller, path?.0).await?;
+    let files = files_of(&service, &caller, path).await?;
     blobs::download(&service, &files.blob, "application/x-tar").await
 }
 
@@ -54,19 +54,20 @@ pub(crate) async fn list(
     path: StepPath,
     page: Result<Query<Page>, QueryRejection>,
 ) -> Result<Json<OutputFileList>, ApiError> {
-    let files = files_of(&service, &caller, path?.0).await?;
+    let files = files_of(&service, &caller, path).await?;
     let Query(Page { limit, cursor }) = page?;
     Ok(Json(service.list_files(&files, limit, cursor.as_deref()).await?))
 }
 
-/// Steps write these, so HTML and SVG are plain text: nothing of a step may act in the page's name.
+/// Serves one output file. HTML and SVG are sent as plain text, so that a step cannot run scripts in the web UI's
+/// origin.
 pub(crate) async fn file(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
     path: StepPath,
     wanted: Result<Query<Wanted>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let tar = Packed::new(&service.blobs, &files_of(&service, &caller, path?.0).await?);
+    let tar = Packed::new(&service.blobs, &files_of(&service, &caller, path).await?);
     let Query(Wanted { path, download }) = wanted?;
     let parts: Vec<_> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
     let file = tar.find(parts.join("/")).await?.ok_or(ServiceError::NotFound("file"))?;
@@ -91,7 +92,8 @@ fn shown_as(beginning: &[u8]) -> Option<&'static str> {
     picture.or_else(|| (!beginning.contains(&0)).then_some("text/plain; charset=utf-8"))
 }
 
-async fn files_of(service: &Service, caller: &Caller, (run, step): (RunId, StepName)) -> Result<OutputFiles, ApiError> {
+async fn files_of(service: &Service, caller: &Caller, path: StepPath) -> Result<OutputFiles, ApiError> {
+    let Path((run, step)) = path?;
     let (_, view) = step_of(&service.run_of(caller, run).await?, step).await?;
     view.outputs.and_then(|outputs| outputs.files).ok_or(ServiceError::NotFound("output").into())
 }

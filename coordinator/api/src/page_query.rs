@@ -5,8 +5,8 @@ use serde::Deserialize;
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Page {
-    /// How many at most: 50, or up to 1,000.
+    /// The page size. The default is 50, and the maximum is 1,000.
     pub(crate) limit: Option<u32>,
-    /// The `next_cursor` of the page before.
+    /// The `next_cursor` of the previous page.
     pub(crate) cursor: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Takes a pipeline file as its author wrote it, and plans it here. The planner sees only the archive that came with it.
+//! Submits a pipeline as YAML, for the coordinator to plan.
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ use longshore_wire::runs::SubmittedRun;
 
 use crate::submit::{answer, idempotency_key};
 
-/// UTF-16 takes twice the bytes, and has a mark.
+/// A file in UTF-16 is twice as large, and starts with a byte order mark.
 pub(crate) const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
 
-/// As [`submit`](crate::submit::submit).
+/// Responds with the same statuses as [`submit`](crate::submit::submit).
 pub(crate) async fn submit(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -38,8 +38,9 @@ pub(crate) async fn submit(
     let lists = Lists { parameter: all("parameter"), label: all("label") };
     let unreadable = |error| ServiceError::BadRequest(format!("the file cannot be read: {error}; {SAVE_AS_UTF8}"));
     let text = decode(body?.into()).map_err(unreadable)?;
-    // With an `Idempotency-Key`, a repeat may have another id.
+    // The run id is taken out of the hashed options, because a retry with the same `Idempotency-Key` may use another
+    // id.
     let ticket = Ticket::of(caller, options.run.take(), idempotency_key(&headers))?;
-    let taken = service.submit_file(ticket, PipelineFile { text, options, lists }, &warnings).await?;
-    Ok(answer(taken, &warnings))
+    let (is_new, summary) = service.submit_file(ticket, PipelineFile { text, options, lists }, &warnings).await?;
+    Ok(answer(is_new, summary, &warnings))
 }

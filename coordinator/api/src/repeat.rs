@@ -26,5 +26,6 @@ pub(crate) async fn repeat(
 ) -> Result<(StatusCode, Json<SubmittedRun>), ApiError> {
     let Path(run) = run?;
     let Lenient(request) = request?;
-    Ok(answer(service.repeat(caller, run, request, idempotency_key(&headers)).await?, &warnings))
+    let (is_new, summary) = service.repeat(caller, run, request, idempotency_key(&headers)).await?;
+    Ok(answer(is_new, summary, &warnings))
 }

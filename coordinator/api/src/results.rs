@@ -26,36 +26,36 @@ use serde::Deserialize;
 /// Which steps the client wants.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Steps {
-    /// A step, all instances of a matrix step, or those that match a pattern. Without it, all steps with rows.
+    /// A step name, a matrix name or a pattern. The default is all steps that have rows.
     step: Option<String>,
 }
 
-/// In which form.
+/// The format of an export.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Form {
-    /// Without it, `jsonl`.
+    /// The file format. The default is `jsonl`.
     format: Option<Format>,
 }
 
-/// What a summary has beyond the usual.
+/// The optional parts of a summary.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Summarized {
-    /// Also for each value of this field of the rows.
+    /// Also summarize the rows in groups, by the value of this field.
     by: Option<String>,
-    /// The k of pass@k, such as `1,3,10`. Without it: 1, 2, 5, 10, 50, 100 and the step's `repeat`.
+    /// The values of k for pass@k, such as `1,3,10`. The default is 1, 2, 5, 10, 50, 100 and the step's `repeat`.
     k: Option<String>,
 }
 
 /// Which rows the client wants.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Wanted {
-    /// Only rows that count like this, or are open.
+    /// Only rows with this verdict, or only rows that are still open.
     verdict: Option<RowState>,
     /// Only the repeats of the row with this key.
     key: Option<String>,
-    /// Only rows whose key begins like this. They are listed by key.
+    /// Only rows whose key starts with this prefix. They are sorted by key.
     prefix: Option<String>,
-    /// Without it, by number.
+    /// The sort order. By default, rows are sorted by number.
     order: Option<Order>,
     /// Reverses the order.
     #[serde(default)]
@@ -65,18 +65,18 @@ pub(crate) struct Wanted {
 /// What the rows are compared with.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Against {
-    /// The other run. Without it, this one.
+    /// The run to compare with. The default is the same run.
     against: Option<RunId>,
-    /// Its step. Without it, the one of the same name.
+    /// The step to compare with. The default is the step with the same name.
     against_step: Option<StepName>,
 }
 
-/// Which page.
+/// Selects one page of a list.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Paged {
-    /// How many at most: 50, or up to 1,000.
+    /// The page size. The default is 50, and the maximum is 1,000.
     limit: Option<u32>,
-    /// The `next_cursor` of the page before.
+    /// The `next_cursor` of the previous page.
     cursor: Option<String>,
 }
 
@@ -93,7 +93,8 @@ pub(crate) async fn export(
     let Query(steps) = steps?;
     let format = form?.format.unwrap_or_default();
     let members = members(&service.run_of(&caller, run).await?, steps.step.as_deref()).await?;
-    // The status is sent already. An error breaks the connection, so that nobody takes a part for the whole.
+    // An error after the HTTP status has been sent aborts the connection, so that a partial export cannot be mistaken
+    // for a complete one.
     let pieces = results::export(members, service.blobs.clone(), format)
         .inspect_err(move |error| tracing::warn!(%error, %run, "a stream of results ended early"));
     Ok(([(CONTENT_TYPE, format.media_type())], Body::from_stream(pieces)).into_response())

@@ -15,7 +15,7 @@ use longshore_wire::runs::RetryRequest;
 
 use crate::warnings::Lenient;
 
-/// 202: the steps that did not pass run again. 409: `run_open` or `nothing_to_retry`.
+/// Retries the steps that did not pass. Responds with 202, or with 409 for `run_open` and `nothing_to_retry`.
 pub(crate) async fn retry(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -27,7 +27,7 @@ pub(crate) async fn retry(
     Ok((StatusCode::ACCEPTED, Json(service.retry(&caller, run, only, None).await?)))
 }
 
-/// The same for some steps, and those that wait for them.
+/// Retries only the selected steps and the steps that depend on them.
 pub(crate) async fn retry_steps(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

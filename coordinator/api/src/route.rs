@@ -1,4 +1,4 @@
-//! One route: its handler, who may call it, and what it takes and answers.
+//! Describes one route: its handler, its scopes, its request and its responses.
 
 use axum::handler::Handler;
 use axum::http::Method;
@@ -9,30 +9,31 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use crate::state::ApiState;
 
-/// Makes a schema. Only the OpenAPI document calls these, so a router costs none.
+/// Builds a schema on demand, so that building the router does not have to generate any schemas.
 pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
 pub(crate) struct Route {
     pub(crate) method: Method,
     pub(crate) path: &'static str,
-    /// The caller needs one of them. None: the route is open to everybody.
+    /// The caller needs one of these scopes. If the list is empty, the route is open to everybody.
     pub(crate) scopes: &'static [Scope],
     pub(crate) handler: MethodRouter<ApiState>,
-    /// The name that generated clients give it.
+    /// The OpenAPI operation id, which generated clients use as the method name.
     pub(crate) id: &'static str,
     pub(crate) summary: &'static str,
-    /// Objects whose fields are the parameters of its query.
+    /// The schemas whose fields are the route's query parameters.
     pub(crate) queries: Vec<SchemaOf>,
     /// Optional headers: name and description.
     pub(crate) headers: Vec<(&'static str, &'static str)>,
     pub(crate) body: Option<Content>,
-    /// Of a body that is read into memory. `None`: there is none, or the handler streams it and has its own limit.
+    /// The size limit for a buffered body. It is `None` if there is no body, or if the handler streams the body and
+    /// enforces its own limit.
     pub(crate) body_bytes_max: Option<usize>,
-    /// A status may come several times, with several media types.
+    /// The status, description and body of each response. A status is listed once for each of its media types.
     pub(crate) answers: Vec<(u16, &'static str, Option<Content>)>,
 }
 
-/// A body.
+/// The type of a request or response body.
 #[derive(Clone, Copy)]
 pub(crate) enum Content {
     Json(SchemaOf),
@@ -62,9 +63,6 @@ impl Route {
         handler: impl Handler<T, ApiState>,
     ) -> Self {
         let handler = on(method.clone().try_into().expect("a usual method"), handler);
-        let queries = Vec::new();
-        let headers = Vec::new();
-        let answers = Vec::new();
         Self {
             method,
             path,
@@ -72,11 +70,11 @@ impl Route {
             handler,
             id: "",
             summary: "",
-            queries,
-            headers,
+            queries: Vec::new(),
+            headers: Vec::new(),
             body: None,
             body_bytes_max: None,
-            answers,
+            answers: Vec::new(),
         }
     }
 

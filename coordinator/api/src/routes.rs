@@ -90,7 +90,7 @@ fn of_runs() -> Vec<Route> {
             .query::<Lists>()
             .takes_at_most(BYTES, pipelines::BODY_BYTES_MAX),
         submit("/v1/runs", "submitRun", "Submit a resolved pipeline, as `longshore plan --format json` prints it"),
-        // P28
+        // Each version of this route accepts newer pipeline features, which older coordinators must not ignore (P28).
         submit(
             "/v2/runs",
             "submitRunV2",
@@ -365,7 +365,7 @@ fn of_accounts() -> Vec<Route> {
             .named("setSecret", "Store a secret of the tenant, or replace it")
             .takes_at_most(BYTES, SECRET_BYTES_MAX)
             .answers(204, "It is stored.", None),
-        // A coordinator that would ignore the limits lacks this route.
+        // Limits have their own route, so that an older coordinator rejects the request instead of ignoring them.
         Route::new(Method::PUT, "/v2/secrets/{name}", &[Secrets], secrets::set::<true>)
             .named("setLimitedSecret", "The same, for the runs of some branches and tags alone")
             .query::<secrets::Limits>()

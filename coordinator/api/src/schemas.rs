@@ -1,5 +1,5 @@
-//! Rewrites the schemas that are derived from our types into the plain forms that generators of clients understand. They
-//! accept the same values, but for which of two fields a line has.
+//! Rewrites the JSON schemas of our types into simple forms that client generators understand. The results accept the
+//! same values, except that they do not require a log line to have exactly one of `text` and `base64`.
 
 use serde_json::{Map, Value, json};
 
@@ -7,7 +7,7 @@ type Schemas = Map<String, Value>;
 
 const REFERENCE: &str = "#/components/schemas/";
 
-/// Words become an `enum`, and every object has a name.
+/// Turns string constants into an `enum`, and gives every object schema a name.
 pub(crate) fn for_generators(mut derived: Schemas) -> Schemas {
     derived.values_mut().for_each(merge_alternative_fields);
     let mut all = Schemas::new();
@@ -32,7 +32,7 @@ pub(crate) fn for_generators(mut derived: Schemas) -> Schemas {
     all
 }
 
-/// An object with either `text` or `base64` has both as optional fields.
+/// Turns alternative fields, such as `text` or `base64`, into optional fields of one object.
 fn merge_alternative_fields(schema: &mut Value) {
     let Some(keys) = schema.as_object_mut().filter(|keys| keys.contains_key("properties")) else { return };
     let choices = keys.shift_remove("oneOf").unwrap_or_default();
@@ -44,7 +44,7 @@ fn merge_alternative_fields(schema: &mut Value) {
     }
 }
 
-/// Replaces the choices that are one word each by one `enum`.
+/// Merges the choices that are string constants into one `enum`.
 fn join_words(choices: &mut Vec<Value>) {
     let words: Vec<Value> = choices.extract_if(.., |choice| choice["const"].is_string()).collect();
     if !words.is_empty() {
@@ -56,7 +56,7 @@ fn join_words(choices: &mut Vec<Value>) {
     }
 }
 
-/// Generators ignore the fields beside a `$ref`.
+/// Inlines a `$ref` that has sibling fields, because client generators would ignore those fields.
 fn inline_reference(choice: &mut Value, derived: &Schemas) {
     let Some(keys) = choice.as_object_mut().filter(|keys| keys.contains_key("properties")) else { return };
     let Some(Value::String(reference)) = keys.shift_remove("$ref") else { return };
@@ -69,7 +69,7 @@ fn inline_reference(choice: &mut Value, derived: &Schemas) {
     }
 }
 
-/// By its tag, else by its first field.
+/// Names a variant after its tag, or otherwise after its first field.
 fn variant_name(choice: &Value) -> String {
     let mut fields = choice["properties"].as_object().into_iter().flatten();
     let tag = fields.clone().find_map(|(_, field)| field["const"].as_str());
@@ -86,7 +86,7 @@ fn name_object(schema: &mut Value, name: &str, all: &mut Schemas) {
     assert!(all.insert(name.to_owned(), object).is_none(), "two schemas are called {name}");
 }
 
-/// `TimedOut` for `timed_out`.
+/// Converts `timed_out` to `TimedOut`.
 fn capitalized(word: &str) -> String {
     word.split('_')
         .filter_map(|part| part.split_at_checked(1))

@@ -5,12 +5,10 @@ use std::sync::Arc;
 use axum::extract::FromRef;
 use longshore_repositories::Repositories;
 use longshore_service::Service;
-use longshore_wire::logs::parts::LogPart;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::debug::relay::Sessions;
-use crate::logs::audience::Audiences;
-use crate::logs::log_events::Events;
+use crate::logs::LogFollowers;
 
 /// Everything that handlers can extract. Each handler names only the parts that it uses.
 #[derive(Clone)]
@@ -22,22 +20,15 @@ pub(crate) struct ApiState {
     pub(crate) followers: Arc<LogFollowers>,
 }
 
-/// The clients that are following logs, by the format that they receive.
-#[derive(Default)]
-pub(crate) struct LogFollowers {
-    pub(crate) events: Audiences<Events>,
-    pub(crate) parts: Audiences<LogPart>,
-}
-
 impl FromRef<ApiState> for Arc<Service> {
     fn from_ref(state: &ApiState) -> Self {
-        state.service.clone()
+        Arc::clone(&state.service)
     }
 }
 
 impl FromRef<ApiState> for Arc<Repositories> {
     fn from_ref(state: &ApiState) -> Self {
-        state.repositories.clone()
+        Arc::clone(&state.repositories)
     }
 }
 
@@ -55,6 +46,6 @@ impl FromRef<ApiState> for Sessions {
 
 impl FromRef<ApiState> for Arc<LogFollowers> {
     fn from_ref(state: &ApiState) -> Self {
-        state.followers.clone()
+        Arc::clone(&state.followers)
     }
 }

@@ -17,7 +17,8 @@ use longshore_service::runs::steps::{step_definition, step_of};
 use longshore_service::{Service, ServiceError};
 use longshore_wire::runs::{StepDefinition, StepList};
 
-/// 202: cancelling. A claimed attempt ends when its worker reports it (P11). A settled step stays as it is.
+/// Starts cancelling steps and responds with 202. A claimed attempt ends when its worker confirms (P11). Settled steps
+/// are unchanged.
 pub(crate) async fn cancel(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -27,7 +28,8 @@ pub(crate) async fn cancel(
     Ok((StatusCode::ACCEPTED, Json(StepList { steps: service.cancel_steps(&caller, run, &typed).await? })))
 }
 
-/// 202: they may run. 409 if none of them waits for that, or if a newer commit has had the approval.
+/// Approves steps and responds with 202. Responds with 409 if no selected step is waiting for approval, or if a newer
+/// commit was already approved.
 pub(crate) async fn approve(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

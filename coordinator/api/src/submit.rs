@@ -1,4 +1,4 @@
-//! Takes a run, once per id and per idempotency key.
+//! Submits a pipeline that the client has planned.
 
 use std::sync::Arc;
 
@@ -7,16 +7,16 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::{Extension, Json};
 use longshore_core::view::RunSummary;
 use longshore_http::ApiError;
+use longshore_service::Service;
 use longshore_service::caller::Caller;
-use longshore_service::submit::{Ticket, check_reserved, hash};
 use longshore_service::warnings::Warnings;
-use longshore_service::{Service, ServiceError};
 use longshore_wire::runs::{SubmitRequest, SubmittedRun};
 use longshore_wire::transport::IDEMPOTENCY_KEY;
 
 use crate::warnings::Lenient;
 
-/// 201 for a new run, 200 for a repeat, 409 if the id or the key belongs to another pipeline.
+/// Responds with 201 for a new run, 200 for a repeated request, and 409 if the run id or the idempotency key belongs to
+/// another pipeline.
 pub(crate) async fn submit(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -24,24 +24,16 @@ pub(crate) async fn submit(
     headers: HeaderMap,
     request: Result<Lenient<SubmitRequest>, ApiError>,
 ) -> Result<(StatusCode, Json<SubmittedRun>), ApiError> {
-    let Lenient(SubmitRequest { run, pipeline }) = request?;
-    if pipeline.steps.iter().any(|step| step.spec.features.sandbox.is_some()) {
-        // It names a snapshot, which could be another tenant's.
-        return Err(ServiceError::InvalidPipeline(
-            "`spec.extras.sandbox` must be empty: the coordinator fills it".to_owned(),
-        )
-        .into());
-    }
-    check_reserved(&pipeline)?;
-    let ticket = Ticket::of(caller, run, idempotency_key(&headers))?;
-    let pipeline_hash = hash(&pipeline)?;
-    Ok(answer(service.submit(ticket, pipeline, pipeline_hash).await?, &warnings))
+    let Lenient(request) = request?;
+    let (is_new, summary) = service.submit_request(caller, request, idempotency_key(&headers)).await?;
+    Ok(answer(is_new, summary, &warnings))
 }
 
-pub(crate) fn answer((is_new, summary): (bool, RunSummary), warnings: &Warnings) -> (StatusCode, Json<SubmittedRun>) {
+pub(crate) fn answer(is_new: bool, summary: RunSummary, warnings: &Warnings) -> (StatusCode, Json<SubmittedRun>) {
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     (status, Json(SubmittedRun { summary, warnings: warnings.all() }))
 }
+
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Option<&[u8]> {
     headers.get(IDEMPOTENCY_KEY).map(HeaderValue::as_bytes)
 }

@@ -1,6 +1,7 @@
-//! Says what a request has that no route knows. Refusing it would break newer clients, and those that were released.
+//! Warns about unknown query parameters and JSON fields. Rejecting them would break both newer and older clients.
 //!
-//! Each warning is a `Warning` header, as Kubernetes sends them. The answers that people read most have them as a field too.
+//! Each warning is sent as a `Warning` header, as in Kubernetes. The most commonly read responses also list the
+//! warnings in a JSON field.
 
 use std::sync::{Arc, OnceLock};
 
@@ -17,24 +18,24 @@ use serde::{Deserialize, Deserializer};
 
 use crate::route::SchemaOf;
 
-/// nginx refuses an answer with more than 4 KiB of headers.
+/// The warning headers are limited because nginx rejects a response with more than 4 KiB of headers.
 const HEADERS_MAX: usize = 5;
 const HEADER_BYTES_MAX: usize = 400;
 
-/// Of a name that the client chose.
+/// Unknown names are truncated to this length in warnings.
 const NAME_BYTES_MAX: usize = 100;
 
 /// The parameters that a route's query may have.
 pub(crate) struct KnownParameters {
     queries: Vec<SchemaOf>,
-    /// Found for the first request that has a query.
+    /// The parameter names, computed on the first request that has a query.
     names: OnceLock<Vec<String>>,
 }
 
-/// A JSON body whose unknown fields are warned of.
+/// A JSON body whose unknown fields cause warnings instead of errors.
 pub(crate) struct Lenient<T>(pub(crate) T);
 
-/// A value, and the paths of the fields that it has skipped.
+/// A deserialized value, with a warning for each field that was ignored.
 struct Skipping<T>(T, Warnings);
 
 impl KnownParameters {
@@ -51,7 +52,7 @@ impl KnownParameters {
     }
 }
 
-/// Gives a request its [`Warnings`], and the answer their headers.
+/// Middleware that attaches [`Warnings`] to a request, and adds them to the response as headers.
 pub(crate) async fn collect(State(known): State<Arc<KnownParameters>>, mut request: Request, next: Next) -> Response {
     let warnings = Warnings::default();
     let pairs = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).map(|query| query.0).unwrap_or_default();

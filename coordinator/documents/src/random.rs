@@ -1,4 +1,4 @@
-//! Random numbers that nobody can guess.
+//! Cryptographically secure random values.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ pub fn bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// The same as twice as many hex digits.
+/// `N` random bytes, written as `2 * N` hex digits.
 pub fn hex<const N: usize>() -> String {
     bytes::<N>().iter().fold(String::new(), |mut text, byte| {
         let _ = write!(text, "{byte:02x}");

@@ -6,37 +6,38 @@ use longshore_protocol::secret::{PrivateKey, Sealed, SecretValue};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// As much as the key that follows from it.
+/// The key file must be at least as long as the key that is derived from it.
 const KEY_BYTES_MIN: usize = 32;
 
-/// Where a coordinator has its secrets.
+/// Where a coordinator gets secrets from.
 #[derive(Clone, Debug, Default)]
 pub enum SecretSource {
-    /// Nowhere: a step that wants one fails.
+    /// There are no secrets, so a step that needs one fails.
     #[default]
     None,
-    /// In the store, encrypted under this key.
+    /// Secrets are in the store, encrypted with this key.
     Stored(SecretsKey),
-    /// In memory, by name, for every tenant. For `longshore run`.
+    /// Secrets are held in memory by name, and every tenant gets them. `longshore run` uses this.
     Given(BTreeMap<String, SecretValue>),
 }
 
 impl SecretSource {
+    /// The encryption key, if secrets are kept in the store.
     pub fn key(&self) -> Option<&SecretsKey> {
         if let Self::Stored(key) = self { Some(key) } else { None }
     }
 }
 
-/// The key of the stored secrets. All coordinators of a fleet have the same.
+/// The key that encrypts stored secrets. All coordinators of a fleet must use the same key.
 #[derive(Clone, Debug)]
 pub struct SecretsKey {
     sealing: PrivateKey,
-    /// What the secrets of Apps' webhooks are derived from.
+    /// The seed from which the webhook secrets of GitHub Apps are derived.
     webhook_seed: SecretValue,
 }
 
 impl SecretsKey {
-    /// The key in a file's content. White space around it does not count, so an editor's line break changes nothing.
+    /// Derives the key from a key file. Surrounding white space is ignored, such as a line break that an editor adds.
     pub fn new(file: &[u8]) -> Result<Self, String> {
         let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
         // Random bytes may begin or end with what looks like white space.
@@ -50,29 +51,30 @@ impl SecretsKey {
         }
     }
 
-    /// Tenant and name are sealed with the value, so that a row that is copied to another name opens nothing.
+    /// Encrypts a secret together with its tenant and name, so that a database row copied to another name is useless.
     pub fn seal(&self, tenant: &str, name: &str, value: &SecretValue) -> Sealed {
         self.sealing.public().seal(&(tenant, name, value)).expect("our own key is a key")
     }
 
-    /// `None` if it was sealed under another key, or for another secret.
+    /// Decrypts a secret. Returns `None` if it was encrypted with another key, or for another tenant or name.
     pub fn open(&self, tenant: &str, name: &str, sealed: &Sealed) -> Option<SecretValue> {
         let (of, called, value): (String, String, SecretValue) = self.sealing.open(sealed)?;
         (of == tenant && called == name).then_some(value)
     }
 
-    /// What the coordinator keeps for itself, under the id of its document. It has another form than a tenant's secret,
-    /// so no step can get it.
+    /// Encrypts one of the coordinator's own credentials together with the id of its document. The format differs from
+    /// that of a tenant's secret, so no step can obtain the value.
     pub fn seal_own(&self, id: &str, value: &impl Serialize) -> Sealed {
         self.sealing.public().seal(&(id, value)).expect("our own key is a key")
     }
 
+    /// Decrypts the result of [`seal_own`](Self::seal_own). Returns `None` for another key or id.
     pub fn open_own<T: DeserializeOwned>(&self, id: &str, sealed: &Sealed) -> Option<T> {
         self.sealing.open::<(String, T)>(sealed).filter(|(of, _)| of == id).map(|(_, value)| value)
     }
 
-    /// The secret with which a forge signs what it delivers for an App. Many repositories share the App's one webhook,
-    /// so the secret is derived, and not stored with one of them.
+    /// The secret with which a Git host signs the webhook deliveries of an App. Many repositories share the App's
+    /// single webhook, so the secret is derived instead of being stored with a repository.
     pub fn app_webhook_secret(&self, forge: &str) -> SecretValue {
         derived("longshore secret of an App's webhook", format!("{} {forge}", self.webhook_seed.0).as_bytes())
     }

@@ -1,4 +1,4 @@
-//! Who sends a request, by its bearer token or its session's cookie, and what they may do.
+//! Authenticates requests by bearer token or session cookie, and checks their scopes.
 
 use std::sync::Arc;
 
@@ -22,15 +22,17 @@ use crate::origin::{Sender, names_this_machine, sender};
 use crate::port::Peer;
 use crate::visitors::identify_visitor;
 
+/// The name of the cookie that holds a session's secret.
 pub const SESSION_COOKIE: &str = "longshore_session";
 
-/// In the query of any request.
+/// The query parameter `tenant`, which every route accepts.
 #[derive(Default, Deserialize)]
 struct Tenant {
     tenant: Option<String>,
 }
 
-/// Refuses a request without a valid token or session, and one that another page has forged.
+/// Identifies the caller. Rejects cross-site request forgery, and requests that need credentials but have no valid
+/// ones.
 pub async fn identify(service: &Service, request: &Parts) -> Result<Caller, ApiError> {
     let headers = &request.headers;
     let changes = !request.method.is_safe();
@@ -38,7 +40,7 @@ pub async fn identify(service: &Service, request: &Parts) -> Result<Caller, ApiE
         if !names_this_machine(headers) {
             return Err(ApiError::ForeignHost);
         }
-        // A link from another page has no `Origin`.
+        // Following a link from another site is allowed. Such a request has no `Origin` header.
         if sender(headers) == Sender::Foreign && (changes || headers.contains_key(ORIGIN)) {
             return Err(ApiError::ForeignOrigin);
         }
@@ -89,7 +91,7 @@ pub async fn check_scopes(
     Ok(next.run(request).await)
 }
 
-/// The scheme's name may have any case (RFC 9110, 11.1).
+/// The request's bearer token. The scheme name is case-insensitive (RFC 9110, 11.1).
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
@@ -100,12 +102,13 @@ pub fn session_cookie(headers: &HeaderMap) -> Option<&str> {
     cookie(headers, SESSION_COOKIE)
 }
 
-/// Other servers of the host may have set cookies that are not even text.
+/// The value of a cookie. Cookies that are not UTF-8 are skipped, since other servers on this host may have set them.
 pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let cookies = headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
     let mut texts = cookies.filter_map(|cookie| str::from_utf8(cookie).ok());
     texts.find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
 }
+
 /// The pass that a worker has sent with its request, or an empty text.
 pub fn worker_pass(headers: &HeaderMap) -> &str {
     headers.get(PASS_HEADER).and_then(|text| text.to_str().ok()).unwrap_or_default()

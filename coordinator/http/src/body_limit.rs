@@ -1,4 +1,4 @@
-//! Reads a request's body into memory, or refuses it with the limit that it exceeds. axum's own refusal names none.
+//! Limits the size of request bodies. Unlike axum's own error, ours tells the client what the limit is.
 
 use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::{Request, State};
@@ -10,11 +10,13 @@ use longshore_service::blobs::{Incoming, discard};
 
 use crate::error::ApiError;
 
+/// Middleware that buffers a request's body, and rejects it if it exceeds `bytes_max`.
 pub async fn read(State(bytes_max): State<usize>, request: Request, next: Next) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
     Ok(next.run(Request::from_parts(parts, whole(body, bytes_max).await?.into())).await)
 }
 
+/// Reads a body of at most `bytes_max` bytes into memory.
 pub async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, ApiError> {
     let mut pieces = body.into_data_stream();
     let mut all = Vec::new();
@@ -30,6 +32,7 @@ pub async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, ApiError> {
     }
     Ok(all.into())
 }
+
 /// Hands a request body to the service layer as an upload, without buffering it.
 pub fn incoming(body: Body) -> Incoming {
     Incoming {

@@ -6,7 +6,6 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::response::{IntoResponse, Response};
 use longshore_documents::accounts::GUESSES_MS;
-use longshore_driver::retention::CleanupError;
 use longshore_service::ServiceError;
 use longshore_service::results::ResultsError;
 use longshore_storage::blobs::BlobError;
@@ -14,7 +13,8 @@ use longshore_storage::logs::chunks::ChunkError;
 use longshore_storage::store::StoreError;
 use longshore_wire::problem::{ErrorBody, ErrorDetail, Problem};
 
-/// Nobody knows when a run ends. Asking this often costs little, and leaves the fleet idle for no longer.
+/// The `Retry-After` for a tenant that is over its quota. We cannot predict when a run will end. Retrying at this
+/// interval is cheap, and does not leave the fleet idle for long.
 const RETRY_AFTER_SECS: u16 = 5;
 
 /// Why an HTTP request failed: the service refused it, or it broke a rule that only HTTP has.
@@ -168,25 +168,17 @@ impl From<ResultsError> for ApiError {
     }
 }
 
-impl From<CleanupError> for ApiError {
-    fn from(error: CleanupError) -> Self {
-        Self::Service(error.into())
-    }
-}
-
 fn status_of(error: &ServiceError) -> StatusCode {
     match error {
-        ServiceError::BadRequest(_)
-        | ServiceError::Unauthorized
-        | ServiceError::Expired
-        | ServiceError::WrongSignature => StatusCode::UNAUTHORIZED,
+        ServiceError::BadRequest(_) => StatusCode::BAD_REQUEST,
+        ServiceError::Unauthorized | ServiceError::Expired | ServiceError::WrongSignature => StatusCode::UNAUTHORIZED,
         ServiceError::Forbidden(_) | ServiceError::NoPass | ServiceError::Breaches(..) => StatusCode::FORBIDDEN,
         ServiceError::OverLimit(_) | ServiceError::Busy(_) | ServiceError::TooManyGuesses => {
             StatusCode::TOO_MANY_REQUESTS
         }
         ServiceError::NotFound(_) => StatusCode::NOT_FOUND,
-        ServiceError::ReadOnly
-        | ServiceError::RunExists(_)
+        ServiceError::ReadOnly => StatusCode::METHOD_NOT_ALLOWED,
+        ServiceError::RunExists(_)
         | ServiceError::BlobsMissing(_)
         | ServiceError::RunOpen
         | ServiceError::OtherProcess(_)

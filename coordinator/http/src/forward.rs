@@ -1,4 +1,4 @@
-//! A standby forwards to the leader what only the leader can serve. So clients may use the address of any coordinator.
+//! A standby forwards requests that only the leader can serve, so clients may use the address of any coordinator.
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -14,14 +14,16 @@ use crate::body_limit;
 use crate::error::ApiError;
 use crate::forwarder::{ANSWER_MAX, FORWARDED, Forwarder, SendError};
 
-/// The headers of the leader's answer that are not about its connection, and that the standby does not add itself.
+/// The response headers that are copied from the leader. The others concern the connection, or are added by the
+/// standby.
 const RELAYED: [HeaderName; 6] = [CACHE_CONTROL, CONTENT_TYPE, LOCATION, RETRY_AFTER, SET_COOKIE, WARNING];
 
 /// Marks a request that is not to be forwarded.
 #[derive(Clone, Copy)]
 pub struct AnswerHere;
 
-/// Runs after authentication, so that no large body is read without a valid token. The leader checks the token again.
+/// Middleware that forwards a request to the leader if necessary. It runs after authentication, so that no large body
+/// is read without a valid token. The leader checks the token again.
 pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Request, next: Next) -> Response {
     let Some(forwarder) = forwarder else { return next.run(request).await };
     let service = &forwarder.service;
@@ -29,7 +31,7 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
         "/v1/workers" | "/v1/capabilities" | "/v1/snapshots" | "/workers" | "/signed-in" => true,
         // Only the leader knows which blobs a worker may have.
         path if path.starts_with("/v1/blobs/") => service.strict_workers && request.method() == Method::GET,
-        // The page of a step says how many are ahead of it.
+        // A step's page shows its position in the queue, which only the leader knows.
         path if path.starts_with("/runs/") && path.contains("/steps/") => true,
         _ => !request.method().is_safe(),
     };
@@ -39,7 +41,7 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     }
     let Some(leader) = service.other_leader().await else { return next.run(request).await };
     let (parts, body) = request.into_parts();
-    // A stranger may read a public repository, and the forge deliver to it.
+    // Two kinds of request have no token: reads of a public repository, and webhook deliveries from a Git host.
     let bytes_max = match parts.extensions.get::<Caller>() {
         _ if parts.method.is_safe() => 0,
         Some(_) => BODY_BYTES_MAX,
@@ -64,12 +66,12 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
             }
             relay(answer)
         }
-        // This process may lead next, so the request waits for that.
+        // This coordinator may become the next leader, so the local handler gets the request and waits for that.
         Err(SendError::NoConnection(error)) => {
             tracing::warn!(leader, %error, "cannot connect to the leader");
             next.run(Request::from_parts(parts, Body::from(body))).await
         }
-        // For operators: perhaps a wrong `--advertise`, or a firewall between coordinators.
+        // Operators need this warning: the cause may be a wrong `--advertise`, or a firewall between coordinators.
         Err(SendError::NoAnswer(reason)) => {
             tracing::warn!(leader, reason, "cannot forward a request to the leader");
             ApiError::from(ServiceError::NotLeading).into_response()
@@ -77,7 +79,8 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     }
 }
 
-/// Returns when `leader` no longer leads. A cleanup may take long, but a frozen leader would never answer.
+/// Returns when `leader` is no longer the leader. This ends the wait for a frozen leader, without cutting off slow
+/// requests such as a cleanup.
 async fn until_replaced(service: &Service, leader: &str) {
     loop {
         tokio::time::sleep(ANSWER_MAX).await;

@@ -33,27 +33,29 @@ const FORWARDED_HEADERS: [HeaderName; 8] = [
 /// On a working network, a leader accepts a connection at once.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// A leader that is silent for so long no longer leads (P21). It may itself wait 5 s until it leads.
+/// The timeout for a forwarded request. A leader that is silent for this long has lost the leadership (P21). The
+/// timeout allows for the 5 s that the receiver may wait to become the leader.
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Sends requests to the leader.
 #[derive(Clone)]
 pub struct Forwarder {
-    pub client: reqwest::Client,
+    pub(crate) client: reqwest::Client,
+    /// The local service, which knows the leader's address.
     pub service: Arc<Service>,
 }
 
 impl Forwarder {
-    /// `certificate` is this coordinator's own, if it serves TLS.
+    /// Creates the client. `certificate` is this coordinator's own certificate, if it serves TLS.
     pub fn new(service: Arc<Service>, certificate: Option<Arc<Certificate>>) -> Self {
-        // Requests stay within a site and go where the store says: no proxy, no redirects.
+        // Requests go directly to the leader's stored address on the local network, without proxies or redirects.
         let client = reqwest::ClientBuilder::new().tls_backend_preconfigured(tls::for_the_leader(certificate));
         let client = client.no_proxy().redirect(reqwest::redirect::Policy::none());
         let client = client.connect_timeout(CONNECT_MAX).build().expect("its TLS is set up already");
         Self { client, service }
     }
 
-    pub async fn send(&self, leader: &str, parts: &Parts, body: Bytes) -> Result<reqwest::Response, SendError> {
+    pub(crate) async fn send(&self, leader: &str, parts: &Parts, body: Bytes) -> Result<reqwest::Response, SendError> {
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
         let mut request = self.client.request(parts.method.clone(), format!("{}{path}", leader.trim_end_matches('/')));
         for name in FORWARDED_HEADERS {
@@ -61,7 +63,8 @@ impl Forwarder {
                 request = request.header(name, value);
             }
         }
-        // The standby has refused forged requests. The leader could not tell: it sees another `Host`.
+        // The standby has already rejected cross-site requests. The leader cannot repeat that check, because it sees a
+        // different `Host`.
         let sent = request.header(FETCH_SITE, "same-origin").header(FORWARDED, "1").body(body).send();
         match tokio::time::timeout(answer_timeout(path, ANSWER_MAX), sent).await {
             Ok(Ok(answer)) => Ok(answer),
@@ -72,7 +75,7 @@ impl Forwarder {
     }
 }
 
-pub enum SendError {
+pub(crate) enum SendError {
     /// The leader is gone. It did not execute the request.
     NoConnection(reqwest::Error),
     /// The leader may have executed the request.

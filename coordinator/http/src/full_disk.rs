@@ -12,8 +12,9 @@ use longshore_service::ServiceError;
 
 use crate::error::ApiError;
 
-/// Refuses uploads and new runs during a pause. The status is that of a missing leader, which clients and workers retry.
-pub(crate) async fn refuse_while_paused(State(disk): State<Arc<FullDisk>>, request: Request, next: Next) -> Response {
+/// Rejects uploads and new runs while the disk is full. The status is 503, as for a missing leader, so clients and
+/// workers retry.
+async fn refuse_while_paused(State(disk): State<Arc<FullDisk>>, request: Request, next: Next) -> Response {
     let path = request.uri().path();
     // Runs are submitted under several versions of the API.
     let adds_data = path.ends_with("/runs") || path.starts_with("/v1/blobs/") || path == "/v1/pipelines";
@@ -23,6 +24,7 @@ pub(crate) async fn refuse_while_paused(State(disk): State<Arc<FullDisk>>, reque
     }
     next.run(request).await
 }
+
 /// Makes a router refuse uploads and new runs while the disk is full.
 pub fn guard_full_disk(router: Router, disk: Arc<FullDisk>) -> Router {
     router.layer(from_fn_with_state(disk, refuse_while_paused))

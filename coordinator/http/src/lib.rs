@@ -1,5 +1,11 @@
-//! What all HTTP front ends share: the [`server`] with its [`tls`], [`auth`], [`forward`]ing to the leader, and error
-//! responses. The routes themselves are in the crates `api`, `web` and `e2b`.
+//! What all HTTP front ends share. The routes themselves are in the crates `api`, `web` and `e2b`.
+//!
+//! * Connections: the [`server`] listens on a [`port`], optionally with [`tls`].
+//! * Access: [`auth`] identifies the caller, `visitors` handles callers without a token, and [`origin`] protects
+//!   against cross-site requests.
+//! * Standbys: [`forward`] decides which requests go to the leader. The [`forwarder`] sends them, and [`tunnel`]
+//!   streams them.
+//! * Requests and responses: [`body_limit`], [`full_disk`], [`paths`] and [`ApiError`].
 
 pub mod auth;
 pub mod body_limit;

@@ -1,4 +1,4 @@
-//! What protects a coordinator from other pages in its user's browser.
+//! Browser security: protects against cross-site requests, DNS rebinding and script injection.
 
 use axum::http::HeaderMap;
 use axum::http::header::{
@@ -7,25 +7,26 @@ use axum::http::header::{
 use axum::http::uri::Authority;
 use axum::response::Response;
 
-/// Browsers send it to loopback and over TLS, and scripts cannot set it.
+/// Browsers send this header to loopback addresses and over TLS. Scripts cannot set it.
 pub(crate) const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Only the coordinator's own files: no inline script or style, no request to elsewhere, no frame around it.
+/// The Content Security Policy. It allows only the coordinator's own files, and forbids inline scripts and styles,
+/// requests to other origins, and framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// Which page sent a request.
+/// The origin of the web page that sent a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sender {
-    /// One of ours.
+    /// The coordinator's own web UI.
     Own,
-    /// One of another host or port.
+    /// A page from another host or port.
     Foreign,
-    /// None, or the browser does not say.
+    /// The request is not from a web page, or the browser does not name the origin.
     Unknown,
 }
 
-/// `Sec-Fetch-Site` comes first: a proxy may have changed `Host`.
+/// Determines a request's origin. `Sec-Fetch-Site` takes precedence, because a proxy may have changed `Host`.
 pub fn sender(headers: &HeaderMap) -> Sender {
     let text = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let is_own = match (text(&FETCH_SITE), text(&ORIGIN)) {
@@ -38,9 +39,9 @@ pub fn sender(headers: &HeaderMap) -> Sender {
     if is_own { Sender::Own } else { Sender::Foreign }
 }
 
-/// Guards against DNS rebinding. Without tokens, only loopback is open. But a web page in the user's browser reaches it
-/// too, if the page's own name resolves to 127.0.0.1; `Host` still has that name then. Addresses cannot be rebound, and
-/// calls within the process have no such header.
+/// Guards against DNS rebinding. A coordinator without tokens listens only on loopback, but a web page can still reach
+/// it by making its own domain resolve to 127.0.0.1. `Host` then contains that domain. IP addresses cannot be rebound,
+/// and in-process calls have no `Host` header.
 pub(crate) fn names_this_machine(headers: &HeaderMap) -> bool {
     let Some(host) = headers.get(HOST) else { return true };
     let Some(authority) = host.to_str().ok().and_then(|host| host.parse::<Authority>().ok()) else { return false };
@@ -48,14 +49,14 @@ pub(crate) fn names_this_machine(headers: &HeaderMap) -> bool {
     name.eq_ignore_ascii_case("localhost") || name.parse::<std::net::IpAddr>().is_ok()
 }
 
-/// Adds the headers that every answer has. Logs and outputs are what users wrote: no browser may run them.
+/// Adds security headers to a response. Logs and outputs are user content, which a browser must never execute.
 pub async fn protect(mut response: Response) -> Response {
     let headers = [
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "same-origin"),
         (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
-        // Or nginx keeps lines and events back until its buffer is full.
+        // Without this header, nginx holds back log lines and events until its buffer is full.
         (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
     for (name, value) in headers {

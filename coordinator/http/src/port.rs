@@ -1,5 +1,5 @@
-//! The coordinator's port. With a certificate it speaks TLS; plain HTTP then gets only the health checks, so that probes
-//! need no authority, and a hint.
+//! The coordinator's listening port, which serves TLS if there is a certificate. A TLS port still answers health checks
+//! over plain HTTP, so that probes need no certificate authority. Other plain requests get a hint to use HTTPS.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -20,10 +20,10 @@ use tokio_util::either::Either;
 
 use crate::error::ApiError;
 
-/// A handshake takes two round trips.
+/// The timeout for a TLS handshake, which needs only two round trips.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
-/// The first byte of a handshake. No method of HTTP begins with it.
+/// The first byte of a TLS handshake. No HTTP method starts with this byte.
 const HANDSHAKE: u8 = 0x16;
 
 type Connection = Either<TcpStream, Box<TlsStream<TcpStream>>>;
@@ -31,7 +31,7 @@ type Connection = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 pub(crate) struct Port {
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
-    /// Side by side, so that a silent client keeps nobody out.
+    /// Handshakes run concurrently, so that a silent client does not block others.
     handshakes: JoinSet<Option<(Connection, Peer)>>,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Port {
 #[derive(Clone, Copy, Debug)]
 pub struct Peer {
     address: SocketAddr,
-    /// Whether it speaks TLS; `None` if the port does not.
+    /// Whether the client uses TLS, or `None` if the port does not offer TLS.
     tls: Option<bool>,
 }
 
@@ -62,7 +62,7 @@ impl Listener for Port {
                 },
                 accepted = Listener::accept(&mut self.listener) => accepted,
             };
-            // Otherwise a small body waits until the client has acknowledged the headers, up to 40 ms.
+            // Nagle's algorithm would delay a small body by up to 40 ms, until the client acknowledges the headers.
             drop(stream.set_nodelay(true));
             let Some(tls) = self.tls.clone() else { return (Either::Left(stream), Peer { address, tls: None }) };
             self.handshakes.spawn(async move { timeout(HANDSHAKE_MAX, shake(tls, stream, address)).await.ok()?.ok() });
@@ -89,11 +89,12 @@ impl Connected<IncomingStream<'_, Port>> for Peer {
 }
 
 impl Peer {
+    /// Whether a request arrived over TLS.
     pub fn has_tls(request: &Extensions) -> bool {
         request.get::<ConnectInfo<Self>>().is_some_and(|peer| peer.tls == Some(true))
     }
 
-    /// `None` for a call within the process.
+    /// The client's IP address, or `None` for an in-process call.
     pub fn address_of(request: &Extensions) -> Option<IpAddr> {
         request.get::<ConnectInfo<Self>>().map(|peer| peer.address.ip())
     }

@@ -12,9 +12,10 @@ use tokio_util::sync::CancellationToken;
 use crate::port::{Peer, Port, require_tls};
 use crate::tls::Certificate;
 
-/// How long requests may take to finish when the process ends. A stalled upload would hold it for ever.
+/// How long requests may take to finish at shutdown. Without a limit, a stalled upload would block the shutdown.
 const SERVER_GRACE: Duration = Duration::from_secs(5);
 
+/// Serves `router` until `closing` is cancelled and all open requests have finished.
 pub async fn serve(
     listener: TcpListener,
     tls: Option<Arc<Certificate>>,
@@ -29,7 +30,7 @@ pub async fn serve(
     axum::serve(port, service).with_graceful_shutdown(closing.cancelled_owned()).await
 }
 
-/// Lets requests finish, but not for ever.
+/// Waits for the server to finish its requests, and aborts it after a grace period.
 pub async fn stop_server(mut server: JoinHandle<std::io::Result<()>>) {
     match tokio::time::timeout(SERVER_GRACE, &mut server).await {
         Ok(Ok(Err(error))) => tracing::warn!(%error, "the HTTP server failed"),

@@ -1,4 +1,4 @@
-//! The coordinator's certificate, which is read again when its files change; and whom it takes for another coordinator.
+//! TLS: reloads the coordinator's certificate when its files change, and verifies the leader's certificate.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -22,31 +22,32 @@ use tokio_rustls::rustls::{
 pub struct Certificate {
     /// The chain and the key, in PEM.
     files: [PathBuf; 2],
-    read: Mutex<Read>,
+    read: Mutex<Loaded>,
 }
 
 #[derive(Debug)]
-struct Read {
-    /// Of the files when they were last tried.
+struct Loaded {
+    /// The files' stamps at the last attempt to load them.
     stamps: [Option<Stamp>; 2],
     current: Arc<CertifiedKey>,
-    /// Other coordinators may not have seen the new files yet.
+    /// The previous certificate is still trusted, because other coordinators may not have loaded the new files yet.
     previous: Arc<CertifiedKey>,
 }
 
-/// Inode, size and change time: files are replaced, rewritten, or reached through a link that is replaced.
+/// A file's inode, size and change time. Together they detect a replaced file, a rewritten file and a changed symlink.
 type Stamp = (u64, u64, i64, i64);
 
 impl Certificate {
-    /// Reads the files. The error is for people.
+    /// Loads a certificate chain and its key. The error is a message for the user.
     pub fn open(chain: &Path, key: &Path) -> Result<Arc<Self>, String> {
         let files = [chain.to_owned(), key.to_owned()];
         let stamps = stamps(&files);
         let current = read(&files)?;
-        Ok(Arc::new(Self { files, read: Mutex::new(Read { stamps, previous: Arc::clone(&current), current }) }))
+        Ok(Arc::new(Self { files, read: Mutex::new(Loaded { stamps, previous: Arc::clone(&current), current }) }))
     }
 
-    /// The current one and the one before. Files that cannot be used, perhaps because only one is new yet, change nothing.
+    /// Reloads changed files, and returns the current and the previous certificate. Unusable files are ignored, for
+    /// example when only one of the two has been replaced so far.
     fn newest(&self) -> [Arc<CertifiedKey>; 2] {
         let mut known = self.read.lock();
         let stamps = stamps(&self.files);
@@ -92,7 +93,7 @@ fn read([chain, key]: &[PathBuf; 2]) -> Result<Arc<CertifiedKey>, String> {
     let certificates = CertificateDer::pem_slice_iter(text(chain)?.as_bytes()).collect::<Result<Vec<_>, _>>();
     let certificates = certificates.ok().filter(|all| !all.is_empty());
     let certificates = certificates.ok_or_else(|| format!("{} has no certificate in PEM", chain.display()))?;
-    // Not the parser's own words: they may have a line of the key.
+    // The parser's error is not shown, because it may quote a line of the key.
     let no_key = |_| format!("{} has no private key in PEM, or one with a password", key.display());
     let private = PrivateKeyDer::from_pem_slice(text(key)?.as_bytes()).map_err(no_key)?;
     CertifiedKey::from_der(certificates, private, &provider()).map(Arc::new).map_err(|error| match error {
@@ -103,26 +104,29 @@ fn read([chain, key]: &[PathBuf; 2]) -> Result<Arc<CertifiedKey>, String> {
     })
 }
 
-/// For requests to the leader. It has this coordinator's own certificate, as pods do, whose addresses none names. Or it has
-/// one for its address from an authority of this system.
+/// The TLS settings for requests to the leader. The leader may present the same certificate as this coordinator, which
+/// suits pods whose addresses are in no certificate. Otherwise it needs a certificate for its address from a
+/// certificate authority that this system trusts.
 pub(crate) fn for_the_leader(own: Option<Arc<Certificate>>) -> ClientConfig {
     let authorities = longshore_protocol::tls::authorities(&[]).ok();
     let usual =
         authorities.and_then(|all| WebPkiServerVerifier::builder_with_provider(Arc::new(all), provider()).build().ok());
     let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let config = config.expect("ring has the default versions").dangerous();
-    config.with_custom_certificate_verifier(Arc::new(Peers { own, usual, provider: provider() })).with_no_client_auth()
+    config
+        .with_custom_certificate_verifier(Arc::new(LeaderVerifier { own, usual, provider: provider() }))
+        .with_no_client_auth()
 }
 
 #[derive(Debug)]
-struct Peers {
+struct LeaderVerifier {
     own: Option<Arc<Certificate>>,
     usual: Option<Arc<WebPkiServerVerifier>>,
     provider: Arc<CryptoProvider>,
 }
 
-/// The signatures show that the other side has the certificate's key.
-impl ServerCertVerifier for Peers {
+/// The handshake signatures are always verified. They prove that the server has the certificate's private key.
+impl ServerCertVerifier for LeaderVerifier {
     fn verify_server_cert(
         &self,
         shown: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! Passes on a request as it comes: both bodies are streamed, and an upgraded connection stays joined.
+//! Proxies a request without buffering. Both bodies are streamed, and connection upgrades are supported.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -15,7 +15,8 @@ use crate::error::ApiError;
 use crate::forwarder::{FORWARDED, Forwarder};
 
 impl Forwarder {
-    /// From a standby to the leader. Unlike [`send`](Self::send) it has no time limit, and keeps all headers.
+    /// Proxies a request from a standby to the leader. Unlike ordinary forwarding, this has no timeout and keeps all
+    /// headers.
     pub async fn tunnel(&self, leader: &str, mut request: Request) -> Response {
         let near = hyper::upgrade::on(&mut request);
         let (mut parts, body) = request.into_parts();

@@ -1,7 +1,8 @@
-//! Those who come without a token: people who have signed in with their forge, and strangers who read a public repository.
+//! Visitors are callers without a token: users who signed in through their Git host, and anonymous readers of a public
+//! repository.
 //!
-//! A visitor's scopes hold for one request. They follow from the repository that its path is about, so on every other
-//! route a visitor has none.
+//! A visitor's scopes are computed for each request, from the repository to which the path refers. On other routes a
+//! visitor has no scopes.
 
 use axum::http::request::Parts;
 use longshore_documents::accounts::{Person, Right};
@@ -12,7 +13,7 @@ use longshore_wire::tokens::Scope;
 
 use crate::error::ApiError;
 
-/// The paths that are about no repository, and show a visitor only their own.
+/// The paths that visitors may open although they name no repository. They show only the visitor's own repositories.
 const LISTS: [&str; 5] = ["/", "/repositories", "/v1/repositories", "/api", "/sign-out"];
 
 pub(crate) async fn identify_visitor(
@@ -36,7 +37,7 @@ pub(crate) async fn identify_visitor(
         None if LISTS.contains(&path) && (request.method.is_safe() || !path.starts_with("/v1/")) => {
             (Right::Read.scopes(), rights.into_keys().collect())
         }
-        // As for another tenant's.
+        // Do not reveal whether the resource exists, just as with another tenant's resources.
         None => return Err(ServiceError::NotFound("page").into()),
     };
     Ok(Caller::visitor(login, KnownBy::Session, scopes, ids))

@@ -18,8 +18,9 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// Long enough for a client to read its answer.
+/// How long a rejected upload is still read, so that the client has time to receive the error.
 const LINGER: Duration = Duration::from_secs(2);
+
 /// The content of a blob that a client is uploading.
 pub struct Incoming {
     /// The size that the client has announced, or 0.
@@ -29,7 +30,8 @@ pub struct Incoming {
 }
 
 impl Service {
-    /// Renews a blob, if the tenant has it, and returns its size. Without tokens there is one tenant, which has all.
+    /// Postpones the deletion of a blob that the tenant may use, and returns its size. On a coordinator without tokens,
+    /// the only tenant may use every blob.
     pub async fn renew_blob(&self, tenant: &str, hash: &BlobHash) -> Result<Option<u64>, ServiceError> {
         Ok(if self.tokens.is_empty() {
             self.blobs.renew(hash).await?
@@ -38,12 +40,14 @@ impl Service {
         })
     }
 
+    /// Allows a tenant to use a blob.
     pub async fn give_blob(&self, tenant: &str, hash: &BlobHash) -> Result<(), ServiceError> {
         if self.tokens.is_empty() { Ok(()) } else { Ok(self.blobs.add_tenant(tenant, hash).await?) }
     }
 
-    /// The outputs of released workers look like their token's own uploads. So a token that may be theirs is limited only
-    /// if the fleet is known to have none.
+    /// Starts counting an upload against the caller's quota, or returns `None` if no quota applies. Older workers,
+    /// which lack [`Capability::Guards`], upload step outputs like any other client. So a token with the `worker` scope
+    /// is limited only if the fleet is known to have no such workers.
     pub async fn limit_of(&self, caller: &Caller) -> Option<Upload> {
         let tenant = &caller.grant.tenant;
         let limit = self.limits.of(tenant).bytes?;
@@ -56,7 +60,7 @@ impl Service {
         Some(self.uploads.begin(tenant, limit, wall_ms()))
     }
 
-    /// Stores a body, which must have this hash if one is given. Beyond the limit nothing more is written.
+    /// Stores an upload, and verifies its hash if one is given. Writing stops as soon as the limit is exceeded.
     pub async fn receive(
         &self,
         mut limit: Option<Upload>,
@@ -96,7 +100,7 @@ impl Service {
     }
 }
 
-/// Reads a refused body for a while. Closing the connection at once would lose the answer, which says why.
+/// Drains a rejected body for a while. If the connection closed at once, the client would miss the error response.
 pub fn discard<E: Send>(mut pieces: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static) {
     spawn(timeout(LINGER, async move { while let Some(Ok(_)) = pieces.next().await {} }));
 }

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use longshore_core::view::RunSummary;
-use longshore_documents::accounts::stored::token_holder;
-use longshore_documents::accounts::{Holder, StoredToken};
+use longshore_documents::accounts::{Holder, StoredToken, token_holder};
 use longshore_protocol::process::wall_ms;
 use longshore_wire::repositories::{Repository, labels, tenant_of_repository};
 use longshore_wire::tokens::{Grant, Scope};
@@ -13,33 +12,40 @@ use longshore_wire::tokens::{Grant, Scope};
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// Who sends a request.
+/// The identity and permissions behind a request.
 #[derive(Clone, Debug)]
 pub struct Caller {
+    /// The caller's tenant and scopes.
     pub grant: Grant,
-    /// As in [`Holder`].
+    /// The caller's display name.
     name: String,
+    /// The id of the caller's token, if it is a stored token.
     stored: Option<String>,
+    /// How the caller was authenticated.
     pub known_by: KnownBy,
     /// The only tenant whose runs the request is about; `None` for all.
     only: Option<String>,
-    /// Of a [visitor](longshore_http::visitors): the repositories whose runs they see. They see nothing of any tenant.
+    /// Set only for visitors, who have no token: the ids of the repositories whose runs they may see. Visitors see no
+    /// other data of any tenant.
     pub repositories: Option<BTreeSet<String>>,
 }
 
-/// How a caller is known.
+/// How a caller was authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KnownBy {
     /// No tokens are set: everybody who reaches the API may use all of it.
     Nothing,
+    /// The request has a bearer token.
     Token,
+    /// The request has the cookie of a browser session.
     Session,
-    /// Not at all: they read a public repository.
+    /// The caller is anonymous, and is reading a public repository.
     Stranger,
 }
 
 impl Caller {
-    /// An admin's program sees other tenants only if it asks: `longshore cancel last` must not hit their runs.
+    /// Creates the caller for a token's holder. `asked` is the tenant that the request names, or `*` for all. An
+    /// admin's bearer token sees other tenants only on request, so that `longshore cancel last` cannot hit their runs.
     pub fn new(
         Holder { grant, name, stored }: Holder,
         known_by: KnownBy,
@@ -55,24 +61,26 @@ impl Caller {
         Ok(Self { grant, name, stored, known_by, only, repositories: None })
     }
 
-    /// The coordinator itself, when it goes on with what a tenant has asked for. The audit log has that already.
+    /// The coordinator itself, continuing work that a tenant requested. Its commands are not audited, because the
+    /// original request already was.
     pub fn acting_for(tenant: &str) -> Self {
         let grant = Grant::new(tenant, [Scope::Sandbox]);
         let only = Some(tenant.to_owned());
         Self { grant, name: String::new(), stored: None, known_by: KnownBy::Nothing, only, repositories: None }
     }
 
+    /// A caller without a token, who has `scopes` in these repositories only.
     pub fn visitor(name: String, known_by: KnownBy, scopes: &[Scope], repositories: BTreeSet<String>) -> Self {
         let grant = Grant::new("", scopes.iter().copied());
         Self { grant, name, stored: None, known_by, only: None, repositories: Some(repositories) }
     }
 
-    /// For people.
+    /// The name to show for the caller.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// `None` if nobody is asked for a token.
+    /// The identity to record for the caller, or `None` if no authentication was required.
     pub fn holder(&self) -> Option<Holder> {
         let grant = self.grant.clone();
         let name = self.name.clone();
@@ -80,12 +88,14 @@ impl Caller {
         (self.known_by != KnownBy::Nothing).then_some(Holder { grant, name, stored })
     }
 
+    /// The tenant to which the request is limited, or `None` if it covers all tenants.
     pub fn only(&self) -> Option<&str> {
         self.only.as_deref()
     }
 
+    /// Whether the caller may see a tenant's data.
     pub fn sees(&self, tenant: &str) -> bool {
-        // The pull requests to a tenant's repository are the tenant's to see.
+        // Pull requests from forks run as a separate tenant, which the repository's tenant may also see.
         let is_own = |only| only == tenant || Some(only) == tenant_of_repository(tenant);
         self.repositories.is_none() && self.only().is_none_or(is_own)
     }
@@ -97,11 +107,13 @@ impl Caller {
         }
     }
 
+    /// Whether the caller may see a repository.
     pub fn sees_repository(&self, repository: &Repository) -> bool {
         self.repositories.as_ref().map_or_else(|| self.sees(&repository.tenant), |ids| ids.contains(&repository.id))
     }
 
-    /// The tenant for which it submits and keeps secrets. Ignoring that it asked for another would change the wrong one's.
+    /// The tenant for which the caller submits runs and keeps secrets. Fails if the request names another tenant,
+    /// because ignoring that would change the wrong tenant's data.
     pub fn own_tenant(&self) -> Result<String, ServiceError> {
         if self.sees(&self.grant.tenant) {
             return Ok(self.grant.tenant.clone());
@@ -111,13 +123,14 @@ impl Caller {
         ))
     }
 
+    /// Fails unless the caller has this scope.
     pub fn require(&self, scope: Scope) -> Result<(), ServiceError> {
         if self.grant.allows(scope) { Ok(()) } else { Err(ServiceError::Forbidden(scope)) }
     }
 }
 
 impl Service {
-    /// Who has a token. Stored ones cannot be guessed, so they work also for an address that has tried too many.
+    /// Authenticates a token. Stored tokens cannot be guessed, so they are accepted even from a rate-limited address.
     pub async fn holder_of(&self, token: &str, from: Option<IpAddr>) -> Result<Holder, ServiceError> {
         let now = wall_ms();
         let hash = blake3::hash(token.as_bytes());

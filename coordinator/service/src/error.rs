@@ -20,46 +20,46 @@ pub enum ServiceError {
     /// `bad_request`: the request cannot be read.
     #[error("{0}")]
     BadRequest(String),
-    /// `unauthorized`.
+    /// `unauthorized`: the token is missing or unknown.
     #[error("the request has no valid bearer token")]
     Unauthorized,
-    /// `unauthorized`.
+    /// `unauthorized`: the token has expired.
     #[error("the token has expired")]
     Expired,
-    /// `too_many_guesses`.
+    /// `too_many_guesses`: the caller's address is rate-limited.
     #[error("too many wrong tokens have come from this address")]
     TooManyGuesses,
-    /// `no_pass`.
+    /// `no_pass`: a worker did not present a valid pass.
     #[error("this coordinator has --strict-workers, and the request has no valid pass of a worker")]
     NoPass,
-    /// `policy_breach`, with the text of the message.
+    /// `policy_breach`: the pipeline violates the policy. The fields are the message and the violations.
     #[error("{0}")]
     Breaches(String, Vec<StepBreach>),
-    /// `invalid_policy`: the errors of a file, each with its lines.
+    /// `invalid_policy`: the policy file has errors. The message quotes their lines.
     #[error("{0}")]
     InvalidPolicy(String),
-    /// `forbidden`.
+    /// `forbidden`: the caller lacks this scope.
     #[error("the token lacks the scope `{0}`")]
     Forbidden(Scope),
-    /// `key_reused`.
+    /// `key_reused`: the idempotency key belongs to a different request.
     #[error("the idempotency key was used for run {0}, with another pipeline")]
     KeyReused(RunId),
-    /// `no_tokens`.
+    /// `no_tokens`: the operation needs a coordinator that requires authentication.
     #[error("this coordinator asks for no token, so another one would restrict nobody")]
     NoTokens,
-    /// `cannot_drain`.
+    /// `cannot_drain`: the worker is lost, or too old to be drained remotely.
     #[error("the worker is lost, or of a version that cannot be drained from here")]
     CannotDrain,
-    /// `no_worker`.
+    /// `no_worker`: no worker in this pool can serve a debug session.
     #[error("no worker of the pool `{0}` can serve a debug session")]
     NoWorker(PoolName),
     /// `busy`: nothing was changed, so send the request again.
     #[error("{0}")]
     Busy(&'static str),
-    /// `over_limit`.
+    /// `over_limit`: the tenant has used up its quota for now.
     #[error("{0}")]
     OverLimit(String),
-    /// `not_found`.
+    /// `not_found`: the named resource does not exist, or the caller may not see it.
     #[error("there is no such {0}")]
     NotFound(&'static str),
     /// `run_exists`: the id belongs to another run.
@@ -71,16 +71,16 @@ pub enum ServiceError {
     /// `run_open`: the run is not settled.
     #[error("the run has not ended yet")]
     RunOpen,
-    /// `nothing_to_retry`.
+    /// `nothing_to_retry`: no step can be retried, for the given reason.
     #[error("there is nothing to retry: {0}")]
     NothingToRetry(&'static str),
-    /// `nothing_to_approve`.
+    /// `nothing_to_approve`: no selected step is waiting for approval.
     #[error("the step does not wait for an approval now")]
     NothingToApprove,
-    /// `no_pool_for_forks`.
+    /// `no_pool_for_forks`: the policy has no pool for untrusted code from forks.
     #[error("no pool allows pull requests from forks, so this commit cannot run yet")]
     NoPoolForForks,
-    /// `superseded`.
+    /// `superseded`: the step was already approved for a newer commit.
     #[error("`{step}` was already approved for the newer commit {commit}, which this run would replace")]
     Superseded {
         /// The step that was to be approved.
@@ -88,46 +88,47 @@ pub enum ServiceError {
         /// The commit of the later run.
         commit: String,
     },
-    /// `no_secrets_key`.
+    /// `no_secrets_key`: the coordinator was started without `--secrets-key`.
     #[error("this coordinator keeps no secrets")]
     NoSecretsKey,
-    /// `blobs_missing`: upload them and submit again.
+    /// `blobs_missing`: the client must upload these blobs and submit again.
     #[error("{} blobs of the pipeline are missing: {}", .0.len(), named(.0))]
     BlobsMissing(Vec<BlobHash>),
-    /// `too_large`.
+    /// `too_large`: the request exceeds a size or count limit.
     #[error("{0}")]
     TooLarge(String),
-    /// `disk_full`.
+    /// `disk_full`: the coordinator has no disk space left.
     #[error("{0}")]
     DiskFull(String),
-    /// `invalid_pipeline`.
+    /// `invalid_pipeline`: a planned pipeline failed validation.
     #[error("the pipeline is invalid: {0}")]
     InvalidPipeline(String),
-    /// `invalid_pipeline`: the errors of a file, each with its lines.
+    /// `invalid_pipeline`: the pipeline file has errors. The message quotes their lines.
     #[error("{0}")]
     InvalidFile(String),
-    /// `invalid_archive`.
+    /// `invalid_archive`: the uploaded project cannot be unpacked.
     #[error("{0}")]
     InvalidArchive(String),
-    /// `unusable_repository`: git or the forge does not do what a repository needs.
+    /// `unusable_repository`: an operation on the repository failed in Git or at the Git host.
     #[error("{0}")]
     UnusableRepository(String),
-    /// `wrong_signature`.
+    /// `wrong_signature`: an incoming webhook delivery has an invalid signature.
     #[error("the delivery is not signed with this webhook's secret")]
     WrongSignature,
-    /// `hash_mismatch`.
+    /// `hash_mismatch`: an upload does not have the announced hash.
     #[error("{0}")]
     HashMismatch(String),
-    /// `read_only`: the API of a past run's file.
+    /// `read_only`: the service only reads the database file of a past run.
     #[error("this is the file of a past run, which can only be read")]
     ReadOnly,
     /// `not_leading`: another coordinator leads, or this one has just stopped leading.
     #[error("this coordinator is not the leader at the moment")]
     NotLeading,
-    /// `not_needed`: also while the leader has not heard of the attempt or the fetch that needs it.
+    /// `not_needed`: a worker requested a blob that it does not need. This also happens while the leader has not yet
+    /// heard of the attempt or fetch that needs the blob.
     #[error("no attempt of this worker is known to need this blob")]
     NotNeeded,
-    /// `internal`. The coordinator logs it.
+    /// `internal`: an unexpected failure, which the coordinator logs.
     #[error("{0}")]
     Internal(String),
 }
@@ -144,7 +145,7 @@ impl ServiceError {
         matches!(self, Self::DiskFull(_) | Self::NotLeading | Self::NotNeeded | Self::Internal(_))
     }
 
-    /// For programs. Codes do not change.
+    /// The stable error code that programs compare.
     pub fn code(&self) -> &'static str {
         match self {
             Self::BadRequest(_) => "bad_request",
@@ -184,6 +185,7 @@ impl ServiceError {
         }
     }
 
+    /// What the user can do about the error.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Unauthorized => Some("send the header `Authorization: Bearer TOKEN`"),

@@ -1,18 +1,18 @@
-//! Pages of a list.
+//! Pagination of lists.
 
-/// Entries on a page by default: more than a screen.
+/// The default page size, which is more than fits on a screen.
 const PAGE: u32 = 50;
 
-/// Most entries on a page: half a MiB of JSON.
+/// The largest page size, which is about half a MiB of JSON.
 const PAGE_MAX: u32 = 1_000;
 
-/// The size of a page for which a client asked, or did not.
+/// The page size for a client's optional `limit`.
 pub fn page_size(limit: Option<u32>) -> u32 {
     limit.unwrap_or(PAGE).clamp(1, PAGE_MAX)
 }
 
-/// Reads a page of the size that a client asked for. `read` gets how many entries to read at most. Returns them, and
-/// the cursor of the last one if more follow.
+/// Reads one page. `read` is called with the maximum number of entries to read. Returns the entries and, if more
+/// follow, the cursor of the last entry.
 pub async fn page<T, C, E, F: Future<Output = Result<Vec<T>, E>>>(
     limit: Option<u32>,
     read: impl FnOnce(u32) -> F,

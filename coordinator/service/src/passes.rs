@@ -4,20 +4,42 @@ use std::time::Duration;
 
 use longshore_documents::accounts::WorkerPass;
 use longshore_driver::request::Request;
-use longshore_protocol::BlobHash;
+use longshore_protocol::pass::{PassAnswer, PassRequest};
 use longshore_protocol::process::wall_ms;
+use longshore_protocol::{BlobHash, WorkerId};
 use tokio::time::{Instant, sleep};
 
+use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// A worker asks for a blob while its `accepted` is still in the broker. Less than a standby waits for its leader.
+/// How long to wait for a worker's claim: it may request a blob while its `accepted` message is still in the broker.
+/// This is shorter than a standby's timeout for forwarded requests.
 const CLAIM_WAIT: Duration = Duration::from_secs(8);
 const PAUSE_FIRST: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 impl Service {
-    /// `None` if workers need no pass.
+    /// Issues or renews a worker's pass, encrypted to the worker's key, and returns the policy for its pool.
+    /// A coordinator without tokens issues no passes.
+    pub async fn issue_pass(
+        &self,
+        caller: &Caller,
+        worker: WorkerId,
+        request: PassRequest,
+    ) -> Result<PassAnswer, ServiceError> {
+        let PassRequest { key, pool } = request;
+        let rules = self.policy().await?.of(&pool).cloned();
+        let Some(holder) = caller.holder() else { return Ok(PassAnswer { pass: None, rules }) };
+        let (text, changes) = WorkerPass::issue(&*self.store, worker, key.clone(), holder.stored, wall_ms()).await?;
+        let pass = key.seal(&text).ok_or_else(|| ServiceError::BadRequest("that is no key".to_owned()))?;
+        if !changes.is_empty() {
+            self.save(changes).await?;
+        }
+        Ok(PassAnswer { pass: Some(pass), rules })
+    }
+
+    /// Verifies the text of a worker's pass. Returns `None` if this coordinator does not require passes.
     pub async fn require_pass(&self, text: &str) -> Result<Option<WorkerPass>, ServiceError> {
         if !self.strict_workers {
             return Ok(None);
@@ -25,7 +47,8 @@ impl Service {
         WorkerPass::find(&*self.store, text, wall_ms()).await?.ok_or(ServiceError::NoPass).map(Some)
     }
 
-    /// Refuses a pass unless its key is that of the worker's current `hello`. Any token of a worker gets one for any name.
+    /// Rejects a pass unless its key matches the key in the worker's current `hello`. This check is needed because any
+    /// worker token can obtain a pass for any worker name.
     pub async fn check_current(&self, pass: &WorkerPass) -> Result<(), ServiceError> {
         let worker = pass.worker.clone();
         let key = pass.key.clone();
@@ -35,7 +58,8 @@ impl Service {
         is_current.then_some(()).ok_or(ServiceError::NoPass)
     }
 
-    /// The refusal does not say whether the blob exists. It is no 404, which workers take for a loss.
+    /// Checks that the worker needs a blob. The error does not reveal whether the blob exists. It is not `NotFound`,
+    /// because a worker would conclude that the blob is lost.
     pub async fn check_need(
         &self,
         pass: &WorkerPass,

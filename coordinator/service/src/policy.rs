@@ -1,20 +1,47 @@
-//! Checks pipelines against the operator's policy.
+//! Stores the operator's policy, and checks pipelines against it.
 
 use longshore_core::journal::Entry;
-use longshore_pipeline::{Pipeline, StepBreach, breaches};
+use longshore_driver::request::Request;
+use longshore_pipeline::{Pipeline, StepBreach, breaches, parse_policy};
 use longshore_protocol::RunId;
 use longshore_protocol::policy::{FORK_TENANTS, Policy};
-use longshore_storage::store::documents::Kind;
+use longshore_protocol::process::blocking;
+use longshore_storage::store::documents::{Collection, Kind};
+use longshore_wire::audit::Action;
 
+use crate::audit::Audited;
+use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// The id of the one document.
-pub const ID: &str = "current";
+/// The policy, which is a single document.
+struct CurrentPolicy;
+
+impl Collection for CurrentPolicy {
+    const KIND: Kind = Kind::Policy;
+    type Value = Policy;
+    type Key<'a> = ();
+
+    fn id((): ()) -> String {
+        "current".to_owned()
+    }
+}
 
 impl Service {
+    /// The current policy, or the default policy if none was set.
     pub async fn policy(&self) -> Result<Policy, ServiceError> {
-        Ok(self.store.read(Kind::Policy, ID).await?.unwrap_or_default())
+        Ok(self.store.get::<CurrentPolicy>(()).await?.unwrap_or_default())
+    }
+
+    /// Replaces the policy with the YAML in `text`. For runs that were already accepted, the workers enforce it.
+    pub async fn set_policy(&self, caller: &Caller, text: String) -> Result<Policy, ServiceError> {
+        let policy = blocking(move || parse_policy("policy.yaml", &text)).await;
+        let policy = policy.map_err(|errors| ServiceError::InvalidPolicy(format!("{errors:#}")))?;
+        let subject = serde_json::to_string(&policy).map_err(|error| ServiceError::Internal(error.to_string()))?;
+        let entry = Audited { action: Action::SetPolicy, run: None, subject };
+        let changes = CurrentPolicy::put((), &policy, None);
+        self.audited(caller, entry, |reply| Request::Documents { changes, reply }).await?;
+        Ok(policy)
     }
 
     /// Refuses a pipeline that the policy does not allow. `describe` makes the message.
@@ -28,8 +55,9 @@ impl Service {
         if found.is_empty() { Ok(()) } else { Err(ServiceError::Breaches(describe(&found), found)) }
     }
 
-    /// Likewise before a stored run gets workers again. Released ones would not check.
-    pub async fn check_policy_again(&self, run: RunId, tenant: &str) -> Result<(), ServiceError> {
+    /// Checks a stored run against the current policy before it uses workers again. Older workers do not enforce the
+    /// policy themselves.
+    pub(crate) async fn check_policy_again(&self, run: RunId, tenant: &str) -> Result<(), ServiceError> {
         if self.policy().await?.pools.is_empty() && !tenant.starts_with(FORK_TENANTS) {
             return Ok(());
         }
@@ -42,7 +70,7 @@ impl Service {
     }
 }
 
-/// For a pipeline whose file is not here.
+/// Describes policy violations by step name, for a pipeline whose file the coordinator does not have.
 pub fn by_step(breaches: &[StepBreach]) -> String {
     breaches.iter().map(|it| format!("step {}: {}", it.step, it.breach.message)).collect::<Vec<_>>().join("\n")
 }

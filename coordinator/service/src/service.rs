@@ -20,48 +20,64 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::ServiceError;
 
-/// Each pipeline file that is planned takes a core, and room for an archive's files and their packs.
+/// How many pipeline files are planned at once. Each needs a CPU core, and disk space for its unpacked archive and
+/// packed sources.
 const PLANNING_MAX: usize = 2;
 
 /// The operations of a coordinator, which the API, the web UI, sandboxes and CI all call.
 pub struct Service {
+    /// The database. Read from it directly, but send all writes through the driver.
     pub store: Arc<dyn Store>,
-    /// The other runs of the machine, without a fleet.
-    pub history: Option<History>,
+    /// The runs of other processes on this machine. A fleet's coordinator has `None`.
+    pub(crate) history: Option<History>,
+    /// The blob store, which holds sources, outputs and snapshot layers.
     pub blobs: Blobs,
+    /// The files that hold chunks of logs.
     pub chunks: ChunkFiles,
+    /// The tokens that the coordinator was started with.
     pub tokens: Arc<Tokens>,
+    /// The tenants' quotas.
     pub limits: Arc<TenantLimits>,
+    /// Whether workers need a pass, and may download only the blobs that they need (P33).
     pub strict_workers: bool,
     pub(crate) guesses: Arc<Guesses>,
+    /// The uploads that no run uses yet.
     pub uploads: Uploads,
+    /// Where secrets come from.
     pub secrets: Arc<SecretSource>,
-    /// What links to the page begin with.
+    /// The base URL for links to the web UI.
     url: Arc<str>,
-    pub excerpts: Arc<Excerpts>,
+    pub(crate) excerpts: Arc<Excerpts>,
     /// Limits how many pipeline files are planned at once.
     pub planning: Arc<Semaphore>,
-    /// `None` for a past run's file, which nobody writes.
+    /// The connection to the driver. It is `None` when the service only reads the database file of a past run.
     pub live: Option<Live>,
 }
 
-/// What exists only in a coordinator, beside a driver.
+/// The parts of the service that exist only while a driver is running.
 #[derive(Clone)]
 pub struct Live {
+    /// Sends commands to the driver.
     pub commands: mpsc::Sender<Request>,
+    /// Notifies subscribers when changes have been saved.
     pub feed: Arc<Feed>,
+    /// The driver's latest list of workers.
     pub workers: watch::Receiver<Vec<WorkerView>>,
+    /// Whether this coordinator is the leader.
     pub leading: watch::Receiver<bool>,
+    /// Reports whether the message broker is connected.
     pub broker_connected: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// `None`: a standby rejects what only the leader can serve.
+    /// The URL at which other coordinators reach this one. Without it, a standby rejects requests for the leader
+    /// instead of forwarding them.
     pub advertised_url: Option<String>,
-    /// `None`: this coordinator deletes nothing.
+    /// The garbage collector, or `None` if this coordinator deletes nothing.
     pub collector: Option<Arc<Collector>>,
-    /// Cancelled when the process ends. Streams end then, so that the server can.
+    /// Cancelled at shutdown. That ends all streams, so that the server can stop.
     pub closing: CancellationToken,
 }
 
 impl Service {
+    /// Creates a read-only service without tokens, limits or secrets.
     pub fn new(store: Arc<dyn Store>, blobs: Blobs, chunks: ChunkFiles) -> Self {
         Self {
             store,
@@ -81,16 +97,22 @@ impl Service {
         }
     }
 
+    /// Connects the service to a driver, which enables writes.
+    #[must_use]
     pub fn with_live(mut self, live: Live) -> Self {
         self.live = Some(live);
         self
     }
 
+    /// Also shows the runs of other processes on this machine.
+    #[must_use]
     pub fn with_history(mut self, history: Option<History>) -> Self {
         self.history = history;
         self
     }
 
+    /// Sets the tokens and quotas. With `strict_workers`, tenants' tokens lose the `worker` scope.
+    #[must_use]
     pub fn with_accounts(mut self, tokens: Tokens, limits: TenantLimits, strict_workers: bool) -> Self {
         let tokens = if strict_workers { tokens.without_workers() } else { tokens };
         self.tokens = Arc::new(tokens);
@@ -99,17 +121,21 @@ impl Service {
         self
     }
 
+    /// Sets where secrets come from.
+    #[must_use]
     pub fn with_secrets(mut self, secrets: Arc<SecretSource>) -> Self {
         self.secrets = secrets;
         self
     }
 
+    /// Sets the base URL for links to the web UI.
+    #[must_use]
     pub fn with_url(mut self, url: String) -> Self {
         self.url = url.into();
         self
     }
 
-    /// The whole address of a path, for those who are not on the page.
+    /// The absolute URL of a path in the web UI, for links from other sites.
     pub fn link(&self, path: &str) -> String {
         format!("{}{path}", self.url)
     }
@@ -147,10 +173,11 @@ mod tests {
 
     use longshore_protocol::RunId;
     use longshore_protocol::outcome::CancelledBy;
+    use longshore_storage::store::sqlite::SqliteStore;
 
     use super::*;
 
-    /// Otherwise the command would hold its client, and the end of the process, for ever.
+    /// Otherwise such a command would block its client, and the shutdown of the process, forever.
     #[tokio::test]
     async fn commands_that_no_term_takes_fail_when_the_term_ends() {
         let dir = tempfile::TempDir::new().unwrap();
@@ -168,12 +195,12 @@ mod tests {
             collector: None,
             closing: CancellationToken::new(),
         };
-        let state = Service::new(Arc::new(store), blobs, ChunkFiles::in_blobs(dir.path())).with_live(live);
+        let service = Service::new(Arc::new(store), blobs, ChunkFiles::in_blobs(dir.path())).with_live(live);
         // The first command fills the channel, the second waits to be sent.
         let send = async || {
             let run = RunId::new();
             let by = CancelledBy::User;
-            state.command(|reply| Request::Cancel { run, by, reply }).await
+            service.command(|reply| Request::Cancel { run, by, reply }).await
         };
         let end_term = async {
             while received.is_empty() {

@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// More than anybody reads.
+/// Further warnings are dropped, because nobody would read them.
 const WARNINGS_MAX: usize = 20;
 
-/// The warnings of one request, each once.
+/// The warnings of one request, without duplicates.
 #[derive(Clone, Debug, Default)]
 pub struct Warnings(Arc<Mutex<Vec<String>>>);
 
 impl Warnings {
+    /// Adds a warning, unless it is a duplicate or the list is full.
     pub fn add(&self, warning: String) {
         let mut all = self.0.lock();
         if all.len() < WARNINGS_MAX && !all.contains(&warning) {
@@ -19,6 +20,7 @@ impl Warnings {
         }
     }
 
+    /// The warnings in the order in which they were added.
     pub fn all(&self) -> Vec<String> {
         self.0.lock().clone()
     }

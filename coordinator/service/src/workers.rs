@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longshore_core::view::WorkerView;
+use longshore_core::view::{RunningStep, WorkerView};
 use longshore_driver::request::Request;
 use longshore_protocol::WorkerId;
 use longshore_protocol::capabilities::Capabilities;
@@ -10,7 +10,7 @@ use longshore_protocol::capabilities::Capabilities;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// A worker answers at once, and the list of workers is made once a second.
+/// How long to wait for a drain to show. A worker responds at once, and the list of workers is refreshed every second.
 const ANSWER_WAIT: Duration = Duration::from_secs(3);
 
 impl Service {
@@ -19,7 +19,13 @@ impl Service {
         self.live.as_ref().map(|live| live.workers.borrow().clone()).unwrap_or_default()
     }
 
-    /// What every live worker can do. While none is alive, those that may return count.
+    /// Lists up to `limit` steps that are running on workers, for all tenants. Only the leader can answer.
+    pub async fn running_steps(&self, limit: usize) -> Result<Vec<RunningStep>, ServiceError> {
+        self.command(|reply| Request::Running { limit, reply }).await
+    }
+
+    /// The capabilities that all live workers share. If no worker is alive, the lost workers count, since they may
+    /// return.
     pub fn common_capabilities(&self) -> Capabilities {
         let mut workers = self.workers();
         if workers.iter().any(|worker| worker.alive) {
@@ -29,7 +35,8 @@ impl Service {
         known.filter(|capability| workers.iter().all(|worker| worker.capabilities.has(*capability))).collect()
     }
 
-    /// Tells a worker, and waits a moment until it has obeyed. Returns it as it is then.
+    /// Tells a worker to start or stop draining, and waits briefly for it to confirm. Returns the worker's latest
+    /// state.
     pub async fn drain(&self, worker: WorkerId, draining: bool) -> Result<WorkerView, ServiceError> {
         let is_told = self.command(|reply| Request::Drain { worker: worker.clone(), draining, reply }).await?;
         let mut all = self.live.as_ref().ok_or(ServiceError::ReadOnly)?.workers.clone();

@@ -1,4 +1,5 @@
-//! The open debug sessions (P31): for each a pipe from the user to the worker, and one back. They are only in memory.
+//! The open debug sessions (P31), which exist only in memory. Each has one pipe from the user to the worker, and one
+//! back.
 
 use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -16,10 +17,10 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// People open them by hand. Each holds a few requests' bodies.
+/// Sessions are opened by hand, so there are few. Each session buffers a few request bodies.
 const SESSIONS_MAX: usize = 256;
 
-/// How long a request waits for a side that reads slowly. Less than a standby waits for its leader.
+/// How long a request waits for a slow reader. This is shorter than a standby's timeout for forwarded requests.
 const ROOM_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Default)]
@@ -27,16 +28,18 @@ pub(crate) struct Sessions(Arc<Mutex<HashMap<ExecutionId, Session>>>);
 
 struct Session {
     tenant: String,
-    /// The sources and inputs of its steps, and the worker that was asked to serve it.
+    /// The sources and inputs that the session's steps need.
     blobs: BTreeSet<BlobHash>,
+    /// The worker that was asked to serve the session.
     worker: Option<WorkerId>,
     to_worker: mpsc::Sender<Bytes>,
     to_user: mpsc::Sender<Bytes>,
-    /// Until the worker attaches.
+    /// The worker's first message and its end of the pipe, kept here until the worker attaches.
     unattached: Option<(Bytes, mpsc::Receiver<Bytes>)>,
 }
 
-/// What one side reads. Dropping it ends the session: the other side still gets what is in its pipe.
+/// The receiving end for the user or the worker. Dropping it ends the session, but the other side still receives
+/// buffered data.
 pub(super) struct Side {
     sessions: Sessions,
     id: ExecutionId,
@@ -50,7 +53,7 @@ impl Drop for Side {
 }
 
 impl Sessions {
-    /// Returns the user's side.
+    /// Registers a session, and returns the user's side.
     pub(super) fn open(&self, id: ExecutionId, order: &DebugOrder) -> Result<Side, ApiError> {
         let (to_worker, of_worker) = mpsc::channel(1);
         let (to_user, pipe) = mpsc::channel(1);
@@ -70,7 +73,7 @@ impl Sessions {
         self.0.lock().values().any(|session| session.worker.as_ref() == Some(worker) && session.blobs.contains(blob))
     }
 
-    /// Notes who was asked to serve a session.
+    /// Records which worker was asked to serve a session.
     pub(super) fn assign(&self, id: ExecutionId, worker: &WorkerId) {
         self.0.lock().entry(id).and_modify(|session| session.worker = Some(worker.clone()));
     }
@@ -86,7 +89,7 @@ impl Sessions {
         Ok(body(order, rest, closing))
     }
 
-    /// `may_use` gets the session's tenant.
+    /// Sends the user's input to the worker, if `may_use` accepts the session's tenant.
     pub(super) async fn to_worker(
         &self,
         id: ExecutionId,
@@ -104,13 +107,13 @@ impl Sessions {
 }
 
 impl Side {
-    /// The user's stream. The worker's empty requests keep it alive, and its silence ends it.
+    /// The stream to the user. The worker sends empty requests as keep-alives, and the stream ends if they stop.
     pub(super) fn of_user(self, worker: WorkerId, closing: CancellationToken) -> Body {
         let reason = format!("worker {worker} does not answer; its log says whether it reaches its --coordinator");
         let opened = lines(&[DebugOutput::Opened { session: self.id, worker }]);
         let rest = stream::unfold(Some((self, reason)), async |state| {
             let (mut side, reason) = state?;
-            // Before the client gives up.
+            // Time out earlier than the client does, so that the client learns the reason.
             match timeout(SILENCE_MAX.saturating_sub(KEEP_ALIVE), side.pipe.recv()).await {
                 Ok(next) => Some((next?, Some((side, reason)))),
                 Err(_) => Some((lines(&[DebugOutput::Failed { reason }]), None)),

@@ -1,4 +1,4 @@
-//! The followers of one log share their reads of the store, so a crowd costs it no more than one does.
+//! Clients that follow the same log share their reads, so many followers load the store no more than one follower does.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -12,28 +12,29 @@ use longshore_storage::store::log_rows::Selection;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// More followers than this get new lines together, once in this time: a write to each socket for each line would take
-/// the writer's processor.
+/// With more than `FEW` followers, new lines are sent in batches, once per `CROWD_INTERVAL`. Writing every line to
+/// every socket would take CPU time from the driver's writer.
 const FEW: usize = 8;
 const CROWD_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A read at a log's end takes a millisecond. Nobody waits long for one that hangs in a bucket, or whose client has stalled.
+/// How long a follower waits for another follower's read, which normally takes a millisecond. That read may hang in
+/// object storage, or its client may have stalled.
 const OTHERS_READ_MAX: Duration = Duration::from_millis(100);
 
-/// The followers at a log's end need two: the new lines, and the empty page after them.
+/// Followers at the end of a log need two cached pages: the new lines, and the empty page after them.
 const PAGES_CACHED: usize = 4;
 
 /// What one read found after a position.
 #[derive(Clone)]
 pub(super) struct Page<T> {
     pub(super) items: Vec<(Position, T)>,
-    /// Nothing can follow an empty page.
+    /// Whether the log is complete, so that an empty page marks its end.
     pub(super) is_complete: bool,
-    /// They follow an empty page.
+    /// The unfinished lines, which are sent only if the page is empty.
     pub(super) partials: Vec<Partial>,
 }
 
-/// `None` while it is being read, and if that has failed.
+/// The result of a shared read. It is `None` while the read is in progress, and after a failure.
 type Shared<T> = Option<Arc<Page<T>>>;
 
 struct Read<T> {
@@ -48,10 +49,10 @@ impl<T> Read<T> {
     }
 }
 
-/// Those who follow the same logs in the same form.
+/// The clients that follow the same logs in the same format.
 pub(super) struct Audience<T> {
     since: Instant,
-    /// Newest first.
+    /// The most recent reads, newest first.
     reads: Mutex<VecDeque<Read<T>>>,
 }
 
@@ -60,8 +61,9 @@ impl<T> Audience<T> {
         Arc::new(Self { since: Instant::now(), reads: Mutex::default() })
     }
 
-    /// The page after a position, by `read` unless another follower has read it. Lines never change, but an empty page
-    /// counts only if its read began after `woken`: the follower will not hear of earlier changes again.
+    /// Returns the page after a position, and runs `read` only if no other follower has read that page. A page with
+    /// lines can always be reused. An empty page is reused only if its read began after `woken`, because the follower
+    /// will not be notified of earlier changes again.
     pub(super) async fn page<E>(
         self: &Arc<Self>,
         after: Position,
@@ -87,7 +89,7 @@ impl<T> Audience<T> {
         }
     }
 
-    /// Another follower's read that will do, else a new one that the caller must make.
+    /// Returns `Ok` with another follower's reusable read, or `Err` with a new read that the caller must perform.
     fn join_or_begin(
         &self,
         after: Position,
@@ -103,7 +105,8 @@ impl<T> Audience<T> {
         Err(sender)
     }
 
-    /// Call after a change. In a crowd it waits for the next turn. Returns the `woken` for [`page`](Self::page).
+    /// Call this after a change. With many followers it waits for the next batch. Returns the `woken` argument for
+    /// [`page`](Self::page).
     pub(super) async fn turn(self: &Arc<Self>) -> Instant {
         let now = Instant::now();
         if Arc::strong_count(self) <= FEW {
@@ -119,7 +122,7 @@ impl<T> Audience<T> {
 /// The logs, and whether their unfinished lines are wanted.
 type Key = (RunId, Option<ExecutionId>, Option<Attempt>, bool);
 
-/// All audiences of one form.
+/// All audiences that use one format.
 pub(crate) struct Audiences<T>(Mutex<BTreeMap<Key, Weak<Audience<T>>>>);
 
 impl<T> Default for Audiences<T> {

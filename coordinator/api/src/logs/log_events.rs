@@ -12,7 +12,7 @@ use super::log_stream::Item;
 #[derive(Clone)]
 pub(crate) enum Events {
     Encoded(Bytes),
-    /// One that is not stored, and so has the position of the last line.
+    /// An event that is not stored. It is sent with the position of the last stored line.
     Unstored(LogEvent),
 }
 

@@ -1,4 +1,4 @@
-//! One attempt's log for a viewer, which never has all of it: some lines by number, a search, an outline.
+//! Serves one attempt's log to a viewer that never loads it whole: ranges of lines, search results and an outline.
 
 use std::sync::Arc;
 
@@ -21,17 +21,17 @@ use serde::Deserialize;
 
 use super::log_stream::find_log;
 
-/// Lines of an answer by default, and at most.
+/// The default and the maximum number of lines in a response.
 const LINES: usize = 200;
 const LINES_MAX: usize = 5_000;
 
-/// An answer ends after so many bytes of lines: each may have 64 KiB.
+/// A response is also limited in bytes, because a single line may have 64 KiB.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Where to begin.
+/// The position at which to start reading.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Place {
-    /// The attempt; without it, the newest.
+    /// The attempt whose log is read. The default is the latest attempt.
     attempt: Option<Attempt>,
     /// The first line, counted from 1.
     from: Option<u64>,
@@ -39,7 +39,7 @@ pub(crate) struct Place {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Limit {
-    /// How many lines at most: 200, or up to 5,000.
+    /// The number of lines to return. The default is 200, and the maximum is 5,000.
     limit: Option<usize>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn lines(
     limit: Result<Query<Limit>, QueryRejection>,
 ) -> Result<Json<LogLines>, ApiError> {
     let limit = limit?.limit.unwrap_or(LINES).clamp(1, LINES_MAX);
-    let OpenedLog { mut reader, total, closed, .. } = open(&service, &caller, path?.0, place?.0).await?;
+    let OpenedLog { mut reader, total, closed, .. } = open(&service, &caller, path, place).await?;
     let mut events = Vec::new();
     let mut bytes = 0;
     loop {
@@ -89,7 +89,7 @@ pub(crate) async fn search(
     if text.is_empty() {
         return Err(ServiceError::BadRequest("`text` is empty".to_owned()).into());
     }
-    let OpenedLog { reader, from, .. } = open(&service, &caller, path?.0, place?.0).await?;
+    let OpenedLog { reader, from, .. } = open(&service, &caller, path, place).await?;
     Ok(Json(scan::search(reader, from, &text).await?))
 }
 
@@ -99,32 +99,33 @@ pub(crate) async fn outline(
     path: StepPath,
     place: Result<Query<Place>, QueryRejection>,
 ) -> Result<Json<LogOutline>, ApiError> {
-    let OpenedLog { reader, from, .. } = open(&service, &caller, path?.0, place?.0).await?;
+    let OpenedLog { reader, from, .. } = open(&service, &caller, path, place).await?;
     Ok(Json(scan::outline(reader, from).await?))
 }
 
 struct OpenedLog {
-    /// At line `from`.
+    /// A reader positioned at line `from`.
     reader: LogReader,
     from: u64,
     total: u64,
     closed: bool,
 }
 
-/// The log of an attempt that has not begun is empty.
+/// Opens the requested log. An attempt that has not started has an empty log.
 async fn open(
     service: &Service,
     caller: &Caller,
-    path: (RunId, StepName),
-    place: Place,
+    path: StepPath,
+    place: Result<Query<Place>, QueryRejection>,
 ) -> Result<OpenedLog, ApiError> {
-    let (run, step) = path;
+    let Path((run, step)) = path?;
+    let Query(place) = place?;
     let store = service.run_of(caller, run).await?.store;
     let step = known_name(&*store, run, step).await?;
     let log = find_log(&*store, run, &step).await?.ok_or(ServiceError::NotFound("step"))?;
     let attempt = place.attempt.or(log.attempts.last().map(|view| view.attempt)).unwrap_or(Attempt::FIRST);
     let view = log.attempts.iter().find(|view| view.attempt == attempt);
-    // Known before the lines are counted: a log that is closed now has no more.
+    // This is read before the lines are counted, so that the count is final if the log is reported as closed.
     let closed = view.map_or(log.phase == StepPhase::Settled, |view| view.log_closed);
     let last = store.row_of_line(log.execution, attempt, u64::MAX).await?;
     let total = last.map_or(0, |row| (row.first_line + row.lines).saturating_sub(1));

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::audience::{Audience, Audiences, Page};
 
-/// Silence after which a client gets a sign that the connection is alive.
+/// A keep-alive is sent after the stream has been idle for this long.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// What a stream consists of: events or parts.
@@ -85,7 +85,7 @@ pub(super) struct NamedLog {
     pub(super) execution: ExecutionId,
     pub(super) phase: StepPhase,
     pub(super) attempts: Vec<AttemptView>,
-    /// It stands for rows, which have the logs.
+    /// Whether the step has rows. If so, each row has a log and the step itself has none.
     pub(super) has_rows: bool,
 }
 
@@ -109,20 +109,20 @@ pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> 
 /// Unfinished lines, and how much of each the client has.
 pub(super) struct Partials {
     feed: Arc<Feed>,
-    /// The selected logs whose names look like those of rows. All others with such a name are left out.
+    /// The selected steps whose names look like row names. Unfinished lines of any other row are left out.
     like_rows: BTreeSet<StepName>,
     /// Offset and length of the last partial line of each stream.
     sent: BTreeMap<(ExecutionId, Attempt, Stream), (u64, usize)>,
 }
 
 impl Partials {
-    /// Those of these steps, and of whatever else is not a row.
+    /// Tracks the unfinished lines of `steps`, and of every other log that does not belong to a row.
     pub(super) fn of(feed: Arc<Feed>, steps: impl Iterator<Item = StepName>) -> Self {
         let like_rows = steps.filter(|step| RowId::of_name(step.as_str()).is_some()).collect();
         Self { feed, like_rows, sent: BTreeMap::new() }
     }
 
-    /// Those lines that are longer than what the client has.
+    /// Keeps only the unfinished lines that are new or have grown since they were last sent.
     fn new_ones(&mut self, partials: Vec<Partial>) -> impl Iterator<Item = PartialLine> {
         partials.into_iter().filter_map(|Partial { execution, offset, line }| {
             if RowId::of_name(line.step.as_str()).is_some() && !self.like_rows.contains(&line.step) {
@@ -139,14 +139,14 @@ impl Partials {
     }
 }
 
-/// Logs as they are, and as they grow.
+/// A stream of the existing log lines, followed by new lines as they arrive.
 pub(super) struct LogStream<T> {
     reader: LogReader,
     wake: Option<Wake>,
     partials: Option<Partials>,
     followed: Followed,
     audience: Arc<Audience<T>>,
-    /// Every change before this time is one that `wake` has reported.
+    /// `wake` has already reported every change before this time.
     woken: Instant,
     last: Position,
     last_sent: Instant,
@@ -155,7 +155,7 @@ pub(super) struct LogStream<T> {
 }
 
 impl<T: Item> LogStream<T> {
-    /// Without `wake`, it ends with what exists now. Without `partials`, it has only lines that have ended.
+    /// Without `wake`, the stream ends after the existing lines. Without `partials`, it contains only complete lines.
     pub(super) fn new(
         reader: LogReader,
         wake: Option<Wake>,
@@ -191,7 +191,7 @@ impl<T: Item> LogStream<T> {
                 return None;
             }
             if let Err(error) = self.read().await {
-                // The status is sent already. So the stream ends, and the client connects again.
+                // The HTTP status has already been sent, so the stream just ends and the client reconnects.
                 tracing::warn!(%error, run = %self.followed.selection.run, "a stream of logs ended early");
                 return None;
             }
@@ -212,7 +212,8 @@ impl<T: Item> LogStream<T> {
         let read = async {
             // Checked before the lines are read: a log that is complete now can have no line that this page misses.
             let is_complete = self.wake.is_none() || self.followed.is_complete().await?;
-            // Likewise: if the page is empty, everything before the unfinished lines was sent, and nothing of them.
+            // The unfinished lines are also fetched first. If the page is then empty, the client has everything before
+            // them, and none of them has been sent as a complete line.
             let partials = self.partials.as_ref().map(|partials| partials.feed.partials(&self.followed.selection));
             let items = T::next_page(&mut self.reader).await?;
             Ok::<_, ChunkError>(Page { items, is_complete, partials: partials.unwrap_or_default() })
@@ -236,7 +237,8 @@ impl<T: Item> LogStream<T> {
             && let Some(wake) = &mut self.wake
         {
             if let Ok(running) = tokio::time::timeout_at(self.last_sent + KEEP_ALIVE, wake.wait()).await {
-                (self.over, self.woken) = (!running, self.audience.turn().await);
+                self.woken = self.audience.turn().await;
+                self.over = !running;
             } else {
                 self.next.push_back((self.last, T::keep_alive()));
             }

@@ -1,8 +1,8 @@
-//! Logs: raw bytes, lines as server-sent events, or [`parts`] as they are stored. A client can resume the last two
-//! exactly.
+//! Serves logs as plain text, as server-sent events, or as stored [`parts`]. With events and parts, a client can resume
+//! exactly where it stopped.
 
-pub(crate) mod audience;
-pub(crate) mod log_events;
+mod audience;
+mod log_events;
 pub(crate) mod log_lines;
 mod log_stream;
 
@@ -32,29 +32,36 @@ use longshore_wire::logs::text::Text;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use self::audience::Audiences;
 use self::log_events::Events;
 use self::log_stream::{Followed, LogStream, Partials, find_log};
 use crate::events::last_event_id;
-use crate::state::LogFollowers;
 
 /// About how many raw bytes are sent at once.
 const PIECE_BYTES: usize = 64 * 1024;
 
+/// The clients that are following logs, by the format that they receive.
+#[derive(Default)]
+pub(crate) struct LogFollowers {
+    events: Audiences<Events>,
+    parts: Audiences<LogPart>,
+}
+
 /// Which lines the client wants.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 pub(crate) struct Wanted {
-    /// Lines of this step, rebuild or row (`solve#17`). Without it, of all steps, and of no row.
+    /// Only lines of this step, rebuild or row (`solve#17`). The default is all steps, without their rows.
     step: Option<StepName>,
-    /// Lines of this attempt of the step. Without it, of all attempts.
+    /// Only lines of this attempt of the step. The default is all attempts.
     attempt: Option<Attempt>,
-    /// From this line on, counted from 1. Needs `step`; without `attempt`, it means the newest one.
+    /// Start at this line, counted from 1. Needs `step`. Without `attempt`, the latest attempt is read.
     from: Option<u64>,
-    /// Only the last lines that exist now.
+    /// Start this many lines before the current end.
     tail: Option<u64>,
-    /// Also lines that come later.
+    /// Keep the stream open, and send new lines as they arrive.
     #[serde(default)]
     follow: bool,
-    /// Also the beginning of lines that have not ended. Needs `follow`.
+    /// Also send unfinished lines. Needs `follow`.
     #[serde(default)]
     partial: bool,
 }
@@ -74,7 +81,7 @@ pub(crate) async fn logs(
     if let Some(step) = wanted.step.take() {
         wanted.step = Some(known_name(&*found.store, run, step).await?);
     }
-    // Created before the first look at the store, so that no change in between is missed.
+    // Subscribe before the logs are first read, so that no change is missed.
     let wake = if wanted.follow { service.wake(&found) } else { None };
     let live = service.live.as_ref().filter(|_| wanted.follow && wanted.partial);
     let steps = match &wanted.step {
@@ -125,7 +132,7 @@ async fn reader(
     }
     let reader = LogReader::new(found.store.clone(), service.chunks.clone(), selection.clone());
     let reader = match (seen, wanted.from, wanted.tail, selection.execution, selection.attempt) {
-        // A client that was cut off repeats its query. So its last position comes before `from` and `tail`.
+        // A reconnecting client repeats its query, so its last position takes precedence over `from` and `tail`.
         (Some(seen), ..) => reader.after(seen),
         (None, Some(_), Some(_), ..) => {
             return Err(ServiceError::BadRequest("use either `from` or `tail`, not both".to_owned()).into());
@@ -158,7 +165,7 @@ fn as_text(log: LogStream<LogPart>, run: RunId, one_step: bool) -> Response {
         match next_piece(&mut log, &mut text, one_step).await? {
             Ok(piece) => Some((Ok::<_, Infallible>(Bytes::from(piece)), (log, text))),
             Err(error) => {
-                // The status is sent already, so the stream can only end.
+                // The HTTP status has already been sent, so the stream can only end.
                 tracing::warn!(%error, %run, "a stream of logs ended early");
                 None
             }
@@ -167,7 +174,7 @@ fn as_text(log: LogStream<LogPart>, run: RunId, one_step: bool) -> Response {
     ([(CONTENT_TYPE, "text/plain; charset=utf-8")], Body::from_stream(pieces)).into_response()
 }
 
-/// Waits for text, and adds what is ready: a frame for each line would take most of the time.
+/// Waits for text, and batches whatever else is ready. Sending one HTTP frame per line would dominate the cost.
 async fn next_piece(
     log: &mut LogStream<LogPart>,
     text: &mut Text,

@@ -1,6 +1,6 @@
 //! Limits how many wrong tokens an address can try.
 //!
-//! Only different ones count: a program that repeats a revoked token guesses nothing, and locks nobody out.
+//! Only distinct tokens count. A program that keeps sending a revoked token is not guessing, and locks nobody out.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -8,27 +8,30 @@ use std::net::{IpAddr, Ipv6Addr};
 use longshore_core::journal::Millis;
 use parking_lot::Mutex;
 
-/// So many in this time: more than anybody mistypes.
+/// The number of wrong tokens allowed per window, which is more than anybody mistypes.
 const GUESSES_MAX: usize = 20;
+/// The length of the rate limit's window.
 pub const GUESSES_MS: Millis = 60_000;
 
-/// Further addresses count as one. About 3 MB.
+/// The most addresses that are tracked separately, which takes about 3 MB. Further addresses share one counter.
 const ADDRESSES_MAX: usize = 10_000;
 
-/// The wrong tokens of each address since a moment, each by the start of its hash.
+/// The wrong tokens that each address has tried in its current window.
 #[derive(Default)]
 pub struct Guesses(Mutex<HashMap<Option<IpAddr>, Tried>>);
 
+/// The start of a window, and the first bytes of the hash of each wrong token.
 type Tried = (Millis, Vec<u64>);
 
 impl Guesses {
-    /// Whether an address has tried too many.
+    /// Whether an address has reached its limit of wrong tokens.
     pub fn are_used_up(&self, address: IpAddr, now: Millis) -> bool {
         let all = self.0.lock();
         let own = all.get(&Some(sender(address))).or_else(|| all.get(&None).filter(|_| all.len() >= ADDRESSES_MAX));
         own.is_some_and(|(since, wrong)| now < since + GUESSES_MS && wrong.len() >= GUESSES_MAX)
     }
 
+    /// Records that an address has sent the wrong token with this hash.
     pub fn count(&self, address: IpAddr, token: &blake3::Hash, now: Millis) {
         let mut all = self.0.lock();
         let address = Some(sender(address));
@@ -48,7 +51,7 @@ impl Guesses {
     }
 }
 
-/// A host with IPv6 has a whole /64.
+/// The address to count under. An IPv6 host controls a whole /64, so that network counts as one address.
 fn sender(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

@@ -1,18 +1,18 @@
-//! How much a tenant may have open at once.
+//! Quotas for the open runs of a tenant.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use longshore_pipeline::{Pipeline, size_bytes};
 
-/// The most that a tenant's open runs may have together. `None`: no limit.
+/// Limits on the total of a tenant's open runs. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// Their number.
+    /// The number of open runs.
     pub runs: Option<u64>,
-    /// The steps that they were submitted with.
+    /// The number of steps with which the open runs were submitted.
     pub steps: Option<u64>,
-    /// The [size](Pipeline::bytes) of their pipelines and sources.
+    /// The [size](Pipeline::bytes) of the open runs' pipelines and sources.
     pub bytes: Option<u64>,
 }
 
@@ -27,7 +27,7 @@ impl TenantLimits {
     /// Adds a rule such as `runs=100,steps=20000,bytes=10GiB`. With `tenant=NAME` it is for that tenant alone.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// Returns a message for the user if the rule cannot be parsed.
     pub fn add(&mut self, rule: &str) -> Result<(), String> {
         let mut limits = Limits::default();
         let mut tenant = None;
@@ -46,7 +46,7 @@ impl TenantLimits {
         Ok(())
     }
 
-    /// The limits of one tenant: its own, and otherwise those of all.
+    /// The limits of one tenant. Where the tenant has no limit of its own, the general limit applies.
     pub fn of(&self, tenant: &str) -> Limits {
         self.named.get(tenant).map_or(self.each, |own| own.or(self.each))
     }
@@ -57,7 +57,7 @@ impl Limits {
         Self { runs: self.runs.or(other.runs), steps: self.steps.or(other.steps), bytes: self.bytes.or(other.bytes) }
     }
 
-    /// The first limit that this would exceed.
+    /// Fails with the first limit that `usage` exceeds.
     pub fn check(&self, usage: Usage) -> Result<(), Exceeded> {
         let all =
             [("runs", self.runs, usage.runs), ("steps", self.steps, usage.steps), ("bytes", self.bytes, usage.bytes)];
@@ -68,7 +68,7 @@ impl Limits {
     }
 }
 
-/// What some runs have together.
+/// How much of a tenant's quota one or more runs use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     runs: u64,
@@ -77,14 +77,19 @@ pub struct Usage {
 }
 
 impl Usage {
+    /// The usage of one run of this pipeline.
     pub fn of(pipeline: &Pipeline) -> Self {
         Self { runs: 1, steps: pipeline.steps.len() as u64, bytes: pipeline.bytes() }
     }
 
+    /// Adds another usage.
+    #[must_use]
     pub fn plus(self, other: Self) -> Self {
         self.combine(other, u64::saturating_add)
     }
 
+    /// Subtracts another usage, stopping at zero.
+    #[must_use]
     pub fn minus(self, other: Self) -> Self {
         self.combine(other, u64::saturating_sub)
     }

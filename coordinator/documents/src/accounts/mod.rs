@@ -1,31 +1,33 @@
-//! Who may do what, and how much.
+//! Authentication, quotas and the audit log.
 //!
-//! * [`scope`]: what a token allows;
-//! * [`tokens`]: those that a coordinator is started with; [`stored`]: those that are added through the API;
-//! * [`session`]: a browser that has signed in with one of either kind, or as a [`person`] of a forge;
-//! * [`guesses`]: who has tried too many wrong ones;
-//! * [`pass`]: a worker that has shown one;
-//! * [`limits`]: how much a tenant may have open; [`uploads`]: what it has sent ahead of its runs;
-//! * [`audit`]: who did what.
+//! * [`Tokens`] are configured at startup, and a [`StoredToken`] is added through the API. Both identify a [`Holder`].
+//! * A [`Session`] belongs to a browser that signed in with a token, or as a [`Person`] through a Git host.
+//! * [`Guesses`] rate-limits wrong tokens.
+//! * A [`WorkerPass`] proves that a worker has presented a token.
+//! * [`TenantLimits`] caps a tenant's open runs, and [`Uploads`] counts the blobs that no run uses yet.
+//! * [`SubmitKeys`] makes submitting a run idempotent.
+//! * The [`AuditLog`] records who did what.
 
 mod audit;
 mod guesses;
+mod holder;
 mod limits;
 mod pass;
 mod person;
-mod scope;
 mod session;
-pub mod stored;
+mod stored;
+mod submit_keys;
 mod tokens;
 mod uploads;
 
-pub use self::audit::{audit_documents, audit_entry, cancels_of};
+pub use self::audit::{AuditLog, audit_documents, audit_entry, cancels_of};
 pub use self::guesses::{GUESSES_MS, Guesses};
+pub use self::holder::Holder;
 pub use self::limits::{Exceeded, Limits, TenantLimits, Usage};
 pub use self::pass::WorkerPass;
 pub use self::person::{Person, Right};
-pub use self::scope::Holder;
 pub use self::session::{SESSION_MS, Session, SignedIn};
-pub use self::stored::StoredToken;
+pub use self::stored::{StoredToken, StoredTokens, token_holder};
+pub use self::submit_keys::SubmitKeys;
 pub use self::tokens::Tokens;
 pub use self::uploads::{Upload, Uploads};

@@ -1,29 +1,45 @@
-//! A browser that has signed in. Its cookie is a random secret, and the store has only that secret's hash. A session
-//! has no rights of its own: each request looks at its token, so it ends when that is revoked or expires.
+//! Browser sessions. The cookie holds a random secret, and the store has only the secret's hash. A session has no
+//! rights of its own: its token is checked on every request, so the session ends when the token is revoked or expires.
 
 use longshore_core::journal::Millis;
-use longshore_storage::store::documents::{Document, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use longshore_storage::store::{Store, StoreError};
 use serde::{Deserialize, Serialize};
 
+use super::holder::Holder;
 use super::person::Person;
-use super::scope::Holder;
-use super::stored::{StoredToken, token_holder};
+use super::stored::{StoredTokens, token_holder};
 use super::tokens::Tokens;
 use crate::random;
 
-/// People sign in once a week.
+/// The lifetime of a session. Users sign in again once a week.
 pub const SESSION_MS: Millis = 7 * 24 * 60 * 60 * 1000;
 
-/// How long the rights that a forge has named count. Then the browser asks it again, which needs no click.
+/// How long the rights reported by a Git host are trusted. After that, the browser signs in at the Git host again,
+/// without any action by the user.
 const RIGHTS_MS: Millis = 60 * 60 * 1000;
 
-/// Who has a session.
+/// The user to whom a session belongs.
 pub enum SignedIn {
+    /// The user signed in with a token.
     Token(Holder),
+    /// The user signed in through a Git host.
     Person(Person),
-    /// Their rights are old. It has the id of our application at their forge.
+    /// The user's rights must be refreshed. The value is the id of our OAuth application at their Git host.
     Stale(String),
+}
+
+/// The browser sessions. The key is the cookie's secret, and only its hash is stored.
+struct Sessions;
+
+impl Collection for Sessions {
+    const KIND: Kind = Kind::Session;
+    type Value = Session;
+    type Key<'a> = &'a str;
+
+    fn id(secret: &str) -> String {
+        blake3::hash(secret.as_bytes()).to_string()
+    }
 }
 
 /// The document of a session.
@@ -38,49 +54,48 @@ pub struct Session {
 enum SessionToken {
     /// The id of a stored token.
     Stored(String),
-    /// The [`proof`] of one of the coordinator's own.
+    /// The [`proof`] of a token that the coordinator was started with.
     Configured(String),
-    /// None: a forge has vouched for it, until then.
+    /// There is no token. A Git host authenticated this person, and their rights are trusted until the given time.
     Forge(Person, Millis),
 }
 
 impl Session {
-    /// Signs in with a token that is good. Returns the session's secret, and what to save.
+    /// Signs in with a token that has already been verified. Returns the session's secret and the changes to save.
     pub fn begin(holder: Holder, token: &str, now: Millis) -> (String, DocumentChanges) {
         let secret = random::hex::<32>();
         let configured = || SessionToken::Configured(proof(&secret, &blake3::hash(token.as_bytes())).to_string());
         Self::with(holder.stored.map_or_else(configured, SessionToken::Stored), secret, now)
     }
 
-    /// Likewise with a forge.
+    /// Signs in a person whom a Git host has authenticated. Returns the session's secret and the changes to save.
     pub fn begin_as(person: Person, now: Millis) -> (String, DocumentChanges) {
         Self::with(SessionToken::Forge(person, now + RIGHTS_MS), random::hex::<32>(), now)
     }
 
     fn with(token: SessionToken, secret: String, now: Millis) -> (String, DocumentChanges) {
         let expires_at_ms = now + SESSION_MS;
-        let document = Document::of(&Self { token, expires_at_ms }, Some(expires_at_ms));
-        let changes = [((Kind::Session, id(&secret)), Some(document))].into();
+        let changes = Sessions::put(&secret, &Self { token, expires_at_ms }, Some(expires_at_ms));
         (secret, changes)
     }
 
     /// Signs out.
     pub fn end(secret: &str) -> DocumentChanges {
-        [((Kind::Session, id(secret)), None)].into()
+        Sessions::delete(secret)
     }
 
-    /// Who has the session with this secret.
+    /// Finds the user of the session with this secret.
     pub async fn find(
         store: &dyn Store,
         tokens: &Tokens,
         secret: &str,
         now: Millis,
     ) -> Result<Option<SignedIn>, StoreError> {
-        let session: Option<Self> = store.read(Kind::Session, &id(secret)).await?;
+        let session = store.get::<Sessions>(secret).await?;
         let holder = match session.filter(|session| now < session.expires_at_ms).map(|session| session.token) {
             None => None,
             Some(SessionToken::Stored(id)) => {
-                store.read::<StoredToken>(Kind::Token, &id).await?.and_then(|stored| token_holder(stored.info, now))
+                store.get::<StoredTokens>(&id).await?.and_then(|stored| token_holder(stored.info, now))
             }
             Some(SessionToken::Configured(known)) => {
                 blake3::Hash::from_hex(known).ok().and_then(|known| tokens.find(|hash| proof(secret, hash) == known))
@@ -92,12 +107,8 @@ impl Session {
     }
 }
 
-fn id(secret: &str) -> String {
-    blake3::hash(secret.as_bytes()).to_string()
-}
-
-/// Names a token to those who have the session's secret. People choose these tokens, so a plain hash in a backup would
-/// let its reader guess them.
+/// A hash of a token, keyed with the session's secret. Configured tokens are chosen by people and may be weak, so
+/// anybody with a backup could brute-force a plain hash.
 fn proof(secret: &str, token: &blake3::Hash) -> blake3::Hash {
     blake3::keyed_hash(&blake3::derive_key("longshore session of a token", secret.as_bytes()), token.as_bytes())
 }

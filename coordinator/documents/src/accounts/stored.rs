@@ -1,25 +1,39 @@
 //! Tokens that are added through the API: `lst_ID_SECRET`. The store has only their hashes.
 
 use longshore_core::journal::Millis;
-use longshore_storage::store::documents::Kind;
+use longshore_storage::store::documents::{Collection, Kind};
 use longshore_storage::store::{Store, StoreError};
 use longshore_wire::tokens::{Grant, TokenInfo};
 use serde::{Deserialize, Serialize};
 
-use super::scope::Holder;
+use super::holder::Holder;
 use crate::random;
 
-/// Lets scanners recognise a token that has leaked.
+/// The prefix lets secret scanners recognise a leaked token.
 const PREFIX: &str = "lst_";
 
-/// The document of a token. With 256 random bits in it, a fast hash is enough.
+/// The tokens that were added through the API, by id.
+pub struct StoredTokens;
+
+impl Collection for StoredTokens {
+    const KIND: Kind = Kind::Token;
+    type Value = StoredToken;
+    type Key<'a> = &'a str;
+
+    fn id(id: &str) -> String {
+        id.to_owned()
+    }
+}
+
+/// A stored token. A token has 256 random bits, so a fast hash is enough to protect it.
 #[derive(Serialize, Deserialize)]
 pub struct StoredToken {
+    /// What the API shows about the token.
     pub info: TokenInfo,
     hash: String,
 }
 
-/// `None` once it has expired.
+/// The holder of a stored token, or `None` if the token has expired.
 pub fn token_holder(token: TokenInfo, now: Millis) -> Option<Holder> {
     let TokenInfo { id, name, grant, expires_at_ms, .. } = token;
     expires_at_ms.is_none_or(|end| now < end).then(|| Holder {
@@ -30,7 +44,7 @@ pub fn token_holder(token: TokenInfo, now: Millis) -> Option<Holder> {
 }
 
 impl StoredToken {
-    /// A new token: its document, and its text.
+    /// Generates a token. Returns the document to store and the text to give to the user.
     pub fn new(name: String, grant: Grant, now: Millis, expires_at_ms: Option<Millis>) -> (Self, String) {
         let id = random::hex::<6>();
         let token = format!("{PREFIX}{id}_{}", random::hex::<32>());
@@ -41,7 +55,7 @@ impl StoredToken {
     /// The token with this text, unless it is revoked. It may have expired.
     pub async fn find(store: &dyn Store, token: &str) -> Result<Option<TokenInfo>, StoreError> {
         let Some((id, _)) = token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')) else { return Ok(None) };
-        let stored: Option<Self> = store.read(Kind::Token, id).await?;
+        let stored = store.get::<StoredTokens>(id).await?;
         let hash = blake3::hash(token.as_bytes());
         let fits = |stored: &Self| blake3::Hash::from_hex(&stored.hash).is_ok_and(|known| known == hash);
         Ok(stored.filter(fits).map(|stored| stored.info))

@@ -5,22 +5,22 @@ use std::fmt;
 use longshore_protocol::DEFAULT_TENANT;
 use longshore_wire::tokens::{Grant, Scope};
 
-use super::scope::Holder;
+use super::holder::Holder;
 
-/// What a token of a tenant could do before there were scopes.
+/// The default scopes of a tenant's token. They allow what every token could do before scopes were introduced.
 const USUAL: [Scope; 4] = [Scope::Read, Scope::Submit, Scope::Cancel, Scope::Worker];
 
-/// Bearer tokens, each of a tenant. Without any, everybody who reaches the API may do everything.
+/// Bearer tokens, each of which belongs to a tenant. If there are none, anybody who reaches the API may do anything.
 #[derive(Clone, Default)]
 pub struct Tokens(Vec<(blake3::Hash, Grant)>);
 
 impl Tokens {
-    /// Takes pairs of token and tenant. They may read, submit, cancel, and serve a worker.
+    /// Takes pairs of token and tenant. Each token gets the scopes `read`, `submit`, `cancel` and `worker`.
     pub fn new(tokens: impl IntoIterator<Item = (String, String)>) -> Self {
         tokens.into_iter().fold(Self::default(), |all, (token, tenant)| all.with(&token, Grant::new(tenant, USUAL)))
     }
 
-    /// Adds a token, unless it is empty, such as that of an empty variable.
+    /// Adds a token. An empty token, for example from an empty environment variable, is ignored.
     #[must_use]
     pub fn with(mut self, token: &str, grant: Grant) -> Self {
         if !token.trim().is_empty() {
@@ -36,7 +36,7 @@ impl Tokens {
         self.with(token, Grant::new(tenant, [Scope::Admin]))
     }
 
-    /// The tokens of tenants no longer serve a worker, which would get the blobs of all.
+    /// Removes the `worker` scope from tenants' tokens, because a worker can download the blobs of all tenants.
     #[must_use]
     pub fn without_workers(mut self) -> Self {
         for (_, grant) in self.0.iter_mut().filter(|(_, grant)| grant.allows(Scope::Submit)) {
@@ -56,7 +56,7 @@ impl Tokens {
         Some(&self.0[self.position(|known| *known == hash)?].1)
     }
 
-    /// Who has the token whose hash fits.
+    /// The holder of the token whose hash satisfies `fits`.
     pub fn find(&self, fits: impl Fn(&blake3::Hash) -> bool) -> Option<Holder> {
         let at = self.position(fits)?;
         let grant = self.0[at].1.clone();
@@ -65,7 +65,8 @@ impl Tokens {
         Some(Holder { grant, name, stored: None })
     }
 
-    /// The last one. Looks at all, and hashes compare in constant time, so that the time it takes says nothing about a token.
+    /// The index of the last matching token. To prevent timing attacks, this checks every token, and hashes are
+    /// compared in constant time.
     fn position(&self, fits: impl Fn(&blake3::Hash) -> bool) -> Option<usize> {
         self.0.iter().enumerate().fold(None, |found, (at, (hash, _))| if fits(hash) { Some(at) } else { found })
     }

@@ -1,5 +1,5 @@
-//! What tenants have uploaded and no run names yet. It counts against their `bytes`, or uploads could fill the disk without
-//! any run. Each coordinator counts its own.
+//! Tracks uploaded blobs that no run uses yet. They count against their tenant's `bytes` limit, because otherwise
+//! uploads alone could fill the disk. Each coordinator counts only the uploads that it received.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,18 +8,20 @@ use longshore_core::journal::Millis;
 use longshore_protocol::BlobHash;
 use parking_lot::Mutex;
 
-/// A client submits right after its uploads. One that has not must not lock its tenant out for a day.
+/// How long an unused upload counts. Clients submit right after uploading, and a client that fails to do so must not
+/// lock its tenant out for a day.
 const COUNTS_MS: Millis = 60 * 60 * 1000;
 
-/// A blob takes a block of the disk.
+/// Even the smallest blob occupies one disk block.
 const BLOB_BYTES_MIN: u64 = 4096;
 
+/// The unused uploads of all tenants.
 #[derive(Clone, Default)]
 pub struct Uploads(Arc<Mutex<HashMap<String, OfTenant>>>);
 
 #[derive(Default)]
 struct OfTenant {
-    /// With their sizes and times.
+    /// The size and upload time of each finished upload.
     stored: HashMap<BlobHash, (u64, Millis)>,
     arriving: u64,
 }
@@ -33,19 +35,21 @@ pub struct Upload {
 }
 
 impl Uploads {
+    /// Starts counting an upload against a tenant's `limit`, which is in bytes.
     pub fn begin(&self, tenant: &str, limit: u64, now: Millis) -> Upload {
         self.0.lock().entry(tenant.to_owned()).or_default().stored.retain(|_, (_, at)| now < *at + COUNTS_MS);
         Upload { uploads: self.clone(), tenant: tenant.to_owned(), limit, bytes: 0 }
     }
 
-    /// For a standby, which does not read the runs that it forwards.
+    /// Stops counting all finished uploads of a tenant. A standby calls this after it forwards a run, because it does
+    /// not parse the run to see which blobs are used.
     pub fn release_all(&self, tenant: &str) {
         if let Some(own) = self.0.lock().get_mut(tenant) {
             own.stored.clear();
         }
     }
 
-    /// A run names these, and counts itself.
+    /// Stops counting blobs that a run now uses. From now on they count as part of that run.
     pub fn release<'a>(&self, tenant: &str, blobs: impl IntoIterator<Item = &'a BlobHash>) {
         if let Some(own) = self.0.lock().get_mut(tenant) {
             for blob in blobs {
@@ -56,7 +60,7 @@ impl Uploads {
 }
 
 impl Upload {
-    /// It has at least so many bytes. The error is for people.
+    /// Records that the upload has at least `bytes` bytes. Returns a message for the user if that exceeds the limit.
     pub fn grow_to(&mut self, bytes: u64) -> Result<(), String> {
         let Self { tenant, limit, .. } = &*self;
         let more = bytes.saturating_sub(self.bytes);
@@ -77,6 +81,7 @@ impl Upload {
         Ok(())
     }
 
+    /// Marks the upload as finished. It counts until a run uses it or an hour has passed.
     pub fn keep(self, hash: BlobHash, now: Millis) {
         let counted = (self.bytes.max(BLOB_BYTES_MIN), now);
         self.uploads.0.lock().entry(self.tenant.clone()).or_default().stored.insert(hash, counted);

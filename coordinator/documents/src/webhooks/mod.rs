@@ -5,15 +5,15 @@
 //! sender: oldest due delivery ─▶ POST ─▶ 2xx: delivered │ else: due again later, or failed for good
 //! ```
 //!
-//! So an event is sent at least once, whatever crashes, and in no certain order.
+//! Each event is therefore sent at least once, even after a crash. The order of events is not guaranteed.
 //!
-//! * [`model`]: webhooks and deliveries, as they are stored and shown;
-//! * [`request`]: one try, signed as the Standard Webhooks specification says.
-//!
-//! The [driver](longshore_driver) has the writer and the sender.
+//! `model` defines the stored webhooks and deliveries, and `request` makes one signed delivery attempt. The writer and
+//! the sender are in the crate `driver`.
 
 mod model;
 mod request;
 
-pub use self::model::{DueDelivery, Payload, StoredWebhook, WEBHOOKS_MAX};
+pub use self::model::{
+    Deliveries, DeliveryKey, DueDeliveries, DueDelivery, DueDeliveryKey, Payload, StoredWebhook, WEBHOOKS_MAX, Webhooks,
+};
 pub use self::request::{Receiver, check_url};

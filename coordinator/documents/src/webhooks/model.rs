@@ -4,30 +4,86 @@ use std::fmt;
 
 use longshore_core::journal::Millis;
 use longshore_core::view::{RunSummary, StepView};
-use longshore_storage::store::documents::{Document, DocumentChanges, DocumentRange, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use longshore_wire::webhooks::{Delivery, DeliveryState, DeliveryTry, Webhook, WebhookEvent};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Each gets its own copy of an event, in the transaction that settles the step.
+/// The most webhooks that a fleet may have. Each webhook gets its own copy of an event, which is written in the
+/// transaction that settles the step.
 pub const WEBHOOKS_MAX: u32 = 20;
 
-/// The wait after each failed try, in seconds. Together they outlast a receiver that is down for a night.
+/// The backoff after each failed attempt, in seconds. The total is long enough for a receiver that is down overnight.
 const BACKOFF_SECS: [u64; 8] = [1, 10, 60, 300, 1_800, 7_200, 21_600, 43_200];
 
 /// The log of deliveries covers a week.
 const KEEP_MS: Millis = 7 * 24 * 60 * 60 * 1000;
 
+/// The outgoing webhooks, by id.
+pub struct Webhooks;
+
+impl Collection for Webhooks {
+    const KIND: Kind = Kind::Webhook;
+    type Value = StoredWebhook;
+    type Key<'a> = &'a str;
+
+    fn id(id: &str) -> String {
+        id.to_owned()
+    }
+}
+
+/// The delivery log of each webhook, newest first. Ids start with [`Webhook::prefix`].
+pub struct Deliveries;
+
+impl Collection for Deliveries {
+    const KIND: Kind = Kind::Delivery;
+    type Value = Delivery;
+    type Key<'a> = DeliveryKey<'a>;
+
+    fn id(key: DeliveryKey<'_>) -> String {
+        format!("{}{}", key.webhook.prefix(), key.delivery)
+    }
+}
+
+/// Identifies a delivery in a webhook's log.
+#[derive(Clone, Copy)]
+pub struct DeliveryKey<'a> {
+    webhook: &'a Webhook,
+    delivery: &'a str,
+}
+
+/// The queue of each webhook, sorted by due time. Ids start with [`Webhook::prefix`].
+pub struct DueDeliveries;
+
+impl Collection for DueDeliveries {
+    const KIND: Kind = Kind::DueDelivery;
+    type Value = DueDelivery;
+    type Key<'a> = DueDeliveryKey<'a>;
+
+    fn id(key: DueDeliveryKey<'_>) -> String {
+        format!("{}{:016x}{}", key.webhook.prefix(), key.due_at_ms, key.delivery)
+    }
+}
+
+/// Identifies a delivery in a webhook's queue.
+#[derive(Clone, Copy)]
+pub struct DueDeliveryKey<'a> {
+    webhook: &'a Webhook,
+    due_at_ms: Millis,
+    delivery: &'a str,
+}
+
 /// The document of a webhook.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct StoredWebhook {
+    /// The settings that the API shows.
     pub webhook: Webhook,
-    /// The key of its signatures.
+    /// The HMAC key that signs the webhook's requests.
     pub key: [u8; 32],
 }
 
 impl fmt::Debug for StoredWebhook {
-    /// Many URLs are secrets too.
+    /// Shows only the id, because many webhook URLs contain a secret too.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.webhook.id)
     }
@@ -39,11 +95,11 @@ pub struct Payload {
     /// What happened.
     #[serde(rename = "type")]
     pub event: WebhookEvent,
-    /// When, in milliseconds since the Unix epoch.
+    /// When the event happened, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
-    /// The run at that time.
+    /// The state of the run when the event happened.
     pub run: RunSummary,
-    /// For `step.settled`: the step.
+    /// The step that settled. Only `step.settled` events have this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<StepView>,
 }
@@ -51,6 +107,7 @@ pub struct Payload {
 /// The document of a delivery in a webhook's queue.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DueDelivery {
+    /// The delivery's entry in the log.
     pub delivery: Delivery,
     /// The [`Payload`], as it is signed and sent.
     pub body: String,
@@ -60,7 +117,7 @@ impl DueDelivery {
     /// The delivery for the journal entry `seq`.
     pub fn new(payload: &Payload, seq: u64) -> Self {
         let delivery = Delivery {
-            // Inverted, so that the log has the newest first.
+            // The bits are inverted, so that the newest delivery sorts first in the log.
             id: format!("{:016x}{:016x}", !payload.at_ms, !seq),
             event: payload.event,
             at_ms: payload.at_ms,
@@ -70,27 +127,23 @@ impl DueDelivery {
             due_at_ms: Some(payload.at_ms),
             tries: Vec::new(),
         };
-        Self { delivery, body: Document::of(payload, None).json }
+        Self { delivery, body: serde_json::to_string(payload).expect("a payload has no failing serializer") }
     }
 
-    /// The first deliveries of a queue, by the time at which they are due.
-    pub fn first(prefix: &str, limit: u32) -> DocumentRange<'_> {
-        DocumentRange { prefix, ..DocumentRange::first(Kind::DueDelivery, limit) }
-    }
-
-    /// Writes it to a webhook's log, and to its queue if it is pending.
+    /// Writes the delivery to a webhook's log, and also to its queue if the delivery is still pending.
     pub fn save(&self, webhook: &Webhook, changes: &mut DocumentChanges) {
         let expires = Some(self.delivery.at_ms + KEEP_MS);
-        let in_log = format!("{}{}", webhook.prefix(), self.delivery.id);
-        changes.insert((Kind::Delivery, in_log), Some(Document::of(&self.delivery, expires)));
+        let in_log = DeliveryKey { webhook, delivery: &self.delivery.id };
+        changes.extend(Deliveries::put(in_log, &self.delivery, expires));
         if let Some(in_queue) = self.in_queue(webhook) {
-            changes.insert(in_queue, Some(Document::of(self, expires)));
+            changes.extend(DueDeliveries::put(in_queue, self, expires));
         }
     }
 
-    /// Notes a try, and moves the delivery to its new place in the queue, or out of it.
+    /// Records an attempt. The delivery is then rescheduled, or leaves the queue if it succeeded or has no retries
+    /// left.
     pub fn tried(mut self, tried: DeliveryTry, webhook: &Webhook, changes: &mut DocumentChanges) {
-        changes.extend(self.in_queue(webhook).map(|id| (id, None)));
+        changes.extend(self.in_queue(webhook).into_iter().flat_map(DueDeliveries::delete));
         let delivery = &mut self.delivery;
         let is_delivered = tried.status.is_some_and(|status| (200..300).contains(&status));
         (delivery.state, delivery.due_at_ms) = match BACKOFF_SECS.get(delivery.tries.len()) {
@@ -102,9 +155,8 @@ impl DueDelivery {
         self.save(webhook, changes);
     }
 
-    fn in_queue(&self, webhook: &Webhook) -> Option<(Kind, String)> {
-        let due = self.delivery.due_at_ms?;
-        Some((Kind::DueDelivery, format!("{}{due:016x}{}", webhook.prefix(), self.delivery.id)))
+    fn in_queue<'a>(&'a self, webhook: &'a Webhook) -> Option<DueDeliveryKey<'a>> {
+        Some(DueDeliveryKey { webhook, due_at_ms: self.delivery.due_at_ms?, delivery: &self.delivery.id })
     }
 }
 

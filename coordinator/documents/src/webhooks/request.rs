@@ -1,4 +1,4 @@
-//! One try to deliver an event, signed as the Standard Webhooks specification says.
+//! One attempt to deliver an event, signed according to the Standard Webhooks specification.
 
 use std::error::Error;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use sha2::Sha256;
 
 use super::model::{DueDelivery, StoredWebhook};
 
-/// A receiver is to note the event and answer, not to work on it.
+/// The request timeout. A receiver should record the event and respond, and process the event afterwards.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// Servers take no longer ones.
+/// Web servers commonly reject longer URLs.
 const URL_BYTES_MAX: usize = 2_048;
 
 /// Checks the URL of a new webhook.
@@ -31,7 +31,7 @@ pub fn check_url(text: &str) -> Result<(), String> {
 }
 
 impl StoredWebhook {
-    /// The key, as receivers' libraries take it.
+    /// The signing key in the format that Standard Webhooks libraries expect.
     pub fn secret(&self) -> String {
         format!("whsec_{}", BASE64.encode(self.key))
     }
@@ -40,15 +40,17 @@ impl StoredWebhook {
 /// The connection to one webhook's receiver.
 pub struct Receiver<'a> {
     hook: &'a StoredWebhook,
-    /// An error is that of every try, so that the log of deliveries has it.
+    /// If the client cannot be built, every attempt fails with that error, so that the delivery log shows it.
     client: Result<Client, String>,
 }
 
 impl<'a> Receiver<'a> {
+    /// Prepares an HTTP client for the webhook's URL.
     pub fn new(hook: &'a StoredWebhook) -> Self {
         Self { hook, client: client(&hook.webhook.url).map_err(|error| http::first_cause(&*error)) }
     }
 
+    /// Sends a delivery once, and returns the outcome.
     pub async fn post(&self, due: &DueDelivery) -> DeliveryTry {
         let at_ms = wall_ms();
         let answer = self.status(due, at_ms / 1000).await;

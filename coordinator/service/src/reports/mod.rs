@@ -1,5 +1,6 @@
-//! What the test reports of steps say: [`run`] finds the failures of one run, [`repository`] the flaky and the slow tests
-//! of many. Both read the lists that workers have made, and only their beginnings, so the number of tests hardly counts.
+//! Analyses the test reports of steps. [`run_tests`] finds the failures of one run, and [`repository_tests`] finds
+//! flaky and slow tests across runs. Both mostly read just the start of the test lists that workers wrote, so the
+//! number of tests has little effect on their cost.
 
 mod repository;
 mod run;
@@ -12,17 +13,18 @@ use tokio_util::io::StreamReader;
 pub use self::repository::repository_tests;
 pub use self::run::run_tests;
 
-/// What one answer reads of all lists together: a second's work, and some hundred thousand tests.
+/// The total size of the test lists that are read for one response: about a second of work, or a few hundred thousand
+/// tests.
 const BYTES_MAX: u64 = 32 * 1024 * 1024;
 
-/// A test by its suite and its name.
+/// Identifies a test by its suite and its name.
 type Key = (String, String);
 
 fn key(case: &TestCase) -> Key {
     (case.suite.clone(), case.name.clone())
 }
 
-/// Reads lists for one answer.
+/// Reads test lists within the byte budget of one response.
 struct Lists<'a> {
     blobs: &'a Blobs,
     bytes_left: u64,
@@ -33,7 +35,8 @@ impl<'a> Lists<'a> {
         Self { blobs, bytes_left: BYTES_MAX }
     }
 
-    /// Passes the first `count` tests to `found`, as far as they can be read: a page must not fail with the blob store.
+    /// Passes the first `count` tests to `found`. A read error just ends the list, so that the web UI still works when
+    /// the blob store fails.
     async fn each(&mut self, report: &TestReport, count: u64, mut found: impl FnMut(TestCase) + Send) {
         if count == 0 || self.bytes_left == 0 {
             return;

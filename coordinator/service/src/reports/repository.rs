@@ -1,14 +1,15 @@
-//! The flaky and the slowest tests of a repository's last runs. Those of forks do not count: strangers write their reports.
+//! The flaky and the slowest tests in a repository's recent runs. Runs from forks are ignored, because untrusted code
+//! writes their reports.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use indexmap::IndexMap;
 use longshore_core::view::RunSummary;
+use longshore_documents::repositories::Overviews;
 use longshore_protocol::StepName;
 use longshore_protocol::features::{TestCase, TestReport, TestState};
 use longshore_storage::blobs::Blobs;
-use longshore_storage::store::documents::Kind;
 use longshore_storage::store::runs::RunFilter;
 use longshore_storage::store::{Store, StoreError};
 use longshore_wire::reports::{FlakyTest, RepositoryTests, SlowTest};
@@ -17,28 +18,29 @@ use longshore_wire::repositories::{Overview, Repository};
 
 use super::{Key, Lists, key};
 
-/// The runs that are looked at, unless they have more steps or lists than these.
+/// How many runs are examined. The search stops earlier when it reaches `STEPS_MAX` steps or `LISTS_MAX` test lists.
 const RUNS: u32 = 100;
 const STEPS_MAX: u32 = 20_000;
 const LISTS_MAX: usize = 1_000;
-/// Tests of each kind in the answer.
+/// How many flaky tests, and how many slow tests, are returned.
 const SHOWN_MAX: usize = 30;
-/// A list with more failures is broken as a whole, not flaky.
+/// A report with more failures than this indicates a broken build, not flaky tests.
 const FAILURES_MAX: u64 = 1_000;
 
-/// The list of one attempt.
+/// The test report of one attempt.
 struct Reported<'a> {
     run: &'a RunSummary,
     step: StepName,
     report: TestReport,
 }
 
+/// Finds the flaky tests in a repository's recent runs, and the slowest tests on its default branch.
 pub async fn repository_tests(
     store: &dyn Store,
     blobs: &Blobs,
     repository: &Repository,
 ) -> Result<RepositoryTests, StoreError> {
-    let Overview { default_branch, .. } = store.read(Kind::Overview, &repository.id).await?.unwrap_or_default();
+    let Overview { default_branch, .. } = store.get::<Overviews>(&repository.id).await?.unwrap_or_default();
     let labelled = RunFilter::labelled([(REPOSITORY, repository.label())]);
     let runs = store.list_runs(&RunFilter { tenant: Some(repository.tenant.clone()), ..labelled }, RUNS).await?;
     let mut all = Vec::new();
@@ -48,8 +50,8 @@ pub async fn repository_tests(
         if steps >= STEPS_MAX || all.len() >= LISTS_MAX {
             break;
         }
-        looked_at = looked_at + 1;
-        steps = steps + run.steps;
+        looked_at += 1;
+        steps += run.steps;
         for step in store.run(run.run).await?.into_iter().flat_map(|state| state.view.steps) {
             let reports = step.attempts.into_iter().rev().filter_map(|attempt| attempt.tests);
             all.extend(reports.map(|report| Reported { run, step: step.step.clone(), report: *report }));
@@ -80,7 +82,7 @@ async fn slowest(blobs: &Blobs, newest_first: &[Reported<'_>], branch: &str) -> 
 
 async fn flaky(blobs: &Blobs, newest_first: &[Reported<'_>]) -> Vec<FlakyTest> {
     let mut by_commit: IndexMap<_, Vec<&Reported<'_>>> = IndexMap::new();
-    // A cached step has the list of an earlier one.
+    // A cached step repeats the report of an earlier step, so duplicates are skipped.
     let mut seen = HashSet::new();
     for it in newest_first.iter().filter(|it| seen.insert(&it.report.blob)) {
         by_commit.entry(([COMMIT, FILE].map(|key| it.run.labels.get(key)), &it.step)).or_default().push(it);
@@ -99,8 +101,9 @@ async fn flaky(blobs: &Blobs, newest_first: &[Reported<'_>]) -> Vec<FlakyTest> {
     found
 }
 
-/// Among the lists of one step on one commit: the tests that a runner calls flaky, and those that fail in one list and
-/// pass in another. One that is missing there has not passed: its runner may have stopped early.
+/// Finds the flaky tests in the reports of one step on one commit. A test is flaky if its runner says so, or if it
+/// fails in one report and passes in another. A missing test does not count as passed, because the runner may have
+/// stopped early.
 async fn flaky_among<'a>(lists: &mut Lists<'_>, tries: &[&'a Reported<'a>]) -> Vec<(TestCase, &'a Reported<'a>)> {
     let mut suspects = IndexMap::new();
     let mut failed_in = HashMap::<Key, HashSet<usize>>::new();

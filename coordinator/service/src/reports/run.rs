@@ -3,11 +3,11 @@
 use std::collections::HashSet;
 
 use longshore_core::view::{RunSummary, StepView};
+use longshore_documents::repositories::Overviews;
 use longshore_pipeline::EventName;
 use longshore_protocol::features::{TestCounts, TestReport, TestState};
 use longshore_protocol::{RunId, StepName};
 use longshore_storage::blobs::Blobs;
-use longshore_storage::store::documents::Kind;
 use longshore_storage::store::runs::{Cursor, RunFilter};
 use longshore_storage::store::{Store, StoreError};
 use longshore_wire::reports::{NamedCase, RunTests, StepTests};
@@ -16,15 +16,17 @@ use longshore_wire::repositories::labels::{BRANCH, EVENT, FILE, REPEATS, REPOSIT
 
 use super::{Lists, key};
 
-/// More usually have one cause.
+/// How many test cases are returned. Larger numbers of failures usually share one cause.
 const CASES_MAX: usize = 50;
-/// Failures that are compared, so that a new one is found behind those that are known.
+/// How many failures are compared with the default branch, so that a new failure is found even among many known ones.
 const COMPARED_MAX: u64 = 1_000;
-/// Steps whose lists are read: each is a request to the blob store.
+/// How many steps have their test lists read. Each list costs a request to the blob store.
 const STEPS_MAX: usize = 50;
-/// Pushes to the default branch that are looked at. The last ones may be open, cancelled, or have skipped the step.
+/// How many pushes to the default branch are examined. The latest runs may be unfinished or cancelled, or may have
+/// skipped the step.
 const PUSHES: u32 = 10;
 
+/// Counts a run's tests, and lists the failed and flaky ones. New failures come before known failures.
 pub async fn run_tests(
     store: &dyn Store,
     blobs: &Blobs,
@@ -66,7 +68,7 @@ fn report_of(step: &StepView) -> Option<&TestReport> {
 /// The runs of the same file for pushes to the default branch, newest first.
 async fn earlier_pushes(store: &dyn Store, run: &RunSummary) -> Result<Vec<RunId>, StoreError> {
     let Some(id) = repository_of(run) else { return Ok(Vec::new()) };
-    let Overview { default_branch, .. } = store.read(Kind::Overview, &id).await?.unwrap_or_default();
+    let Overview { default_branch, .. } = store.get::<Overviews>(&id).await?.unwrap_or_default();
     let own = [REPOSITORY, FILE].into_iter().filter_map(|key| Some((key, run.labels.get(key)?.as_str())));
     let labels = own.chain([(BRANCH, &*default_branch), (EVENT, EventName::Push.word())]);
     let filter = RunFilter { before: Some(Cursor::at(run)), ..RunFilter::labelled(labels) };
@@ -74,7 +76,7 @@ async fn earlier_pushes(store: &dyn Store, run: &RunSummary) -> Result<Vec<RunId
     Ok(runs.into_iter().filter(|run| !run.labels.contains_key(REPEATS)).map(|run| run.run).collect())
 }
 
-/// With the newest of these runs in which the step has reported tests.
+/// Marks the cases that also failed in the newest of `pushes` in which the step reported tests.
 async fn compare(
     store: &dyn Store,
     lists: &mut Lists<'_>,

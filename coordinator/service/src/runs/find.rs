@@ -14,41 +14,44 @@ use crate::service::Service;
 
 /// A run, and where to read it.
 pub struct FoundRun {
+    /// The run's summary at the time of the lookup.
     pub summary: RunSummary,
-    /// Whether it is settled and all its logs are closed.
+    /// Whether the run is settled and all its logs are closed.
     pub done: bool,
+    /// The store that contains the run.
     pub store: Arc<dyn Store>,
-    /// `false`: another process writes its store.
+    /// Whether the run is in this coordinator's store. If not, another process writes it.
     pub is_own: bool,
 }
 
 impl FoundRun {
-    /// The run with its steps.
+    /// Reads the run with its steps, and the number of its latest change.
     pub async fn state(&self) -> Result<RunState, ServiceError> {
         let mut state = self.store.run(self.summary.run).await?.ok_or(ServiceError::NotFound("run"))?;
         state.view.summary.interrupted = self.summary.interrupted && state.view.summary.outcome.is_none();
         Ok(state)
     }
 
+    /// Reads the run with its steps.
     pub async fn view(&self) -> Result<RunView, ServiceError> {
         Ok(self.state().await?.view)
     }
 }
 
 impl Service {
-    /// A run of another tenant does not exist for the caller. Call this before anything of a run is read.
+    /// Finds a run that the caller may see. Other runs are reported as not found. Call this before reading from a run.
     pub async fn run_of(&self, caller: &Caller, run: RunId) -> Result<FoundRun, ServiceError> {
         let found = self.find(run).await?;
         found.filter(|found| caller.sees_run(&found.summary)).ok_or(ServiceError::NotFound("run"))
     }
 
-    /// The same before anything of a run is changed.
-    pub async fn own_run_of(&self, caller: &Caller, run: RunId) -> Result<FoundRun, ServiceError> {
+    /// Finds a run that the caller may see and that this coordinator writes. Call this before changing a run.
+    pub(crate) async fn own_run_of(&self, caller: &Caller, run: RunId) -> Result<FoundRun, ServiceError> {
         let found = self.run_of(caller, run).await?;
         if found.is_own { Ok(found) } else { Err(ServiceError::OtherProcess(run)) }
     }
 
-    /// Whoever its tenant is.
+    /// Finds a run of any tenant, without an access check.
     pub async fn find(&self, run: RunId) -> Result<Option<FoundRun>, StoreError> {
         let other = self.history.as_ref().and_then(|history| history.other_store(run));
         let is_own = other.is_none();
@@ -68,8 +71,8 @@ impl Service {
         }
     }
 
-    /// Call this before the first look at the store ([`Feed::subscribe`](longshore_driver::feed::Feed::subscribe)). `None`
-    /// without a coordinator, or for a run that nobody works on: then a stream ends with what exists.
+    /// Subscribes to a run's changes. Call this before the first read of the store, so that no change is missed.
+    /// Returns `None` if there is no driver or the run was interrupted. A stream then ends after the existing data.
     pub fn wake(&self, run: &FoundRun) -> Option<Wake> {
         let live = self.live.as_ref().filter(|_| !run.summary.interrupted)?;
         let other = self.history.clone().filter(|_| !run.is_own);

@@ -11,7 +11,7 @@ use longshore_wire::repositories::labels::{self, BRANCH, COMMIT, FILE, PULL_REQU
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// Runs in one read.
+/// How many runs are read from the store at once.
 const PAGE: u32 = 100;
 
 impl Service {

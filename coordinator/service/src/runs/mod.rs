@@ -19,6 +19,7 @@ use longshore_wire::runs::RunList;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::audit::Audited;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::paging::page;
@@ -35,11 +36,11 @@ pub struct Wanted {
     pub state: Option<RunPhase>,
     /// Only runs with this label, `key=value`.
     pub label: Option<String>,
-    /// And with this one.
+    /// Only runs that also have this second label, `key=value`.
     pub also: Option<String>,
-    /// How many at most: 50, or up to 1,000.
+    /// The page size. The default is 50, and the maximum is 1,000.
     pub limit: Option<u32>,
-    /// The `next_cursor` of the page before.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
     /// Instead of `cursor`: only runs older than this one.
     pub before: Option<RunId>,
@@ -57,7 +58,7 @@ impl Service {
             },
             (None, None) => None,
         };
-        // The runs of a repository are those of two tenants.
+        // A repository's runs belong to two tenants: its own, and the tenant for pull requests from forks.
         let of_repository = label.as_deref().and_then(|label| label.strip_prefix(REPOSITORY)?.strip_prefix('='));
         let repository = match of_repository {
             Some(name) => self.repository_labelled(caller, name).await?,
@@ -77,11 +78,12 @@ impl Service {
         Ok(RunList { runs, next, next_cursor, warnings: Vec::new() })
     }
 
-    /// Claimed attempts end when their workers report it (P11). A settled run stays as it is.
+    /// Cancels a run. Attempts that a worker has claimed end when the worker confirms (P11). A settled run is
+    /// unchanged.
     pub async fn cancel(&self, caller: &Caller, run: RunId) -> Result<RunSummary, ServiceError> {
         self.own_run_of(caller, run).await?;
-        let deed = (Action::Cancel, Some(run), String::new());
-        self.audited(caller, deed, |reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
+        let entry = Audited { action: Action::Cancel, run: Some(run), subject: String::new() };
+        self.audited(caller, entry, |reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
         Ok(self.run_of(caller, run).await?.summary)
     }
 }

@@ -17,7 +17,7 @@ use crate::paging::page_size;
 use crate::service::Service;
 
 impl Service {
-    /// That of a step's last attempt.
+    /// The log excerpt of a step's last attempt.
     pub async fn excerpt(
         &self,
         store: &Arc<dyn Store>,
@@ -29,10 +29,8 @@ impl Service {
         let reader = || LogReader::new(Arc::clone(store), self.chunks.clone(), selection());
         Ok(self.excerpts.of((step.execution, attempt.attempt), attempt.log_closed, reader).await?)
     }
-}
 
-impl Service {
-    /// A tar never changes, so the cursor is the number of files before the page.
+    /// Lists one page of a step's output files. Their tar never changes, so the cursor is simply an offset.
     pub async fn list_files(
         &self,
         files: &OutputFiles,

@@ -9,11 +9,14 @@ use longshore_wire::audit::Action;
 use longshore_wire::runs::SANDBOX_LABEL;
 
 use super::steps::selected_steps;
+use crate::audit::Audited;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
 impl Service {
+    /// Retries the steps of a settled run that did not pass. `only` selects steps by outcome, and `typed` by a name or
+    /// pattern that the user typed.
     pub async fn retry(
         &self,
         caller: &Caller,
@@ -31,8 +34,8 @@ impl Service {
             Some(typed) => selected_steps(&found.view().await?, typed)?.iter().map(|step| step.execution).collect(),
             None => Vec::new(),
         };
-        let deed = (Action::Retry, Some(run), typed.unwrap_or_default().to_owned());
-        self.audited(caller, deed, |reply| Request::Retry { run, only, named, reply }).await?.map_err(|refused| {
+        let entry = Audited { action: Action::Retry, run: Some(run), subject: typed.unwrap_or_default().to_owned() };
+        self.audited(caller, entry, |reply| Request::Retry { run, only, named, reply }).await?.map_err(|refused| {
             match refused {
                 NotRetried::Open => ServiceError::RunOpen,
                 NotRetried::AllPassed | NotRetried::Nothing if typed.is_some() => {

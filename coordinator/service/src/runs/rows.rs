@@ -12,7 +12,7 @@ use crate::results::Member;
 use crate::service::Service;
 
 impl Service {
-    /// The step that another one is compared with.
+    /// Finds the step whose rows are the baseline of a comparison.
     pub async fn other_member(
         &self,
         caller: &Caller,
@@ -26,12 +26,13 @@ impl Service {
     }
 }
 
+/// Finds a step with rows by the name that the user typed.
 pub async fn member(found: &FoundRun, typed: StepName) -> Result<(Member, StepView), ServiceError> {
     let (_, view) = step_of(found, typed).await?;
     Ok((Member::of(&found.store, found.summary.run, &view).ok_or(ServiceError::NotFound("step with rows"))?, view))
 }
 
-/// The steps with rows that a typed name, a matrix step's name or a pattern selects; at least one.
+/// The steps with rows that match a step name, a matrix name or a pattern. Fails if none match.
 pub async fn members(found: &FoundRun, typed: Option<&str>) -> Result<Vec<Member>, ServiceError> {
     let steps = found.view().await?.steps;
     let names = steps.iter().map(|step| step.step.as_str());

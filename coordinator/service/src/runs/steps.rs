@@ -17,13 +17,15 @@ use longshore_wire::runs::StepDefinition;
 use longshore_wire::tokens::Scope;
 
 use super::find::FoundRun;
+use crate::audit::Audited;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// A byte that is masked or is no UTF-8 may become three.
+/// A stored summary can be three times as large, because a masked or non-UTF-8 byte may be replaced by three bytes.
 const STORED_SUMMARY_BYTES_MAX: usize = 3 * SUMMARY_BYTES_MAX;
 
+/// A step as it was submitted. Environment values are hidden unless the caller has the scope `submit` or `debug`.
 pub async fn step_definition(
     found: &FoundRun,
     caller: &Caller,
@@ -34,7 +36,7 @@ pub async fn step_definition(
     };
     let steps: HashMap<&str, &PlannedStep> = pipeline.steps.iter().map(|step| (step.name.as_str(), step)).collect();
     let of_row = || steps.get(RowId::of_name(name.as_str())?.0.as_str()).copied();
-    // A computed instance has the values of its placeholder first.
+    // The name of a computed matrix instance starts with the matrix values of its placeholder step.
     let is_placeholder = |step: &&PlannedStep| match step.name.as_str().strip_suffix(']') {
         Some(open) => name.as_str().starts_with(&format!("{open},")),
         None => step.name.as_str() == name.base(),
@@ -50,7 +52,7 @@ pub async fn step_definition(
     Ok(Some(StepDefinition { image, step: if may_see_values { step.clone() } else { without_values(step.clone()) } }))
 }
 
-/// People put passwords there, although they are no secrets.
+/// Hides environment values and build settings, where people put passwords without declaring them as secrets.
 fn without_values(mut step: PlannedStep) -> PlannedStep {
     let of_services = step.spec.features.services.iter_mut().flat_map(|service| service.env.values_mut());
     step.spec.env.values_mut().chain(of_services).for_each(|value| "…".clone_into(value));
@@ -60,16 +62,16 @@ fn without_values(mut step: PlannedStep) -> PlannedStep {
 }
 
 impl Service {
-    /// Returns them as they are then.
+    /// Cancels the steps that match a name or pattern, and returns their new state.
     pub async fn cancel_steps(&self, caller: &Caller, run: RunId, typed: &str) -> Result<Vec<StepView>, ServiceError> {
         let found = self.own_run_of(caller, run).await?;
         let steps = selected_steps(&found.view().await?, typed)?.iter().map(|step| step.execution).collect();
-        let deed = (Action::Cancel, Some(run), typed.to_owned());
-        self.audited(caller, deed, |reply| Request::CancelSteps { run, steps, reply }).await?;
+        let entry = Audited { action: Action::Cancel, run: Some(run), subject: typed.to_owned() };
+        self.audited(caller, entry, |reply| Request::CancelSteps { run, steps, reply }).await?;
         Ok(selected_steps(&found.view().await?, typed)?.into_iter().cloned().collect())
     }
 
-    /// Returns those that have waited for it, as they are then.
+    /// Approves the matching steps that are waiting for approval, and returns their new state.
     pub async fn approve_steps(&self, caller: &Caller, run: RunId, typed: &str) -> Result<Vec<StepView>, ServiceError> {
         let found = self.own_run_of(caller, run).await?;
         let view = found.view().await?;
@@ -85,8 +87,8 @@ impl Service {
         self.check_not_superseded(&found.summary, &names).await?;
         let approved: HashSet<_> = steps.iter().copied().collect();
         let by = caller.holder().map(|holder| holder.name).unwrap_or_default();
-        let deed = (Action::Approve, Some(run), typed.to_owned());
-        self.audited(caller, deed, |reply| Request::Approve { run, steps, by, reply }).await?;
+        let entry = Audited { action: Action::Approve, run: Some(run), subject: typed.to_owned() };
+        self.audited(caller, entry, |reply| Request::Approve { run, steps, by, reply }).await?;
         Ok(found.view().await?.steps.into_iter().filter(|step| approved.contains(&step.execution)).collect())
     }
 
@@ -107,10 +109,8 @@ impl Service {
             longshore_core::why::why(run, &step, &entries, present.as_ref()).ok_or(ServiceError::NotFound("step"))?;
         Ok((view, why))
     }
-}
 
-impl Service {
-    /// The Markdown that a settled step wrote. `None` also if its blob is lost.
+    /// The Markdown summary that a settled step wrote. Returns `None` if there is none, or if its blob is lost.
     pub async fn summary_of(&self, step: &StepView) -> Result<Option<String>, ServiceError> {
         let Some(blob) = step.outputs.as_ref().and_then(|outputs| outputs.summary.as_ref()) else { return Ok(None) };
         let Some((pieces, size)) = self.blobs.read(blob).await? else { return Ok(None) };
@@ -130,7 +130,7 @@ pub async fn step_of(run: &FoundRun, typed: StepName) -> Result<(StepName, StepV
     Ok((step, view))
 }
 
-/// The stored name of a step or rebuild for a typed one. If there is none, the typed name.
+/// Resolves a name that the user typed to the stored name of a step or rebuild. An unknown name is returned unchanged.
 pub async fn known_name(store: &dyn Store, run: RunId, typed: StepName) -> Result<StepName, StoreError> {
     if store.step(run, &typed).await?.is_some() {
         return Ok(typed);
@@ -141,7 +141,7 @@ pub async fn known_name(store: &dyn Store, run: RunId, typed: StepName) -> Resul
     Ok(find_name(typed.as_str(), names.map(StepName::as_str)).map_or(typed, StepName::from))
 }
 
-/// The steps that a typed name, a matrix step's name or a pattern selects; at least one.
+/// The steps that match a step name, a matrix name or a pattern. Fails if none match.
 pub(super) fn selected_steps<'a>(view: &'a RunView, typed: &str) -> Result<Vec<&'a StepView>, ServiceError> {
     let selected: Vec<bool> = select_names(typed, view.steps.iter().map(|step| step.step.as_str()));
     if let Some((of, _)) = RowId::of_name(typed).filter(|_| !selected.contains(&true))

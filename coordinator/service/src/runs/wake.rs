@@ -7,31 +7,32 @@ use longshore_protocol::process::watch;
 use longshore_storage::history::History;
 use tokio_util::sync::CancellationToken;
 
-/// How often a store is looked at that another process writes: that wakes nobody here.
+/// How often to poll a store that another process writes, since that process cannot notify this one.
 const POLL: Duration = Duration::from_secs(1);
 
-/// Waits until something of a run was saved.
+/// A subscription to the changes of one run.
 pub struct Wake {
-    pub saved: watch::Receiver<()>,
-    /// For a run that another process of the machine writes.
-    pub other: Option<OtherProcess>,
-    pub leading: watch::Receiver<bool>,
-    pub closing: CancellationToken,
+    pub(super) saved: watch::Receiver<()>,
+    /// Set if another process on this machine writes the run.
+    pub(super) other: Option<OtherProcess>,
+    pub(super) leading: watch::Receiver<bool>,
+    pub(super) closing: CancellationToken,
 }
 
-pub struct OtherProcess {
-    pub history: History,
-    pub run: RunId,
+pub(super) struct OtherProcess {
+    pub(super) history: History,
+    pub(super) run: RunId,
     pub(super) has_ended: bool,
 }
 
 impl Wake {
-    /// `false` when this process ends, or the one that writes the run. The client connects again and continues where it was.
+    /// Waits until the run may have changed. Returns `false` when this process or the run's writer exits. The client
+    /// then reconnects and resumes.
     pub async fn wait(&mut self) -> bool {
         if let Some(other) = &mut self.other
             && !other.history.is_attended(other.run)
         {
-            // One more look, at what it wrote last.
+            // Let the caller read once more, to get the last changes that the other process wrote.
             return !std::mem::replace(&mut other.has_ended, true);
         }
         let writes = self.other.is_none() && *self.leading.borrow();

@@ -1,4 +1,4 @@
-//! Packs the checkout of a commit as changes to the checkout before it.
+//! Packs the checkout of a commit as a delta against the previous checkout.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::error::ServiceError;
 use crate::service::Service;
 
 impl Service {
-    /// Returns the pipeline with its blobs, and those of them that must be stored. The indexes are kept beside the
-    /// checkout's directory, and are removed with it.
+    /// Packs a pipeline's sources. Returns the pipeline with its blob hashes, and the packs that still have to be
+    /// stored. The indexes for deltas are kept next to the checkout's directory, and are removed with it.
     pub async fn pack_checkout(
         &self,
         tenant: &str,

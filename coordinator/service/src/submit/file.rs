@@ -18,22 +18,23 @@ use crate::error::ServiceError;
 use crate::service::Service;
 use crate::warnings::Warnings;
 
-/// What messages call the file.
+/// The name that error messages use for the submitted file.
 const FILE_NAME: &str = "pipeline.yaml";
 
-/// What `longshore submit` has as flags, or finds beside the file.
+/// The settings that `longshore submit` takes from its flags or from the file's directory.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Options {
-    /// A UUID v7 that the client chooses. Without it, the coordinator does.
+    /// The run's id, a UUID v7. By default the coordinator generates one.
     pub run: Option<RunId>,
-    /// The run's name, if that is not the pipeline's.
+    /// The run's name. The default is the pipeline's name.
     name: Option<String>,
     /// Run cached steps and build images again.
     #[serde(default)]
     no_cache: bool,
-    /// The project, as `postArchive` named it. `sources`, `build`, `cache.files`, `hash()` and the file of `for_each` need it.
+    /// The hash that `postArchive` returned for the project's files. It is required if the pipeline uses `sources`,
+    /// `build`, `cache.files`, `hash()` or a `for_each` file.
     archive: Option<BlobHash>,
-    /// The directory of the archive to which the file's paths are relative; by default its top.
+    /// The directory in the archive to which the pipeline's paths are relative. The default is the archive's root.
     directory: Option<String>,
     /// The value of `git.commit`.
     git_commit: Option<String>,
@@ -43,7 +44,7 @@ pub struct Options {
     git_tag: Option<String>,
 }
 
-/// The parameters of the query that may come several times.
+/// The query parameters that may be repeated.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct Lists {
     /// `NAME=VALUE` for each parameter of the pipeline.
@@ -54,16 +55,32 @@ pub struct Lists {
     pub label: Vec<String>,
 }
 
-/// A file, and how to plan it.
+/// A pipeline file, with the settings for planning it.
 #[derive(Debug, Default, Serialize)]
 pub struct PipelineFile {
+    /// The YAML text.
     pub text: String,
+    /// The settings that have a single value.
     pub options: Options,
+    /// The parameters and labels.
     pub lists: Lists,
 }
 
+/// A pipeline file that the coordinator has planned.
+pub struct PlannedFile<'a> {
+    /// The planned pipeline.
+    pub pipeline: Pipeline,
+    /// The packed sources, which are not in the blob store yet.
+    pub sources: Sources,
+    /// The file's name, for error messages.
+    pub name: &'a str,
+    /// The file's text, so that error messages can quote its lines.
+    pub text: &'a str,
+}
+
 impl Service {
-    /// As [`submit`](Self::submit). A repeat is known by what was sent: planned again, it might differ in `run.id`.
+    /// Plans a file and [submits](Self::submit) it. A repeated request is recognised by the hash of the request,
+    /// because planning it again could give a pipeline with another `run.id`.
     pub async fn submit_file(
         &self,
         ticket: Ticket,
@@ -90,7 +107,7 @@ impl Service {
         let named = file.options.archive.clone();
         let bytes_max = self.blobs.bytes_max();
         let (planned, sources) = blocking(move || {
-            // The work goes on if the client goes away.
+            // The permit moves into this task, because planning continues even if the client disconnects.
             let _turn = turn;
             let base = file.options.directory.as_deref().unwrap_or_default();
             let archive = archive.map(|tar| Archive::unpack(tar, base, &scratch, bytes_max));
@@ -104,23 +121,22 @@ impl Service {
             .chain(planned.pipeline.row_assumptions())
             .for_each(|warning| warnings.add(warning));
         let tenant = ticket.tenant.clone();
-        let submitted =
-            self.submit_planned(ticket, (planned.pipeline, sources), (FILE_NAME, &text), request_hash).await;
+        let planned = PlannedFile { pipeline: planned.pipeline, sources, name: FILE_NAME, text: &text };
+        let submitted = self.submit_planned(ticket, planned, request_hash).await;
         submitted.inspect(|_| self.uploads.release(&tenant, &named))
     }
 
-    /// Stores the packs of a pipeline that was planned here, from the file with this name and text, and submits it.
+    /// Stores the packed sources of a planned file, and [submits](Self::submit) its pipeline.
     pub async fn submit_planned(
         &self,
         ticket: Ticket,
-        (pipeline, sources): (Pipeline, Sources),
-        (file_name, text): (&str, &str),
+        PlannedFile { pipeline, sources, name, text }: PlannedFile<'_>,
         request_hash: String,
     ) -> Result<(bool, RunSummary), ServiceError> {
-        // Before its packs take room.
+        // Check the pipeline before its packs take up space in the blob store.
         validate(&pipeline).map_err(ServiceError::InvalidPipeline)?;
         self.admit(&ticket.tenant, Usage::of(&pipeline))?;
-        let at_lines = |breaches: &[_]| format!("{:#}", locate(file_name, text, breaches));
+        let at_lines = |breaches: &[_]| format!("{:#}", locate(name, text, breaches));
         self.check_policy(&ticket.tenant, &pipeline, at_lines).await?;
         for packed in sources.into_packs() {
             self.blobs.check_size(packed.bytes)?;
@@ -132,7 +148,7 @@ impl Service {
 }
 
 impl PipelineFile {
-    /// One without files and parameters.
+    /// A pipeline file without an archive or parameters.
     pub fn alone(text: String) -> Self {
         Self { text, ..Self::default() }
     }

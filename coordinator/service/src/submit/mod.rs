@@ -1,4 +1,4 @@
-//! Accepts a run, once per id and per idempotency key.
+//! Submits runs. Submitting is idempotent, both by run id and by idempotency key.
 
 mod checkouts;
 pub mod file;
@@ -7,36 +7,40 @@ mod repeat;
 use std::collections::BTreeMap;
 
 use longshore_core::view::RunSummary;
-use longshore_documents::accounts::Usage;
+use longshore_documents::accounts::{SubmitKeys, Usage};
 use longshore_documents::repositories::scope::check_unscoped;
 use longshore_driver::request::{Request, Submit, SubmitReply};
 use longshore_pipeline::{Pipeline, RowData, RowSource, SourceDir, validate};
 use longshore_protocol::features::Build;
 use longshore_protocol::{BlobHash, RunId};
-use longshore_storage::store::documents::Kind;
 use longshore_storage::store::runs::Submitted;
 use longshore_wire::audit::Action;
 use longshore_wire::repositories::labels::REPOSITORY;
-use longshore_wire::runs::SANDBOX_LABEL;
+use longshore_wire::runs::{SANDBOX_LABEL, SubmitRequest};
 
+use crate::audit::Audited;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::policy::by_step;
 use crate::service::Service;
 
-/// As other APIs have it.
+/// The maximum length of an idempotency key, as is usual in other APIs.
 const KEY_BYTES_MAX: usize = 255;
 
-/// Whose run it is, and by what a repeat is known.
+/// The owner of a new run, and the ids by which a repeated request is recognised.
 pub struct Ticket {
+    /// The caller who submits the run.
     pub by: Caller,
+    /// The tenant that will own the run.
     pub tenant: String,
+    /// The id of the new run.
     pub run: RunId,
-    /// The id of the document of its `Idempotency-Key`.
+    /// The [`key_id`] of the request's idempotency key, if it has one.
     pub key: Option<String>,
 }
 
 impl Ticket {
+    /// A ticket for the caller's own tenant. If `run` is `None`, an id is generated.
     pub fn of(caller: Caller, run: Option<RunId>, key: Option<&[u8]>) -> Result<Self, ServiceError> {
         let tenant = caller.own_tenant()?;
         Self::for_tenant(caller, tenant, run, key)
@@ -53,8 +57,8 @@ impl Ticket {
     }
 }
 
-/// Others trust the runs that have these labels.
-pub fn check_reserved(pipeline: &Pipeline) -> Result<(), ServiceError> {
+/// Rejects a client's pipeline that poses as the run of a sandbox or a repository, because other code trusts such runs.
+fn check_reserved(pipeline: &Pipeline) -> Result<(), ServiceError> {
     let reserved = [(SANDBOX_LABEL, "sandboxes"), (REPOSITORY, "repositories")];
     match reserved.into_iter().find(|(label, _)| pipeline.labels.contains_key(*label)) {
         Some((label, of)) => Err(ServiceError::InvalidPipeline(format!("the label `{label}` marks the runs of {of}"))),
@@ -63,7 +67,29 @@ pub fn check_reserved(pipeline: &Pipeline) -> Result<(), ServiceError> {
 }
 
 impl Service {
-    /// Returns whether the run is new. If the key is known, the run is the one that came with it first.
+    /// Submits a pipeline that a client has planned, unless it sets fields that only the coordinator may set.
+    /// `key` is the client's idempotency key. Returns whether the run is new, and its summary.
+    pub async fn submit_request(
+        &self,
+        caller: Caller,
+        request: SubmitRequest,
+        key: Option<&[u8]>,
+    ) -> Result<(bool, RunSummary), ServiceError> {
+        let SubmitRequest { run, pipeline } = request;
+        if pipeline.steps.iter().any(|step| step.spec.features.sandbox.is_some()) {
+            // This field names a snapshot, which could belong to another tenant.
+            return Err(ServiceError::InvalidPipeline(
+                "`spec.extras.sandbox` must be empty: the coordinator fills it".to_owned(),
+            ));
+        }
+        check_reserved(&pipeline)?;
+        let ticket = Ticket::of(caller, run, key)?;
+        let pipeline_hash = hash(&pipeline)?;
+        self.submit(ticket, pipeline, pipeline_hash).await
+    }
+
+    /// Submits a pipeline. Returns whether the run is new, and its summary. If the idempotency key was used before, the
+    /// summary describes the run that first used it.
     pub async fn submit(
         &self,
         ticket: Ticket,
@@ -72,7 +98,7 @@ impl Service {
     ) -> Result<(bool, RunSummary), ServiceError> {
         let tenant = &ticket.tenant;
         let run = ticket.run;
-        // Clients other than ours may send anything.
+        // Third-party clients may send a pipeline that was never validated.
         validate(&pipeline).map_err(ServiceError::InvalidPipeline)?;
         let limits = self.limits.of(tenant);
         let usage = Usage::of(&pipeline);
@@ -80,18 +106,18 @@ impl Service {
             return Err(ServiceError::RunExists(run));
         }
         let mut blobs = Vec::new();
-        // A repeat succeeds even if the run's blobs are gone.
+        // A repeated request succeeds even if the run's blobs have since been deleted.
         if self.repeated(&ticket).await?.is_none() {
             self.admit(tenant, usage)?;
             self.check_policy(tenant, &pipeline, by_step).await?;
             blobs = check_blobs(self, tenant, &pipeline).await?;
         }
-        let deed = (Action::Submit, Some(run), pipeline.name.clone());
+        let entry = Audited { action: Action::Submit, run: Some(run), subject: pipeline.name.clone() };
         let key = ticket.key.clone();
         let hash = pipeline_hash.clone();
         let submit =
             Box::new(Submit { run, key, tenant: tenant.clone(), pipeline, pipeline_hash: hash, usage, limits });
-        let (is_new, taken) = match self.audited(&ticket.by, deed, |reply| Request::Submit { submit, reply }).await? {
+        let (is_new, taken) = match self.audited(&ticket.by, entry, |reply| Request::Submit { submit, reply }).await? {
             SubmitReply::New => (true, run),
             SubmitReply::Known(known) => (false, known),
             SubmitReply::OverLimit(exceeded) => {
@@ -102,16 +128,17 @@ impl Service {
         Ok((is_new, self.summary_if_same(&ticket, taken, pipeline_hash).await?))
     }
 
-    /// Refuses a run that could never be within its tenant's limits. Waiting would not help, so this is no 429.
+    /// Rejects a run that exceeds its tenant's limits on its own. Waiting would not help, so the error is `TooLarge`
+    /// and not `OverLimit`.
     pub(crate) fn admit(&self, tenant: &str, usage: Usage) -> Result<(), ServiceError> {
         let alone = |exceeded| ServiceError::TooLarge(format!("this run alone gives tenant {tenant} {exceeded}"));
         self.limits.of(tenant).check(usage).map_err(alone)
     }
 
-    /// The run that has this key or id already.
+    /// The existing run with the ticket's idempotency key or run id, if any.
     pub async fn repeated(&self, ticket: &Ticket) -> Result<Option<RunId>, ServiceError> {
         let of_key = match &ticket.key {
-            Some(key) => self.store.read(Kind::SubmitKey, key).await?,
+            Some(key) => self.store.get::<SubmitKeys>(key).await?,
             None => None,
         };
         let run = of_key.unwrap_or(ticket.run);
@@ -135,7 +162,7 @@ impl Service {
     }
 }
 
-/// The id of a key's document. Each tenant has its own keys.
+/// The document id for an idempotency key. Keys of different tenants never collide.
 pub fn key_id(tenant: &str, key: &[u8]) -> Result<String, ServiceError> {
     if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
         return Err(ServiceError::BadRequest(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes")));
@@ -149,8 +176,8 @@ pub fn hash(request: &impl serde::Serialize) -> Result<String, ServiceError> {
     Ok(BlobHash::of(&json).to_string())
 }
 
-/// Rejects a pipeline whose directories or rows the tenant has not uploaded. Otherwise it would fail on a worker, long after the client
-/// has gone. Returns its blobs.
+/// Checks that the tenant has uploaded all sources and rows of a pipeline, and returns their hashes. Otherwise the run
+/// would fail on a worker, long after the client has disconnected.
 async fn check_blobs(service: &Service, tenant: &str, pipeline: &Pipeline) -> Result<Vec<BlobHash>, ServiceError> {
     let mut sizes = BTreeMap::new();
     for step in &pipeline.steps {

@@ -12,7 +12,7 @@ use crate::error::ServiceError;
 use crate::service::Service;
 
 impl Service {
-    /// The new run is the old one's tenant's, as a retry would be. Returns whether it is new.
+    /// Repeats a settled run for its original tenant. Returns whether the resulting run is new, and its summary.
     pub async fn repeat(
         &self,
         caller: Caller,
@@ -33,7 +33,7 @@ impl Service {
         if repository_of(&found.summary).is_some() {
             pipeline.labels.insert(REPEATS.to_owned(), old.to_string());
         }
-        // It is not the newest of its group, so it waits its turn.
+        // A repeat is not the newest work in its concurrency group, so it waits instead of cancelling other runs.
         pipeline.concurrency.iter_mut().for_each(|group| group.cancel = false);
         pipeline.no_cache |= no_cache;
         let pipeline_hash = hash(&(old, no_cache))?;

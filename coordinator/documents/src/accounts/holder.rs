@@ -1,12 +1,13 @@
-//! What a token allows.
+//! The identity behind a token.
 
 use longshore_wire::tokens::Grant;
 
-/// Who has shown a token.
+/// Somebody who has presented a valid token.
 #[derive(Clone, Debug)]
 pub struct Holder {
+    /// The token's tenant and scopes.
     pub grant: Grant,
-    /// For people.
+    /// The display name, for example in the audit log.
     pub name: String,
     /// The token's id, if it is a stored one.
     pub stored: Option<String>,
