@@ -52,7 +52,7 @@ impl Service {
                     "that would repeat a step whose output gave another step its rows, and rows are read only once; \
                  retry fewer with `--only`, or start a new run",
                 ),
-                // The store has the run, or it would not have been found. So its journal is unreadable, which was logged.
+                // The run was found in the store, so its journal must be unreadable. That error is already logged.
                 NotRetried::Unknown => ServiceError::Internal("the run's journal cannot be read".to_owned()),
             }
         })?;
