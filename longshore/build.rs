@@ -26,7 +26,8 @@ fn abbreviated(commit: &str) -> Option<&str> {
     commit.get(..DIGITS).filter(|_| commit.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-/// Of this workspace's own repository: an unpacked archive may lie within another one.
+/// The commit of this workspace's own repository. Parent directories are not searched, because an unpacked archive may
+/// be inside another repository.
 fn checked_out() -> Option<String> {
     // Cargo runs this in the crate's directory. In a worktree or a submodule, `.git` is a file.
     let root = Path::new("..");
@@ -35,7 +36,7 @@ fn checked_out() -> Option<String> {
     let head = line(&watched(git.join("HEAD")))?;
     let Some(branch) = head.strip_prefix("ref: ") else { return Some(head) };
     let common = git.join(line(&git.join("commondir")).unwrap_or_default());
-    // The whole directory: a packed branch has no file until its next commit.
+    // Watch the whole directory, because a packed branch has no file until its next commit.
     watched(common.join("refs/heads"));
     line(&common.join(branch)).or_else(|| {
         let packed = read_to_string(watched(common.join("packed-refs"))).ok()?;
@@ -43,7 +44,8 @@ fn checked_out() -> Option<String> {
     })
 }
 
-/// Runs this script again when the path changes. For one that is missing, cargo would do so at every build.
+/// Runs this script again when the path changes. A missing path is not watched, because cargo would then rerun the
+/// script at every build.
 fn watched(path: PathBuf) -> PathBuf {
     if path.exists() {
         println!("cargo::rerun-if-changed={}", path.display());

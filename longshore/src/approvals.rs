@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use longshore_client::ClientError;
 use longshore_pipeline::select_names;
 use longshore_protocol::{RunId, StepName};
 use longshore_wire::runs::RunEvent;
 use reqwest::StatusCode;
 
-use crate::client::ClientError;
 use crate::embedded::Embedded;
 use crate::failure::Failure;
 use crate::render::format::shell_quoted;
 use crate::render::sanitize::printable;
 use crate::render::screen;
 
-/// Steps with their questions.
+/// The steps that are waiting for approval, each with its question.
 pub(crate) struct Asking(BTreeMap<StepName, String>);
 
 impl Asking {
-    /// Each is in one event, since nothing else changes about a step while it waits.
+    /// Finds the waiting steps. Each appears in only one event, since nothing else changes about a step while it waits.
     pub(crate) fn among<'a>(events: impl IntoIterator<Item = &'a RunEvent>) -> Self {
         let steps = events.into_iter().flat_map(|event| match event {
             RunEvent::View { view } => &view.steps[..],
@@ -34,14 +34,14 @@ impl Asking {
         }
     }
 
-    /// No other process reaches a run of this one, so `--approve` decides.
+    /// Approves or refuses the steps according to `--approve`, because no other process can reach an embedded run.
     pub(crate) async fn answer(mut self, here: &Embedded, run: RunId) -> Result<(), Failure> {
         for typed in here.approved() {
             let before = self.0.len();
             self.0.retain(|step, _| !select_names(typed, [step.as_str()].into_iter())[0]);
             if self.0.len() < before {
                 match here.client().approve_steps(run, typed).await {
-                    // An earlier request or a cancel has reached them.
+                    // An earlier request has already decided these steps, or they were cancelled.
                     Ok(_) | Err(ClientError::Refused { status: StatusCode::CONFLICT, .. }) => {}
                     Err(error) => return Err(error.into()),
                 }

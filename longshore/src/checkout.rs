@@ -1,4 +1,4 @@
-//! What templates know of the directory of a pipeline file: `git` and `hash`.
+//! Provides the template values that depend on a pipeline file's directory: `git` and `hash`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -54,7 +54,8 @@ impl Checkout for Local {
 }
 
 impl Local {
-    /// The directory to which the paths of a pipeline file are relative: its own, or with `on` the root of its repository.
+    /// The directory to which the paths of a pipeline file are relative: its own, or with `on` the root of its
+    /// repository.
     pub(crate) fn of_file(file: &Path, text: &str) -> Self {
         let own = Self::of_directory(file.parent().unwrap_or(Path::new("")));
         if !has_triggers(text) {
@@ -76,7 +77,7 @@ impl Local {
         self.directory.path()
     }
 
-    /// The branch of a detached checkout, here or at a remote, if no other is at its commit.
+    /// For a detached checkout, finds the local or remote branch at its commit, if there is exactly one.
     fn only_branch(&self) -> Result<String, String> {
         let list = ["for-each-ref", "--points-at=HEAD", "--format=%(refname)", "refs/heads", "refs/remotes"];
         let text = String::from_utf8_lossy(&self.run_git(&list)?.stdout).into_owned();
@@ -88,7 +89,8 @@ impl Local {
 
     fn run_git(&self, args: &[&str]) -> Result<Output, String> {
         let mut git = Command::new("git");
-        // A hook has these variables, and they name its own repository whatever the directory.
+        // Git sets these variables in a hook, where they would select the hook's repository regardless of the
+        // directory.
         git.arg("-C").arg(self.directory.path()).args(args).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE");
         git.stdin(Stdio::null()).output().map_err(|error| format!("`git` cannot be started: {error}"))
     }

@@ -2,11 +2,11 @@
 
 use std::io::{self, Write};
 
+use longshore_client::ClientError;
 use longshore_inputs::sources::SourceError;
 use longshore_pipeline::PipelineErrors;
 use serde_json::json;
 
-use crate::client::ClientError;
 use crate::render::sanitize::sanitize;
 use crate::render::screen;
 
@@ -60,7 +60,7 @@ impl Failure {
         self
     }
 
-    /// The message and its hint, for a page of its own such as `longshore doctor`.
+    /// The message and its hint, for a command with its own layout, such as `longshore doctor`.
     pub(crate) fn into_text_and_hint(self) -> (String, Option<String>) {
         match self {
             Self::Pipeline(errors) => (errors.to_string(), None),
@@ -77,17 +77,17 @@ impl Failure {
         }
     }
 
-    /// Prints it on stderr; with `json` also as an object on stdout.
+    /// Prints the failure on stderr; with `json` also as an object on stdout.
     pub(crate) fn print(self, json: bool) {
         if let Some(object) = self.to_json().filter(|_| json) {
-            // A reader that is gone needs no message.
+            // Ignore write errors: if the reader of stdout is gone, nobody needs the message.
             let _ = writeln!(io::stdout(), "{object}");
         }
         match self {
             Self::Pipeline(errors) => screen::note(&format!("{:?}", miette::Report::new(*errors))),
             Self::Input(Message { text, hint }) | Self::Infra(Message { text, hint }) => {
                 let hint = hint.map_or_else(String::new, |hint| format!("; {hint}"));
-                // It may quote a data file.
+                // Sanitize the message, because it may quote a data file.
                 for line in format!("longshore: {text}{hint}").lines() {
                     screen::note(&sanitize(line.as_bytes(), false));
                 }
@@ -134,7 +134,7 @@ impl From<ClientError> for Failure {
     }
 }
 
-/// Only for writes to stdout.
+/// Use this conversion only for errors from writing to stdout.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::time::Duration;
 
+use longshore_client::Client;
+use longshore_client::feed::{Baseline, Feed, Update};
 use longshore_core::view::{RunOutcome, RunView};
 use longshore_protocol::RunId;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::approvals::Asking;
 use crate::cli::Output;
-use crate::client::Client;
-use crate::client::feed::{Baseline, Feed, Update};
 use crate::commands::log_tail::{cause_lines, tests_text};
 use crate::embedded::Embedded;
 use crate::failure::{EXIT_CANCELLED, EXIT_INFRA, Failure};
@@ -72,7 +72,7 @@ pub(crate) async fn follow(
             }
             _ = ticks.tick(), if printer.needs_ticks() => printer.print(Vec::new()),
         };
-        // The reader of stdout is gone, or a disk is full. A fleet's run goes on; one of this process is cancelled.
+        // The reader of stdout is gone, or a disk is full. A fleet's run goes on; an embedded run is cancelled.
         if let Err(failure) = printed {
             match host {
                 Host::Fleet(_) => return Err(failure),
@@ -93,7 +93,7 @@ pub(crate) async fn follow(
 }
 
 /// Closes an embedded run and leaves nothing behind. Does not wait after a third Ctrl-C, or after any other one that
-/// comes while it closes: the Engine may never answer.
+/// comes while it closes: the Docker Engine may never answer.
 pub(crate) async fn close(embedded: Embedded, interrupts: &mut Interrupts) {
     let leave = async {
         if interrupts.received() < LEAVE_AT {
@@ -107,7 +107,7 @@ pub(crate) async fn close(embedded: Embedded, interrupts: &mut Interrupts) {
     }
 }
 
-/// The first Ctrl-C cancels, the second kills, clean-up steps included.
+/// The third Ctrl-C exits. The first cancels the run, and the second kills its steps, including clean-up steps.
 const LEAVE_AT: u32 = 3;
 
 impl Host<'_> {

@@ -13,7 +13,7 @@ pub(crate) fn init(command: &Command) -> Result<(), Failure> {
     let (default, format) = match command {
         Command::Coordinator(args) => ("info", args.fleet.log_format),
         Command::Worker(args) => ("info", args.fleet.log_format),
-        // sqlx warns of slow statements: who runs a pipeline need not know.
+        // sqlx warns about slow statements, which do not concern a user who is running a pipeline.
         _ => ("warn,sqlx=error", LogFormat::Text),
     };
     let directives = std::env::var("LONGSHORE_LOG").unwrap_or_default();

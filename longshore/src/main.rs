@@ -7,14 +7,14 @@
 //! - [`daemon`] is what `longshore coordinator` and `longshore worker` share.
 //! - [`runs`] finds runs on a fleet or in the state directory.
 //! - [`pipeline_file`] reads a pipeline in its [`checkout`], and has its sources packed.
-//! - [`secrets`] reads the values of secrets, [`outputs`] unpacks what steps handed out.
-//! - [`render`] prints, for people or as JSON. [`client`] talks to a coordinator. [`terminal`] lends the user's to a
-//!   debug session.
+//! - [`secrets`] reads the values of secrets, [`outputs`] unpacks the steps' output files.
+//! - [`render`] prints, for people or as JSON. [`terminal`] hands the user's terminal to a debug session.
+//!
+//! All requests to a coordinator go through [`longshore_client`], even if the coordinator runs in this process.
 
 mod approvals;
 mod checkout;
 mod cli;
-mod client;
 mod commands;
 mod daemon;
 mod embedded;

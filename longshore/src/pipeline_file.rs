@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use longshore_client::Client;
 use longshore_inputs::sources::{Directory, Indexes, Packed, SourceError, Sources};
 use longshore_pipeline::{self as pipeline, FILE_BYTES_MAX, Pipeline, Planned, Submission};
 use longshore_protocol::RunId;
@@ -13,16 +14,16 @@ use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 
 use crate::checkout::Local;
 use crate::cli::{PipelineArgs, SelectArgs};
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
 use crate::render::screen;
 use crate::state_dir::StateDir;
 
-/// UTF-16 takes up to twice as many bytes as the parser accepts. A file that has as many is too large in any encoding.
+/// UTF-16 takes up to twice as many bytes as the parser accepts. A file that reaches this limit is too large in any
+/// encoding.
 const READ_BYTES_MAX: u64 = 2 * FILE_BYTES_MAX as u64 + 4;
 
-/// A pack of this size takes about a second, and people want to know why.
+/// Packs of this size are reported, because they take about a second and users want to know why.
 const LARGE_PACK_BYTES: u64 = 100_000_000;
 
 /// How many files that were left out are named.
@@ -39,11 +40,12 @@ pub(crate) struct Prepared {
 pub(crate) struct Read {
     pub(crate) pipeline: Pipeline,
     pub(crate) text: String,
-    /// What its paths are relative to.
+    /// The directory to which the pipeline's paths are relative.
     pub(crate) dir: PathBuf,
 }
 
-/// Reads a pipeline file, or stdin for `-`, and prints its warnings. `run` and `name` are those of the run that it is for.
+/// Reads a pipeline file, or stdin for `-`, and prints its warnings. `run` and `name` identify the run that is being
+/// planned.
 pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) -> Result<Read, Failure> {
     let text = text_of(&args.file)?;
     let checkout = Local::of_file(&args.file, &text);
@@ -53,7 +55,7 @@ pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) 
     Ok(Read { pipeline: accept(planned, submission.name, &args.select)?, text, dir })
 }
 
-/// What the templates of a pipeline know.
+/// The context in which a pipeline's templates are rendered.
 pub(crate) fn submission(checkout: Local, run: Option<RunId>, name: Option<&str>) -> Submission {
     Submission {
         run,
@@ -90,7 +92,7 @@ pub(crate) fn text_of(path: &Path) -> Result<String, Failure> {
         File::open(path).and_then(|file| file.take(READ_BYTES_MAX).read_to_end(&mut bytes)).map_err(cannot_read)?;
     }
     let text = if bytes.len() as u64 == READ_BYTES_MAX {
-        // Perhaps cut within a character. The parser reports that the file is too large.
+        // The text may be truncated in the middle of a character. The parser reports that the file is too large.
         String::from_utf8_lossy(&bytes).into_owned()
     } else {
         decode(bytes).map_err(|error| Failure::input(format!("{name} cannot be read: {error}")).hint(SAVE_AS_UTF8))?

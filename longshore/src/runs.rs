@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use longshore_client::{Client, Transport};
 use longshore_core::view::RunSummary;
 use longshore_protocol::RunId;
 use longshore_storage::history::{History, Listing, Owner};
@@ -9,7 +10,6 @@ use longshore_storage::store::StoreError;
 use longshore_storage::store::runs::RunFilter;
 
 use crate::cli::Remote;
-use crate::client::{Client, Transport};
 use crate::failure::Failure;
 use crate::state_dir::{StateDir, unusable};
 
@@ -18,7 +18,7 @@ const SEARCHED_MAX: u32 = 1_000;
 
 /// Where runs are.
 pub(crate) enum Runs {
-    /// With a coordinator at work, which may be that of `longshore up`.
+    /// On a running coordinator, which may belong to `longshore up`.
     OnFleet(Client),
     OnThisMachine(StateDir),
 }
@@ -31,7 +31,7 @@ pub(crate) fn fleet(remote: &Remote) -> Result<Client, Failure> {
     })
 }
 
-/// The same, or `None` if there is none.
+/// Like [`fleet`], but returns `None` if there is no coordinator.
 pub(crate) fn fleet_if_any(remote: &Remote) -> Result<Option<Client>, Failure> {
     let of_up = || History::new(&StateDir::path().ok()?).up_address();
     named(remote).map(str::to_owned).or_else(of_up).map(|address| connect(&address, remote)).transpose()
@@ -68,7 +68,7 @@ pub(crate) async fn find(remote: &Remote, name: &str) -> Result<(Runs, RunId), F
     Ok((runs, run))
 }
 
-/// The same for a command that needs a coordinator at work. `last` must be the run that `show last` shows.
+/// Like [`find`], for a command that needs a running coordinator. `last` must be the run that `show last` shows.
 pub(crate) async fn find_on_fleet(remote: &Remote, name: &str) -> Result<(Client, RunId), Failure> {
     let client = fleet(remote)?;
     match find(remote, name).await? {
@@ -87,7 +87,7 @@ impl Runs {
         }
     }
 
-    /// Newest first.
+    /// Lists runs, newest first.
     pub(crate) async fn list(&self, limit: u32) -> Result<Vec<RunSummary>, Failure> {
         match self {
             Self::OnFleet(client) => Ok(client.runs(limit).await?),
@@ -95,14 +95,15 @@ impl Runs {
         }
     }
 
-    /// Newest first, also of the runs whose stores are damaged: `last` must not quietly mean an older one.
+    /// Lists run ids, newest first. Runs with damaged stores are included, so that `last` never silently means an older
+    /// run.
     async fn ids(&self, remote: &Remote) -> Result<Vec<RunId>, Failure> {
         let Self::OnThisMachine(state) = self else {
             return Ok(self.list(SEARCHED_MAX).await?.into_iter().map(|summary| summary.run).collect());
         };
         let Listing { mut runs, unreadable, .. } = listing(state, u32::MAX).await?;
         if let Some(address) = state.history().up_address() {
-            // It answers only about the runs of the token's tenant.
+            // The coordinator lists only the runs of the token's tenant.
             let seen = connect(&address, remote)?.runs(SEARCHED_MAX).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "the runs of `longshore up` are left out");
                 Vec::new()
@@ -122,14 +123,14 @@ impl Runs {
         match self {
             Self::OnFleet(client) => Ok(client.clone()),
             Self::OnThisMachine(state) => match longshore_coordinator::reader(state.history(), run) {
-                Ok(router) => Ok(Client::new(Transport::Local(router))),
+                Ok(router) => Ok(Client::new(Transport::in_process(router))),
                 Err(StoreError::Missing(_)) => Err(unknown(&run.to_string())),
                 Err(error) => Err(Failure::infra(format!("the store of run {run} cannot be read: {error}"))),
             },
         }
     }
 
-    /// How an interrupted run goes on.
+    /// Tells the user how to resume an interrupted run.
     pub(crate) fn how_to_resume(&self, run: RunId) -> String {
         match self {
             Self::OnThisMachine(state) if state.history().owner(run) == Owner::Up => "longshore up".to_owned(),

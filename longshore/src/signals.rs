@@ -1,4 +1,4 @@
-//! Ctrl-C and its relatives.
+//! Handles Ctrl-C and the other termination signals.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

@@ -1,4 +1,4 @@
-//! The user's terminal, while a shell in a container has it.
+//! Connects the user's terminal to a shell in a container.
 
 use std::io::{self, IsTerminal as _};
 
@@ -15,7 +15,7 @@ fn size() -> Option<TerminalSize> {
     tcgetwinsize(io::stdout()).ok().map(|size| TerminalSize { rows: size.ws_row, columns: size.ws_col })
 }
 
-/// Until it is dropped, every key arrives at once and unchanged, Ctrl-C too.
+/// Keeps the terminal in raw mode. Until this guard is dropped, every key arrives at once and unchanged, Ctrl-C too.
 pub(crate) struct RawMode(Termios);
 
 impl RawMode {
@@ -30,6 +30,8 @@ impl RawMode {
 
 impl Drop for RawMode {
     fn drop(&mut self) {
-        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0); // it may have hung up
+        if let Err(error) = tcsetattr(io::stdin(), OptionalActions::Now, &self.0) {
+            tracing::debug!(%error, "cannot restore the terminal, which may have hung up");
+        }
     }
 }

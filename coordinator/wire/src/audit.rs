@@ -5,10 +5,10 @@ use longshore_protocol::RunId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// One deed.
+/// One recorded action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditEntry {
-    /// Newer entries sort first.
+    /// The entry's id. The ids of newer entries sort first.
     pub id: String,
     /// When, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
@@ -18,14 +18,14 @@ pub struct AuditEntry {
     pub tenant: String,
     /// What was done.
     pub action: Action,
-    /// The run, if it is about one.
+    /// The run that the action concerned, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<RunId>,
     /// The name of the pipeline, step, secret, token or repository, or the whole policy. Never a secret's value.
     pub subject: String,
 }
 
-/// What can be done.
+/// The kinds of action that the audit log records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -45,12 +45,12 @@ pub enum Action {
     SetSignIn,
     Start,
     Approve,
-    /// A name from a later version.
+    /// An action that only a later version knows.
     #[serde(other)]
     Unknown,
 }
 
-/// The answer to `GET /v1/audit`.
+/// The response to `GET /v1/audit`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditList {
     /// Newest first.

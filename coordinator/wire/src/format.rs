@@ -1,4 +1,4 @@
-//! Durations, sizes, other numbers and names for people, on the page and in the terminal.
+//! Formats durations, sizes, numbers and names for the web UI and the terminal.
 
 /// Quotes a step's name for a shell: it may hold spaces, or the brackets of a matrix step.
 pub fn shell_quoted(name: &str) -> String {
@@ -35,7 +35,7 @@ pub fn count(number: u64) -> String {
     if number < 1_000 { number.to_string() } else { format!("{},{:03}", count(number / 1_000), number % 1_000) }
 }
 
-/// `66.5%` for a share from 0 to 1. Only all is `100.0%`, and only none is `0.0%`.
+/// Formats a share from 0 to 1, as in `66.5%`. Never rounds up to `100.0%` or down to `0.0%`.
 pub fn percent(share: f64) -> String {
     match share * 100.0 {
         percent if percent > 99.9 && percent < 100.0 => ">99.9%".to_owned(),
@@ -44,7 +44,7 @@ pub fn percent(share: f64) -> String {
     }
 }
 
-/// About four digits that matter: `0.6646`, `12.5`, `48211`, `1.500e-9`.
+/// Formats a number with about four significant digits: `0.6646`, `12.5`, `48211`, `1.500e-9`.
 pub fn number(value: f64) -> String {
     if value != 0.0 && !(1e-3..1e12).contains(&value.abs()) {
         return format!("{value:.3e}");

@@ -3,10 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Some of the files that a step handed out.
+/// One page of a step's output files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OutputFileList {
-    /// In the order of their tar.
+    /// The files, in the order of the outputs' tar archive.
     pub files: Vec<OutputFile>,
     /// The `cursor` of the next page, if there is one.
     pub next_cursor: Option<String>,
@@ -15,7 +15,7 @@ pub struct OutputFileList {
 /// A file or a link among the outputs of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OutputFile {
-    /// Its name among them.
+    /// The file's path within the outputs.
     pub path: String,
     /// Its size.
     pub bytes: u64,

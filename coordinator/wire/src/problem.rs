@@ -4,7 +4,7 @@ use longshore_pipeline::StepBreach;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The body of every answer that is not 2xx: problem details as in RFC 9457.
+/// The body of every response that is not 2xx: problem details as in RFC 9457.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
     /// Always `about:blank`: programs look at `error.code`.
@@ -12,7 +12,7 @@ pub struct Problem {
     pub kind: String,
     /// The name of the status.
     pub title: String,
-    /// The status.
+    /// The HTTP status code.
     pub status: u16,
     /// The same as `error.message`.
     pub detail: String,
@@ -38,7 +38,7 @@ pub struct ErrorBody {
 pub struct ErrorDetail {
     /// For programs: a word that does not change, such as `not_found`.
     pub code: String,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
     /// What to do about it, if that is known.
     pub hint: Option<String>,

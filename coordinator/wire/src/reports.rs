@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 /// The tests of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunTests {
-    /// Of all steps. Those of rows are not among them.
+    /// The totals over all steps, excluding tests that data rows reported.
     pub counts: TestCounts,
     /// The settled steps that have reported tests.
     pub steps: Vec<StepTests>,
-    /// Up to 50: first the failures that are not known, then those of the default branch, then flaky tests.
+    /// Up to 50 tests: first new failures, then failures that the default branch also has, then flaky tests.
     pub cases: Vec<NamedCase>,
 }
 
@@ -21,14 +21,14 @@ pub struct RunTests {
 pub struct StepTests {
     /// The step.
     pub step: StepName,
-    /// Of its last attempt.
+    /// The counts from the step's last attempt.
     pub counts: TestCounts,
 }
 
 /// A test that failed or is flaky.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NamedCase {
-    /// Whose it is.
+    /// The step that reported the test.
     pub step: StepName,
     /// The test.
     #[serde(flatten)]
@@ -36,33 +36,33 @@ pub struct NamedCase {
     /// Whether it has failed in the default branch's last run before this one. Absent if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub already_fails: Option<bool>,
-    /// That run.
+    /// The run of the default branch to which `already_fails` refers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compared_with: Option<RunId>,
 }
 
-/// The tests of a repository that cost people time.
+/// A repository's flaky and slow tests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryTests {
-    /// How many of its newest runs were looked at.
+    /// How many of the repository's newest runs were examined.
     pub runs: usize,
-    /// Those that have both failed and passed on one commit, the most frequent first.
+    /// The tests that have both failed and passed on one commit, the most frequent first.
     pub flaky: Vec<FlakyTest>,
-    /// Of each step's last report on the default branch, the slowest first.
+    /// The slowest tests in each step's last report on the default branch, slowest first.
     pub slowest: Vec<SlowTest>,
 }
 
 /// A test that has both failed and passed on one commit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct FlakyTest {
-    /// The newest run in which it failed like that.
+    /// The newest run in which the test failed on a commit on which it also passed.
     pub run: RunId,
-    /// Its step there.
+    /// The step that reported the test.
     pub step: StepName,
-    /// That failure.
+    /// The test's failure in `run`.
     #[serde(flatten)]
     pub case: TestCase,
-    /// How often it happened: once for each commit and step.
+    /// How often the test was flaky, counted once for each commit and step.
     pub times: u32,
 }
 
@@ -71,7 +71,7 @@ pub struct FlakyTest {
 pub struct SlowTest {
     /// The run.
     pub run: RunId,
-    /// Its step there.
+    /// The step that reported the test.
     pub step: StepName,
     /// The test.
     #[serde(flatten)]

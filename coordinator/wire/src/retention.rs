@@ -7,10 +7,10 @@ use longshore_protocol::{EngineId, RunId, SnapshotId, StepName, WorkerId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The answer to `GET /v1/snapshots`.
+/// The response to `GET /v1/snapshots`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotList {
-    /// By name.
+    /// Sorted by name.
     pub snapshots: Vec<ListedSnapshot>,
 }
 
@@ -24,36 +24,36 @@ pub struct ListedSnapshot {
     pub kept_by: Option<KeptSnapshot>,
 }
 
-/// Whose files a snapshot holds.
+/// The run and step whose files a snapshot holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KeptSnapshot {
     /// The run.
     pub run: RunId,
     /// The step; `None` for a copy of the run's image.
     pub step: Option<StepName>,
-    /// The Engine that committed it.
+    /// The Docker Engine that committed it.
     pub engine: EngineId,
-    /// The Engines that fetched it for the run. No heartbeat may have listed those copies yet.
+    /// The Docker Engines that fetched it for the run. No heartbeat may have listed those copies yet.
     pub copies: BTreeSet<EngineId>,
     /// The size of its own layer, if that was reported.
     pub bytes: Option<u64>,
 }
 
-/// What a cleanup deletes: the answer to `POST /v1/gc`.
+/// What a cleanup deletes: the response to `POST /v1/gc`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Garbage {
     /// Runs, with their journal entries, logs and cache records.
     pub runs: Vec<RunSummary>,
-    /// Snapshots that only those runs kept: the first 10,000.
+    /// The first 10,000 snapshots that only the deleted runs kept.
     pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
-    /// How many further ones.
+    /// How many more snapshots are deleted than `snapshots` lists.
     #[serde(default)]
     pub more_snapshots: u64,
     /// How many blobs.
     pub blobs: u64,
     /// The size of runs and blobs together.
     pub bytes: u64,
-    /// Workers whose queues go.
+    /// Workers whose queues are deleted.
     pub workers: Vec<WorkerId>,
     /// Runs that stay whatever their age.
     pub pinned: Vec<RunSummary>,

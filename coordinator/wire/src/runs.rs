@@ -7,17 +7,18 @@ use longshore_protocol::{BlobHash, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The body of `POST /v1/runs`. Sending it again with the same id and pipeline gets the same answer.
+/// The body of `POST /v1/runs`. Sending it again with the same id and pipeline gets the same response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SubmitRequest {
-    /// A UUID v7 that the client chooses. Without it, the coordinator does.
+    /// A UUID v7 that the client chooses. By default, the coordinator chooses the id.
     pub run: Option<RunId>,
     /// The resolved pipeline, with the blobs of its uploaded sources.
     pub pipeline: Pipeline,
 }
 
 impl SubmitRequest {
-    /// The oldest route that takes it. A coordinator that would ignore some of its keys lacks that route.
+    /// The oldest route that accepts this pipeline. A coordinator that is too old for some of the pipeline's keys lacks
+    /// that route, so it cannot silently ignore them.
     pub fn path(&self) -> &'static str {
         if self.pipeline.is_beyond_third_release() {
             "/v4/runs"
@@ -31,29 +32,29 @@ impl SubmitRequest {
     }
 }
 
-/// The answer to a submit.
+/// The response to a submit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SubmittedRun {
-    /// As in the list.
+    /// The run, as `GET /v1/runs` lists it.
     #[serde(flatten)]
     pub summary: RunSummary,
-    /// What was ignored of the request, and what in a pipeline file will probably not work as meant.
+    /// Warnings about ignored parts of the request, and about likely mistakes in a pipeline file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// The answer to `POST /v1/blobs/archives`.
+/// The response to `POST /v1/blobs/archives`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewArchive {
-    /// Its name for `submitFile`, for a day at least.
+    /// The archive's name, to be passed to `submitFile`. It stays valid for at least a day.
     pub archive: BlobHash,
 }
 
 /// The body of `POST /v1/runs/{run}/retry`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RetryRequest {
-    /// Which of the steps that did not pass; empty for all. Steps that need them follow. Failed rows run again only
-    /// with `failed`.
+    /// Retries only the steps that ended in one of these ways. If empty, retries all steps that did not pass. Steps
+    /// that depend on them run too. Failed rows run again only with `failed`.
     #[serde(default)]
     pub only: Vec<NotPassed>,
 }
@@ -62,13 +63,13 @@ pub struct RetryRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RepeatRequest {
-    /// The new run's id, a UUID v7 that the client chooses. Without it, the coordinator does.
+    /// The new run's id, a UUID v7 that the client chooses. By default, the coordinator chooses the id.
     pub run: Option<RunId>,
     /// Whether cached steps run too.
     pub no_cache: bool,
 }
 
-/// The answer to `GET /v1/runs`.
+/// The response to `GET /v1/runs`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunList {
     /// Newest first.
@@ -78,12 +79,12 @@ pub struct RunList {
     /// If there are older runs: the `cursor` of the next page. Unlike `next`, it stays valid when a run is deleted.
     #[serde(default)]
     pub next_cursor: Option<String>,
-    /// What was ignored of the query.
+    /// Warnings about ignored query parameters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// The answer to `POST /v1/runs/{run}/steps/{step}/cancel` and `…/approve`.
+/// The response to `POST /v1/runs/{run}/steps/{step}/cancel` and `…/approve`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepList {
     /// The selected steps in the pipeline's order, as they are now.
@@ -120,9 +121,9 @@ pub const SANDBOX_LABEL: &str = "longshore.sandbox";
 /// What a step was asked to do.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct StepDefinition {
-    /// The image that it, or the first of its parents, starts from.
+    /// The image from which the step, or its earliest ancestor, starts.
     pub image: Option<String>,
-    /// As it was submitted. For a row or a computed instance, the step that stands for it. The values of
-    /// variables need the scope `submit` or `debug`.
+    /// The step as it was submitted. For a row or a computed instance, this is the step that it belongs to. The values
+    /// of variables are shown only with the scope `submit` or `debug`.
     pub step: PlannedStep,
 }

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::repositories::secret_rule::SecretRule;
 
-/// The answer to `GET /v1/secrets`.
+/// The response to `GET /v1/secrets`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SecretList {
-    /// By name.
+    /// Sorted by name.
     pub secrets: Vec<SecretInfo>,
 }
 

@@ -27,7 +27,7 @@ use strum::VariantArray as _;
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Scope {
-    /// See the tenant's runs, logs and outputs, the workers and the metrics; sign in to the page.
+    /// See the tenant's runs, logs and outputs, the workers and the metrics; sign in to the web UI.
     Read,
     /// Upload sources; submit, retry and pin runs; start a cleanup.
     Submit,
@@ -46,7 +46,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// As in JSON.
+    /// The scope's name, as written in JSON.
     pub fn word(self) -> &'static str {
         self.into()
     }
@@ -68,10 +68,10 @@ impl FromStr for Scope {
     }
 }
 
-/// Whose a token is, and what it allows.
+/// A token's tenant and scopes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Grant {
-    /// The tenant whose runs it sees, and to which those that it submits are charged.
+    /// The tenant whose runs the token can see. Runs that the token submits are charged to this tenant.
     pub tenant: String,
     /// What it allows.
     pub scopes: BTreeSet<Scope>,
@@ -83,7 +83,7 @@ impl Grant {
         Self { tenant: tenant.into(), scopes: scopes.into_iter().collect() }
     }
 
-    /// An admin can add any token, so it has every scope.
+    /// Whether the grant includes a scope. An admin can add any token, so it has every scope.
     pub fn allows(&self, scope: Scope) -> bool {
         self.scopes.contains(&scope) || self.scopes.contains(&Scope::Admin)
     }
@@ -94,14 +94,14 @@ impl Grant {
 pub struct TokenInfo {
     /// Its id, which is also the part of the token after `lst_`.
     pub id: String,
-    /// What it is for, for people.
+    /// A human-readable name that says what the token is for.
     pub name: String,
     /// Its tenant and its scopes.
     #[serde(flatten)]
     pub grant: Grant,
     /// When it was added, in milliseconds since the Unix epoch.
     pub created_at_ms: Millis,
-    /// From when on it is refused. `None`: never.
+    /// When the token expires. `None` means never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<Millis>,
 }
@@ -110,30 +110,30 @@ pub struct TokenInfo {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRequest {
-    /// What the token is for, for people.
+    /// A human-readable name that says what the token is for.
     pub name: String,
-    /// Its tenant; without it, the caller's.
+    /// The token's tenant. The default is the caller's tenant.
     pub tenant: Option<String>,
-    /// What it allows: at least one.
+    /// The token's scopes. At least one is required.
     pub scopes: BTreeSet<Scope>,
-    /// For how many milliseconds it is good; without it, until it is revoked.
+    /// How long the token is valid, in milliseconds. By default, it is valid until it is revoked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
 }
 
-/// The answer to `POST /v1/tokens`.
+/// The response to `POST /v1/tokens`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewToken {
-    /// As in the list.
+    /// The token, as `GET /v1/tokens` lists it.
     #[serde(flatten)]
     pub info: TokenInfo,
-    /// The token. No other answer has it.
+    /// The secret token itself. No other response contains it.
     pub token: String,
 }
 
-/// The answer to `GET /v1/tokens`.
+/// The response to `GET /v1/tokens`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenList {
-    /// The oldest first. Those of `--token` and `--tokens` are not among them.
+    /// The stored tokens, oldest first. Tokens given with `--token` or `--tokens` are not listed.
     pub tokens: Vec<TokenInfo>,
 }

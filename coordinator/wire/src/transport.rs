@@ -4,19 +4,20 @@ use std::time::Duration;
 
 use http::HeaderName;
 
+/// The header with which a client makes a request safe to retry.
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The largest JSON body. The texts of a pipeline have at most 32 MiB, and JSON may double them.
 pub const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// How long to wait for the answer to a request, if the `usual` limit is too short for it. Two routes wait for a whole
-/// cleanup, which may delete many thousand objects from a bucket one by one; one unpacks and packs a project; a summary
-/// reads every row. `path` may have a query.
+/// How long to wait for the response to a request, if the `usual` limit is too short for it. Two routes wait for a
+/// whole cleanup, which may delete many thousand objects from a bucket one by one; one unpacks and packs a project; a
+/// summary reads every row. `path` may have a query.
 pub fn answer_timeout(path: &str, usual: Duration) -> Duration {
     match path.split('?').next() {
         Some("/v1/gc" | "/v1/snapshots" | "/v1/pipelines" | "/v1/repositories") => Duration::from_hours(1),
         Some(path) if path.ends_with("/results/summary") || path.starts_with(E2B_API_PATH) => Duration::from_hours(1),
-        // These wait for a forge.
+        // These routes wait for a Git host.
         Some(path) if path.starts_with("/v1/repositories/") || path == "/signed-in" => {
             usual.max(Duration::from_mins(1))
         }
@@ -24,17 +25,20 @@ pub fn answer_timeout(path: &str, usual: Duration) -> Duration {
     }
 }
 
-/// Below the coordinator's address: what E2B's clients take as `E2B_API_URL`.
+/// The path that follows the coordinator's address in `E2B_API_URL` for E2B's clients.
 pub const E2B_API_PATH: &str = "/e2b";
 
-/// Likewise `E2B_SANDBOX_URL`.
+/// The path that follows the coordinator's address in `E2B_SANDBOX_URL`.
 pub const E2B_SANDBOX_PATH: &str = "/e2b/sandbox";
 
+/// The header that names the kind of event in a Git host's webhook delivery.
 pub const EVENT_HEADER: HeaderName = HeaderName::from_static("x-github-event");
+/// The header that holds the HMAC-SHA256 signature of a Git host's webhook delivery.
 pub const SIGNATURE_HEADER: HeaderName = HeaderName::from_static("x-hub-signature-256");
 
-/// Anybody may send so much before a signature is checked. It is a push of about 5,000 commits.
+/// The largest webhook delivery, enough for a push of about 5,000 commits. Anybody can send this much before the
+/// signature is checked.
 pub const DELIVERY_BYTES_MAX: usize = 5 << 20;
 
-/// Of a request that starts a pipeline. The event keeps all of it.
+/// The largest request that starts a pipeline manually. The whole request is stored in the event.
 pub const START_BYTES_MAX: usize = 64 * 1024;

@@ -7,13 +7,13 @@ use longshore_protocol::{RunId, StepName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a webhook can be sent.
+/// The events to which a webhook can subscribe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum WebhookEvent {
-    /// A run has its outcome. After a retry it has one again.
+    /// A run has finished. The event is sent again when a retry of the run finishes.
     #[serde(rename = "run.settled")]
     RunSettled,
-    /// A step has its outcome, also one that was skipped or cancelled.
+    /// A step has finished, or was skipped or cancelled.
     #[serde(rename = "step.settled")]
     StepSettled,
 }
@@ -27,13 +27,14 @@ pub struct Webhook {
     pub url: String,
     /// Which events it gets.
     pub events: BTreeSet<WebhookEvent>,
-    /// Only those of this tenant's runs; without it, of all.
+    /// Limits the events to this tenant's runs. By default, the webhook gets the events of all tenants.
     pub tenant: Option<String>,
     /// When it was added, in milliseconds since the Unix epoch.
     pub created_at_ms: Millis,
 }
 
 impl Webhook {
+    /// Whether the webhook subscribes to this event for this tenant's runs.
     pub fn wants(&self, event: WebhookEvent, tenant: &str) -> bool {
         self.events.contains(&event) && self.tenant.as_ref().is_none_or(|own| own == tenant)
     }
@@ -57,19 +58,19 @@ pub struct Delivery {
     pub run: RunId,
     /// For `step.settled`: the step.
     pub step: Option<StepName>,
-    /// How far it is.
+    /// The delivery's state.
     pub state: DeliveryState,
     /// While it is pending: when it is tried next.
     pub due_at_ms: Option<Millis>,
-    /// Its tries, the first one first.
+    /// The attempts to deliver the event, oldest first.
     pub tries: Vec<DeliveryTry>,
 }
 
-/// How far a delivery is.
+/// The delivery's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryState {
-    /// It will be tried.
+    /// The delivery is waiting for its next attempt.
     Pending,
     /// The receiver answered with 2xx.
     Delivered,
@@ -84,9 +85,9 @@ pub struct DeliveryTry {
     pub at_ms: Millis,
     /// How long it took.
     pub took_ms: Millis,
-    /// The status of the answer, if there was one.
+    /// The status of the response, if there was one.
     pub status: Option<u16>,
-    /// Why there was none.
+    /// Why there was no response.
     pub error: Option<String>,
 }
 
@@ -98,28 +99,28 @@ pub struct WebhookRequest {
     pub url: String,
     /// Which events it gets: at least one.
     pub events: BTreeSet<WebhookEvent>,
-    /// Only those of this tenant's runs; without it, of all.
+    /// Limits the events to this tenant's runs. By default, the webhook gets the events of all tenants.
     pub tenant: Option<String>,
 }
 
-/// The answer to `POST /v1/webhooks`.
+/// The response to `POST /v1/webhooks`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewWebhook {
-    /// As in the list.
+    /// The webhook, as `GET /v1/webhooks` lists it.
     #[serde(flatten)]
     pub webhook: Webhook,
-    /// The key of its signatures: `whsec_` and base64. No other answer has it.
+    /// The key that signs the deliveries: `whsec_` followed by base64. No other response contains it.
     pub secret: String,
 }
 
-/// The answer to `GET /v1/webhooks`.
+/// The response to `GET /v1/webhooks`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookList {
-    /// By id.
+    /// Sorted by id.
     pub webhooks: Vec<Webhook>,
 }
 
-/// The answer to `GET /v1/webhooks/{webhook}/deliveries`.
+/// The response to `GET /v1/webhooks/{webhook}/deliveries`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeliveryList {
     /// Newest first.

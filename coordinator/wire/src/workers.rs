@@ -5,19 +5,20 @@ use longshore_protocol::capabilities::Capabilities;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The answer to `GET /v1/capabilities`.
+/// The response to `GET /v1/capabilities`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct FleetCapabilities {
     /// What every worker can do. With `source_updates`, the sources of a run may have `deltas`.
     pub capabilities: Capabilities,
 }
 
-/// The answer to `GET /v1/workers`.
+/// The response to `GET /v1/workers`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkerList {
     /// Sorted by id.
     pub workers: Vec<WorkerView>,
-    /// Whether tokens are asked for, and yet a worker gets secrets and blobs without proof: see `--strict-workers`.
+    /// Whether workers get secrets and blobs without proving who they are, even though the API requires tokens. See
+    /// `--strict-workers`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub trusts_any_worker: bool,
 }

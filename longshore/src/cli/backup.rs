@@ -8,7 +8,7 @@ use super::daemons::PlaceArgs;
 
 #[derive(Args, Debug)]
 pub(crate) struct BackupArgs {
-    /// A new directory, or that of an earlier backup, which is brought up to date
+    /// A new directory, or the directory of an earlier backup to bring up to date
     pub(crate) dir: PathBuf,
 
     #[command(flatten)]
@@ -23,11 +23,12 @@ pub(crate) struct RestoreArgs {
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
 
-    /// Replace a database that has runs, or cannot be read
+    /// Replace the existing database even if it has runs or cannot be read
     #[arg(long)]
     pub(crate) replace: bool,
 
-    /// Take the backup's tokens, secrets, webhooks, repositories and sign-ins, also those that were revoked or changed since
+    /// Restore the backup's tokens, secrets, webhooks, repositories and sign-in settings, even if they have since been
+    /// revoked or changed
     #[arg(long)]
     pub(crate) old_credentials: bool,
 }

@@ -1,4 +1,4 @@
-//! The flags that say what a host has for its steps.
+//! The flags that set how much memory and how many CPUs and GPUs a host offers to steps.
 
 use clap::{Arg, Args};
 use longshore_engine::parse_devices;
@@ -12,11 +12,11 @@ use crate::failure::Failure;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CapacityArgs {
-    /// Most that the `memory` of running steps may add up to [default: all memory of the Engine's host]
+    /// Limit on the total `memory` of running steps [default: all memory of the Docker host]
     #[arg(long, env = "LONGSHORE_HOST_MEMORY", value_name = "SIZE", value_parser = memory)]
     host_memory: Option<u64>,
 
-    /// Most that the `cpus` of running steps may add up to [default: the cores of the Engine's host]
+    /// Limit on the total `cpus` of running steps [default: all cores of the Docker host]
     #[arg(long, env = "LONGSHORE_HOST_CPUS", value_name = "CORES", value_parser = cores)]
     host_cpus: Option<u64>,
 
@@ -32,7 +32,7 @@ pub(crate) struct CapacityArgs {
     images: ImageArgs,
 }
 
-/// Not spelt as a `Vec`, or clap would take the flag for a repeated one.
+/// An alias, because clap treats a field that is declared as `Vec` as a repeatable flag.
 type Devices = Vec<String>;
 
 impl CapacityArgs {
@@ -40,7 +40,7 @@ impl CapacityArgs {
         self.host_gpus.as_ref().map_or(0, Vec::len)
     }
 
-    /// A worker's configuration with this capacity and these guards. It must have its slots.
+    /// Adds this capacity and these guards to a worker's configuration, whose `slots` must already be set.
     pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
         let Self { host_memory, host_cpus, host_gpus, guards, images } = self;
         let config = images.apply(config)?;
@@ -53,7 +53,7 @@ impl CapacityArgs {
     }
 }
 
-/// Calls the flag `--gpus`. Only `batch` cannot: there that is the count for one row.
+/// Renames the flag to `--gpus`. `batch` does not use this, because its `--gpus` is the number of GPUs per row.
 pub(super) fn plain_gpus(flag: Arg) -> Arg {
     flag.long("gpus")
 }

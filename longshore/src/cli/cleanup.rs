@@ -1,18 +1,19 @@
-//! The flags of the commands that show and free what is kept.
+//! The flags of the commands that list, pin and delete stored runs and snapshots.
 
 use clap::Args;
 use longshore_pipeline::{duration_ms, size_bytes};
 
 use super::Remote;
 
-/// How much the state directory of runs on this machine keeps.
+/// The retention limits for runs on this machine.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct KeepArgs {
     /// On this machine: delete runs that ended this long ago [default: 30d]
     #[arg(long, env = "LONGSHORE_KEEP", value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) keep: Option<u64>,
 
-    /// On this machine: delete the oldest runs beyond this size of journals, logs, sources and snapshots [default: 10GiB]
+    /// On this machine: delete the oldest runs when journals, logs, sources and snapshots exceed this size [default:
+    /// 10GiB]
     #[arg(long, env = "LONGSHORE_KEEP_BYTES", value_name = "SIZE", value_parser = size_bytes)]
     pub(crate) keep_bytes: Option<u64>,
 }
@@ -29,7 +30,7 @@ pub(crate) struct SnapshotsArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct GcArgs {
-    /// Only say what would be deleted
+    /// Only print what would be deleted
     #[arg(long)]
     pub(crate) dry_run: bool,
 
@@ -42,7 +43,7 @@ pub(crate) struct GcArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct PinArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     pub(crate) run: String,
 
     #[command(flatten)]

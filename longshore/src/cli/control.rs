@@ -9,17 +9,18 @@ use super::{GrantArgs, Remote};
 #[derive(Args, Debug)]
 #[command(mut_arg("host_gpus", plain_gpus))]
 pub(crate) struct RetryArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
-    /// Only this step, all instances of this matrix step, or those that match a pattern; and the steps that need them
+    /// Retry only this step, the instances of this matrix step, or the steps that match a pattern; steps that depend on
+    /// them run too
     pub(crate) step: Option<String>,
-    /// Only steps and rows that ended in this way; may be repeated [default: all but failed rows]
+    /// Retry only steps and rows that ended in this way; may be repeated [default: all but failed rows]
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) only: Vec<Only>,
 
-    /// On a fleet: follow the run until it is settled, and exit with its code
+    /// On a fleet: follow the run until it finishes, and exit with its code
     #[arg(long)]
     pub(crate) watch: bool,
 
@@ -41,9 +42,9 @@ pub(crate) struct RetryArgs {
 /// How a step that did not pass ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Only {
-    /// Failed by its own fault: a timeout and too little memory count too
+    /// Failed by its own fault, which includes timing out and running out of memory
     Failed,
-    /// Failed by the fleet's fault, or a row that declared itself unscored
+    /// Failed because of the infrastructure, or a row that declared itself unscored
     Infra,
     /// Skipped or cancelled
     Missing,
@@ -51,10 +52,10 @@ pub(crate) enum Only {
 
 #[derive(Args, Debug)]
 pub(crate) struct RepeatArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
-    /// Follow the new run until it is settled, and exit with its code
+    /// Follow the new run until it finishes, and exit with its code
     #[arg(long)]
     pub(crate) watch: bool,
     /// Run cached steps too, and replace their results
@@ -66,7 +67,7 @@ pub(crate) struct RepeatArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ApproveArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     pub(crate) run: String,
     /// The step, all instances of this matrix step, or the steps that match a pattern with * and ?
     pub(crate) step: String,
@@ -76,10 +77,10 @@ pub(crate) struct ApproveArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct CancelArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     pub(crate) run: String,
 
-    /// Only this step, all instances of this matrix step, or the steps that match a pattern with * and ?
+    /// Cancel only this step, all instances of this matrix step, or the steps that match a pattern with * and ?
     pub(crate) step: Option<String>,
 
     #[command(flatten)]

@@ -11,10 +11,10 @@ use longshore_worker::config::{DISK_HIGH, DRAIN, FAILED_FOR, ORPHAN, PARKED_FOR}
 
 use super::capacity::{CapacityArgs, plain_gpus};
 
-/// With more containers a host reaches the kernel's limits on networks and processes first.
+/// The most slots per host. With more containers, a host hits the kernel's limits on networks and processes.
 pub(super) const SLOTS_MAX: i64 = 1_000;
 
-/// What coordinator and worker share.
+/// The flags that `coordinator` and `worker` share.
 #[derive(Args, Debug)]
 pub(crate) struct FleetArgs {
     /// Address of RabbitMQ
@@ -59,7 +59,8 @@ fn prefix(text: &str) -> Result<String, String> {
     Err(format!("use 1 to {PREFIX_CHARS_MAX} letters, digits, '-', '_' and '.', but neither amq nor amq.…"))
 }
 
-/// Other coordinators send a token there, hence no user in it. An empty value counts as none.
+/// Parses `--advertise`. The URL may not contain a user, because other coordinators send a token to it. An empty value
+/// counts as unset.
 fn advertised(text: &str) -> Result<String, String> {
     if text.is_empty() {
         return Ok(String::new());
@@ -73,7 +74,7 @@ fn advertised(text: &str) -> Result<String, String> {
 
 /// A lease is six heartbeats, which are half a second apart at least.
 const LEASE_SECS_MIN: i64 = 3;
-/// A step whose worker died waits this long for its retry: nobody wants more.
+/// A step whose worker died waits a whole lease for its retry, so a longer lease is not useful.
 const LEASE_SECS_MAX: i64 = 3_600;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -89,13 +90,13 @@ pub(crate) struct PlaceArgs {
     #[arg(long, value_name = "DIR")]
     pub(crate) state: Option<PathBuf>,
 
-    /// Postgres for the journal, postgres://user:password@host/database; all its coordinators must share the directory
-    /// --state, or --blobs
+    /// Store the journal in Postgres, postgres://user:password@host/database; all coordinators of one database must
+    /// share the --state directory or use the same --blobs
     #[arg(long, env = "LONGSHORE_DATABASE", hide_env_values = true, value_name = "URI")]
     pub(crate) database: Option<String>,
 
-    /// Keep blobs and logs in s3://BUCKET/PREFIX; AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY say
-    /// where and as whom [default: in --state]
+    /// Keep blobs and logs in s3://BUCKET/PREFIX; AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+    /// set the server and the credentials [default: in --state]
     #[arg(long, env = "LONGSHORE_BLOBS", value_name = "URL")]
     pub(crate) blobs: Option<String>,
 }
@@ -105,14 +106,14 @@ pub(crate) struct CoordinatorArgs {
     #[command(flatten)]
     pub(crate) fleet: FleetArgs,
 
-    /// Address to listen on; any but loopback needs a token
+    /// Address to listen on; an address other than loopback requires a token
     #[arg(long, env = "LONGSHORE_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:7420")]
     pub(crate) listen: SocketAddr,
 
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
 
-    /// URL at which other coordinators reach this one; needed with --database if --listen is every address [default:
+    /// URL at which other coordinators reach this one; needed with --database if --listen is 0.0.0.0 or [::] [default:
     /// the address of --listen]
     #[arg(long, env = "LONGSHORE_ADVERTISE", value_name = "URL", value_parser = advertised)]
     pub(crate) advertise: Option<String>,
@@ -121,13 +122,13 @@ pub(crate) struct CoordinatorArgs {
     #[arg(long, env = "LONGSHORE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub(crate) token: Option<String>,
 
-    /// File of further tokens, one per line: TOKEN TENANT [weight=N]. Runs are charged to the tenant; the weight is its
-    /// share of slot time while others wait
+    /// File of additional tokens, one per line: TOKEN TENANT [weight=N]. Runs are charged to the tenant; the weight is
+    /// its share of slot time while other tenants are waiting
     #[arg(long, env = "LONGSHORE_TOKENS", value_name = "FILE")]
     pub(crate) tokens: Option<PathBuf>,
 
-    /// Give secrets and blobs only to workers that have shown a token, and only those of their own attempts; workers
-    /// before 0.3.0 cannot, and tokens of --tokens then serve no worker
+    /// Require workers to authenticate with a token, and give each only the secrets and blobs of its own attempts.
+    /// Workers older than 0.3.0 are refused, and workers cannot use the tokens from --tokens
     #[arg(long, env = "LONGSHORE_STRICT_WORKERS", value_parser = super::switch)]
     pub(crate) strict_workers: bool,
 
@@ -140,36 +141,37 @@ pub(crate) struct CoordinatorArgs {
     #[command(flatten)]
     pub(crate) repositories: super::repositories::ServedRepositories,
 
-    /// Speak TLS with this certificate and its chain, in PEM; it is read again when it changes
+    /// Serve HTTPS with this certificate chain, in PEM; the file is reloaded when it changes
     #[arg(long, env = "LONGSHORE_TLS_CERT", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) tls_cert: Option<PathBuf>,
 
-    /// The key of that certificate, in PEM
+    /// Private key for --tls-cert, in PEM
     #[arg(long, env = "LONGSHORE_TLS_KEY", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) tls_key: Option<PathBuf>,
 
-    /// Most that a tenant may have open, for example runs=100,steps=20000,bytes=10GiB; with tenant=NAME for that one
-    /// alone; may be repeated, or separated by ; [default: no limit]
+    /// Quota for each tenant's unfinished work, for example runs=100,steps=20000,bytes=10GiB; add tenant=NAME to apply
+    /// it to one tenant; may be repeated, or separated by ; [default: no limit]
     #[arg(long, env = "LONGSHORE_LIMIT", value_name = "RULE", value_delimiter = ';')]
     pub(crate) limit: Vec<String>,
 
-    /// Send no deliveries of webhooks; they stay in their queues
+    /// Pause outgoing webhooks; their deliveries stay queued
     #[arg(long, env = "LONGSHORE_PAUSE_WEBHOOKS", value_parser = super::switch)]
     pub(crate) pause_webhooks: bool,
 
-    /// File with 32 or more random bytes that encrypt the secrets; the same for all coordinators [default: no secrets]
+    /// File with 32 or more random bytes that encrypt the secrets; must be the same for all coordinators [default: no
+    /// secrets]
     #[arg(long, env = "LONGSHORE_SECRETS_KEY", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) secrets_key: Option<PathBuf>,
 
-    /// Delete runs that settled this long ago, for example 30d [default: never]
+    /// Delete runs that finished this long ago, for example 30d [default: never]
     #[arg(long, env = "LONGSHORE_KEEP", value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) keep: Option<u64>,
 
-    /// Delete the oldest runs beyond this size of journal, logs and blobs, for example 100GiB [default: no limit]
+    /// Delete the oldest runs when the journal, logs and blobs exceed this size, for example 100GiB [default: no limit]
     #[arg(long, env = "LONGSHORE_KEEP_BYTES", value_name = "SIZE", value_parser = size_bytes)]
     pub(crate) keep_bytes: Option<u64>,
 
-    /// Delete blobs that nothing refers to this long after their last upload
+    /// Delete unreferenced blobs this long after their last upload
     #[arg(long, env = "LONGSHORE_KEEP_UPLOADS", value_name = "DURATION", default_value = "1d", value_parser = duration_ms)]
     pub(crate) keep_uploads: u64,
 
@@ -178,7 +180,7 @@ pub(crate) struct CoordinatorArgs {
     pub(crate) keep_queues: u64,
 }
 
-/// A petabyte: more is a typing error.
+/// A petabyte. A larger value must be a typo.
 const SPOOL_MIB_MAX: u64 = 1 << 30;
 
 #[derive(Args, Debug)]
@@ -216,7 +218,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, env = "LONGSHORE_POOL", default_value = "default")]
     pub(crate) pool: PoolName,
 
-    /// How many containers stay parked after their steps for the next ones; 0 for none [default: as many as slots]
+    /// How many containers are kept running (parked) for later steps to reuse; 0 for none [default: as many as slots]
     #[arg(long, env = "LONGSHORE_PARKED", value_name = "N", value_parser = clap::value_parser!(u32).range(0..=SLOTS_MAX))]
     pub(crate) parked: Option<u32>,
 
@@ -224,12 +226,12 @@ pub(crate) struct WorkerArgs {
     #[arg(long, env = "LONGSHORE_PARKED_FOR", value_name = "SECONDS", default_value_t = PARKED_FOR.as_secs())]
     pub(crate) parked_for: u64,
 
-    /// Seconds that the container of a failed step is kept, stopped, for `longshore debug`; 0 for none
+    /// Seconds to keep the stopped container of a failed step for `longshore debug`; 0 keeps none
     #[arg(long, env = "LONGSHORE_FAILED_FOR", value_name = "SECONDS", default_value_t = FAILED_FOR.as_secs())]
     pub(crate) failed_for: u64,
 
-    /// Seconds that running steps get when the worker is asked to stop; then they go to other workers. A second signal
-    /// hands them over at once
+    /// Seconds that running steps get to finish when the worker is asked to stop; then they move to other workers. A
+    /// second signal hands them over at once
     #[arg(long, env = "LONGSHORE_DRAIN", value_name = "SECONDS", default_value_t = DRAIN.as_secs())]
     pub(crate) drain: u64,
 
@@ -237,27 +239,29 @@ pub(crate) struct WorkerArgs {
     #[arg(long, env = "LONGSHORE_SPOOL", value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..=SPOOL_MIB_MAX))]
     pub(crate) spool: Option<u64>,
 
-    /// Move snapshots through this repository of an OCI registry, with Docker's credentials [default: through the coordinator]
+    /// Move snapshots through this repository of an OCI registry, with Docker's credentials [default: through the
+    /// coordinator]
     #[arg(long, env = "LONGSHORE_REGISTRY", value_name = "HOST/REPOSITORY")]
     pub(crate) registry: Option<String>,
 
-    /// Above this use of the Engine's disk, in bytes or inodes, remove the snapshots and the pulled images that were used least recently
+    /// When the Docker Engine's disk is fuller than this, in bytes or inodes, remove the least recently used snapshots
+    /// and pulled images
     #[arg(long, env = "LONGSHORE_DISK_HIGH", value_name = "PERCENT", default_value_t = DISK_HIGH, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub(crate) disk_high: u8,
 
-    /// Stop removing snapshots below this use [default: 10 less than --disk-high]
+    /// Stop removing snapshots when disk usage falls below this [default: 10 less than --disk-high]
     #[arg(long, env = "LONGSHORE_DISK_LOW", value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..100))]
     pub(crate) disk_low: Option<u8>,
 
-    /// Disk for the sources that the worker keeps for later steps
+    /// Disk space for the sources that the worker keeps for later steps
     #[arg(long, env = "LONGSHORE_SOURCES", value_name = "SIZE", default_value = "2GiB", value_parser = size_bytes)]
     pub(crate) sources: u64,
 
-    /// Most outputs of one step [default: 2GiB]
+    /// Size limit for the outputs of one step [default: 2GiB]
     #[arg(long, env = "LONGSHORE_OUTPUTS_BYTES_MAX", value_name = "SIZE", value_parser = size_bytes)]
     pub(crate) outputs_bytes_max: Option<u64>,
 
-    /// Start privileged services; whoever may submit to this pool then has all rights on this host
+    /// Allow privileged services; anyone who may submit to this pool then has root access to this host
     #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = super::switch)]
     pub(crate) allow_privileged: bool,
 
@@ -280,11 +284,11 @@ pub(crate) struct WorkerArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct HealthArgs {
-    /// The --listen of a coordinator or the --metrics of a worker
+    /// A coordinator's --listen address or a worker's --metrics address
     #[arg(env = "LONGSHORE_HEALTH", default_value = "127.0.0.1:7420")]
     pub(crate) address: SocketAddr,
 
-    /// Ask only whether the process answers, even if its broker, database or Engine is away
+    /// Check only that the process responds, even if its broker, database or Docker Engine is unavailable
     #[arg(long)]
     pub(crate) live: bool,
 }

@@ -7,7 +7,7 @@ use longshore_worker::{Config, HostLimits, Limits};
 
 use crate::failure::Failure;
 
-/// The least that the Engine takes.
+/// The smallest memory limit that the Docker Engine accepts.
 const MEMORY_BYTES_MIN: u64 = 6 << 20;
 const CPUS_MIN: f64 = 0.01;
 
@@ -15,29 +15,30 @@ const PROXY_VARIABLES: [&str; 4] = ["https_proxy", "http_proxy", "all_proxy", "n
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct GuardArgs {
-    /// Limits of the steps that name none, for example memory=2GiB,cpus=1,pids=1024,disk=10GiB [default: --max-limits]
+    /// Resource limits for steps that set none, for example memory=2GiB,cpus=1,pids=1024,disk=10GiB [default:
+    /// --max-limits]
     #[arg(long, env = "LONGSHORE_DEFAULT_LIMITS", value_name = "LIMITS", value_parser = limits)]
     default_limits: Option<Limits>,
 
-    /// Most that a step may ask for, written likewise [default: no maximum]
+    /// Highest limits that a step may request, in the format of --default-limits [default: no maximum]
     #[arg(long, env = "LONGSHORE_MAX_LIMITS", value_name = "LIMITS", value_parser = limits)]
     max_limits: Option<Limits>,
 
-    /// What steps with `network: internet` or `allow` may reach although it is not public: NAME[:PORT], ADDRESS[:PORT] or
+    /// Non-public hosts that steps with `network: internet` or `allow` may reach: NAME[:PORT], ADDRESS[:PORT] or
     /// ADDRESS/BITS, separated by commas
     #[arg(long, env = "LONGSHORE_NETWORK_ALLOW", value_name = "HOSTS", value_parser = destinations)]
     network_allow: Vec<Destinations>,
 
-    /// What they never reach, written likewise
+    /// Hosts that steps with `network: internet` or `allow` may never reach, in the format of --network-allow
     #[arg(long, env = "LONGSHORE_NETWORK_DENY", value_name = "HOSTS", value_parser = destinations)]
     network_deny: Vec<Destinations>,
 
-    /// Run steps under this runtime of the Engine, such as runsc [default: the Engine's own]
+    /// Run steps under this container runtime, such as runsc [default: the Docker Engine's default runtime]
     #[arg(long, env = "LONGSHORE_RUNTIME", value_name = "NAME")]
     runtime: Option<String>,
 }
 
-/// Not spelt as a `Vec`, or clap would group the flag's occurrences.
+/// An alias, because clap would group the flag's occurrences if the field were declared as a nested `Vec`.
 type Destinations = Vec<Destination>;
 
 impl GuardArgs {
@@ -55,13 +56,13 @@ impl GuardArgs {
         let allow = self.network_allow.concat();
         let deny = self.network_deny.concat();
         let egress = EgressConfig { allow, deny, proxies: proxies(), ..config.egress };
-        // Another runtime takes two tasks of the host for each process, and has its own.
+        // A runtime such as gVisor uses two host tasks for each process in the container, plus some tasks for itself.
         let shares = config.slots.saturating_mul(if runtime.is_some() { 3 } else { 1 });
         Ok(Config { limits: HostLimits { default, max }.with_share_of_pids(shares), egress, runtime, ..config })
     }
 }
 
-/// Those of this process, if it has one.
+/// This process's proxy variables. Empty if no proxy is set.
 fn proxies() -> Vec<(String, String)> {
     let names = PROXY_VARIABLES.into_iter().flat_map(|name| [name.to_owned(), name.to_uppercase()]);
     let set = |name: String| std::env::var(&name).ok().filter(|value| !value.is_empty()).map(|value| (name, value));

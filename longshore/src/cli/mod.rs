@@ -38,7 +38,7 @@ pub(crate) use self::service::{
     AuditArgs, DebugArgs, DrainArgs, PolicyArgs, PolicyCommand, TokenArgs, TokenCommand, UpArgs,
 };
 
-/// clap wants a text that lives for ever.
+/// clap needs a `'static` string.
 static VERSION: LazyLock<String> = LazyLock::new(longshore_protocol::version::full);
 
 /// Runs steps in containers, on this machine or on a fleet of Docker hosts.
@@ -71,7 +71,7 @@ pub(crate) enum Command {
     Run(RunArgs),
     /// Run a command for each row of a data file, on this machine or on a fleet
     Batch(Box<BatchArgs>),
-    /// Start a coordinator, a worker and the web page on this machine; needs only a Docker Engine
+    /// Start a coordinator, a worker and the web UI on this machine; needs only a Docker Engine
     Up(UpArgs),
     /// Print the steps of a pipeline file without running them
     Plan(PlanArgs),
@@ -79,7 +79,7 @@ pub(crate) enum Command {
     Schema,
     /// Submit a pipeline to a fleet, or to `longshore up`
     Submit(SubmitArgs),
-    /// Follow a run on a fleet until it is settled
+    /// Follow a run on a fleet until it finishes
     Watch(WatchArgs),
     /// Print the output of a run's steps
     Logs(LogsArgs),
@@ -91,9 +91,9 @@ pub(crate) enum Command {
     Get(GetArgs),
     /// List runs, newest first
     Ls(LsArgs),
-    /// Explain why a step waits, was retried, missed its cache, or ended as it did
+    /// Explain why a step is waiting, was retried, missed its cache, or ended as it did
     Why(WhyArgs),
-    /// Open a shell among the files that a step left or failed with
+    /// Open a shell in a container with the files of a finished or failed step
     Debug(DebugArgs),
     /// Connect repositories, so that their pushes, pull requests and schedules start runs
     Repo(RepoArgs),
@@ -101,9 +101,9 @@ pub(crate) enum Command {
     Sandbox(SandboxArgs),
     /// Retry the steps and rows of a run that did not pass, or resume an interrupted run
     Retry(RetryArgs),
-    /// Submit a settled run of a fleet again, as a new run
+    /// Submit a fleet's finished run again, as a new run
     Repeat(RepeatArgs),
-    /// Let a step on a fleet run that waits for an approval
+    /// Approve a step that is waiting for approval on a fleet
     Approve(ApproveArgs),
     /// Cancel a run on a fleet, or some of its steps
     Cancel(CancelArgs),
@@ -113,19 +113,20 @@ pub(crate) enum Command {
     Secret(SecretArgs),
     /// List a fleet's workers
     Workers(WorkersArgs),
-    /// Let a worker finish its steps and take no more
+    /// Let a worker finish its running steps without taking new ones
     Drain(DrainArgs),
     /// Add, list or revoke a fleet's tokens
     Token(TokenArgs),
-    /// Set or show who may use a fleet's pools, and what those allow
+    /// Set or show who may use a fleet's pools, and what each pool allows
     Policy(PolicyArgs),
-    /// List who has submitted, cancelled, retried, debugged, and changed secrets, tokens and policy
+    /// Print the audit log: who submitted, cancelled, retried or debugged runs, and who changed secrets, tokens or the
+    /// policy
     Audit(AuditArgs),
     /// List the snapshots on the hosts, and the runs that keep them
     Snapshots(SnapshotsArgs),
     /// Delete old runs now, and the snapshots and blobs that nothing refers to
     Gc(GcArgs),
-    /// Keep a run and its logs whatever its age
+    /// Protect a run and its logs from deletion, regardless of age
     Pin(PinArgs),
     /// Let a pinned run be deleted again
     Unpin(PinArgs),
@@ -133,9 +134,9 @@ pub(crate) enum Command {
     Doctor(DoctorArgs),
     /// Ask a coordinator or a worker whether it is ready; for health checks
     Health(HealthArgs),
-    /// Copy a coordinator's database, blobs and logs into a directory, while it runs
+    /// Copy a coordinator's database, blobs and logs into a directory, while the coordinator is running
     Backup(BackupArgs),
-    /// Put a backup in the place of a stopped coordinator's state, and say what came back
+    /// Replace a stopped coordinator's state with a backup, and report what was restored
     Restore(RestoreArgs),
     /// Start a fleet's coordinator
     Coordinator(CoordinatorArgs),
@@ -146,7 +147,8 @@ pub(crate) enum Command {
 /// Which coordinator to talk to.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Remote {
-    /// Address of the fleet's coordinator, for example http://ci:7420 [default: that of `longshore up`, if it runs]
+    /// Address of the fleet's coordinator, for example http://ci:7420 [default: the address of `longshore up`, if it is
+    /// running]
     #[arg(long, global = true, env = "LONGSHORE_COORDINATOR", hide_env_values = true, value_name = "URL")]
     pub(crate) coordinator: Option<String>,
 
@@ -174,14 +176,14 @@ fn parameter(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-/// What steps on this machine may have.
+/// The secrets, privileges and approvals that steps on this machine get.
 #[derive(Args, Debug)]
 pub(crate) struct GrantArgs {
     /// On this machine: file of secrets, NAME=value on each line [default: only the environment]
     #[arg(long, env = "LONGSHORE_SECRETS_FILE", value_name = "FILE", value_parser = clap::builder::OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) secrets_file: Option<PathBuf>,
 
-    /// On this machine: start privileged services, which have all rights on the Engine's host
+    /// On this machine: allow privileged services, which have root access to the Docker host
     #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = switch)]
     pub(crate) allow_privileged: bool,
 
@@ -192,7 +194,8 @@ pub(crate) struct GrantArgs {
     pub(crate) capacity: CapacityArgs,
 }
 
-/// For a flag that grants rights: a misspelt "no" in its variable must not turn it on.
+/// Parses a boolean strictly, so that a misspelt "no" in an environment variable cannot turn on a flag that grants
+/// rights.
 fn switch(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
@@ -259,7 +262,7 @@ pub(crate) struct SubmitArgs {
     #[command(flatten)]
     pub(crate) pipeline: PipelineArgs,
 
-    /// Follow the run until it is settled, and exit with its code
+    /// Follow the run until it finishes, and exit with its code
     #[arg(long)]
     pub(crate) watch: bool,
 
@@ -285,7 +288,7 @@ pub(crate) struct SubmitArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct WatchArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
@@ -296,11 +299,11 @@ pub(crate) struct WatchArgs {
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("one").args(["step", "row"]).multiple(true))]
 pub(crate) struct LogsArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
-    /// Only this step, without its name before each line
+    /// Print only this step's output, without the step's name before each line
     pub(crate) step: Option<String>,
 
     #[command(flatten)]
@@ -310,7 +313,7 @@ pub(crate) struct LogsArgs {
     #[arg(short, long)]
     pub(crate) follow: bool,
 
-    /// Only the last lines, this many
+    /// Print only this many lines from the end
     #[arg(long, value_name = "LINES")]
     pub(crate) tail: Option<u64>,
 
@@ -324,7 +327,7 @@ pub(crate) struct LogsArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ShowArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
@@ -334,16 +337,16 @@ pub(crate) struct ShowArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct GetArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     pub(crate) run: String,
 
     /// The step, or a matrix step: each of its instances gets a directory
     pub(crate) step: String,
 
-    /// Only this file or directory among its outputs [default: all]
+    /// Download only this file or directory from the step's outputs [default: all]
     pub(crate) path: Option<PathBuf>,
 
-    /// Directory that receives them; created if missing
+    /// Directory to download into; created if missing
     #[arg(short = 'o', long, value_name = "DIR", default_value = ".")]
     pub(crate) dir: PathBuf,
 
@@ -356,7 +359,7 @@ pub(crate) struct GetArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    /// How many runs at most
+    /// Maximum number of runs to list
     #[arg(long, default_value_t = 20, value_name = "RUNS", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) limit: u32,
 
@@ -366,11 +369,11 @@ pub(crate) struct LsArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct WhyArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
-    /// Explain this step in full [default: in short, all that are not settled or did not pass]
+    /// Explain this step in full [default: briefly explain every step that is unfinished or did not pass]
     pub(crate) step: Option<String>,
 
     #[command(flatten)]
@@ -382,7 +385,7 @@ pub(crate) struct WhyArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ReplayArgs {
-    /// Id of the run, a unique prefix of it, or last [default: all runs]
+    /// Id of the run, a unique prefix of it, or `last` [default: all runs]
     pub(crate) run: Option<String>,
 
     /// Directory of a coordinator, or state directory of runs on this machine [default: your state directory]
@@ -424,7 +427,7 @@ mod tests {
         super::Cli::command().debug_assert();
     }
 
-    /// In a console block it must be whole. In a sentence it may lack arguments.
+    /// A command in a console block must be complete. A command in a sentence may lack arguments.
     #[test]
     fn every_command_in_the_docs_is_one() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -436,7 +439,7 @@ mod tests {
         let named = text.split("`longshore ").skip(1).filter_map(|rest| Some((rest.split_once('`')?.0, false)));
         let mut count = 0;
         for (line, is_whole) in whole.chain(named).filter(|(line, _)| !line.starts_with("COMMAND")) {
-            // Quotes hold one word.
+            // Quoted text counts as one word.
             let line: String =
                 line.split('\'').enumerate().map(|(n, part)| if n % 2 == 0 { part } else { "x" }).collect();
             let words = line.split_whitespace().take_while(|word| !matches!(*word, "#" | "|" | "<" | ">" | "..."));

@@ -1,4 +1,4 @@
-//! The arguments of `longshore repo`, and the flags of those who serve repositories.
+//! The arguments of `longshore repo`, and the repository flags of `coordinator` and `up`.
 
 use std::path::{Path, PathBuf};
 
@@ -20,18 +20,18 @@ pub(crate) struct RepoArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum RepoCommand {
-    /// Connect a repository, so that its pushes start runs; again to change its token or settings
+    /// Connect a repository, so that its pushes start runs; run it again to change the repository's token or settings
     Add(AddArgs),
     /// List the repositories
     List,
-    /// Show a repository: its pipelines, its problems, what waits for an approval, and its last events
+    /// Show a repository: its pipelines, its problems, pending approvals, and its last events
     Show {
-        /// Its address, or the end of its name
+        /// The repository's URL, or the end of its name, such as OWNER/NAME
         repository: String,
     },
     /// Start a pipeline that has `manual` under `on`
     Run {
-        /// Its address, or the end of its name
+        /// The repository's URL, or the end of its name, such as OWNER/NAME
         repository: String,
         /// The name of a file in .longshore/
         file: String,
@@ -41,61 +41,62 @@ pub(crate) enum RepoCommand {
         /// Give a parameter of the pipeline a value; may be repeated
         #[arg(long, value_name = "NAME=VALUE", value_parser = super::parameter)]
         set: Vec<(String, String)>,
-        /// Follow the run until it is settled, and exit with its code
+        /// Follow the run until it finishes, and exit with its code
         #[arg(long)]
         watch: bool,
     },
-    /// Let one commit of a first-time author's pull request run
+    /// Approve one commit of a first-time contributor's pull request, so that it runs
     Approve {
-        /// Its address, or the end of its name
+        /// The repository's URL, or the end of its name, such as OWNER/NAME
         repository: String,
-        /// The whole id of the commit
+        /// The full id of the commit
         commit: String,
     },
-    /// Let people sign in with the forge of a repository; the client secret comes from standard input
+    /// Let people sign in through a repository's Git host; the client secret comes from standard input
     SignIn {
-        /// Its address, or the end of its name
+        /// The repository's URL, or the end of its name, such as OWNER/NAME
         repository: String,
-        /// Client id of an OAuth 2 application at that forge
+        /// Client id of an OAuth 2 application on the Git host
         #[arg(long, value_name = "ID")]
         client_id: String,
     },
     /// Remove a repository and its webhook; its runs stay
     Remove {
-        /// Its address, or the end of its name
+        /// The repository's URL, or the end of its name, such as OWNER/NAME
         repository: String,
     },
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct AddArgs {
-    /// Its address for git
+    /// The repository's clone URL
     pub(crate) url: String,
-    /// Access token for the forge [default: asked for in a terminal; without one, any remote of git is polled]
+    /// Access token for the Git host [default: prompted for in a terminal; without a token, the repository is polled as
+    /// a plain Git remote]
     #[arg(long, env = "LONGSHORE_FORGE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub(crate) forge_token: Option<String>,
     /// Id of a GitHub App, instead of a token
     #[arg(long, value_name = "ID", requires = "app_key")]
     pub(crate) app_id: Option<String>,
-    /// File with that App's private key
+    /// File with the GitHub App's private key
     #[arg(long, value_name = "FILE", requires = "app_id")]
     pub(crate) app_key: Option<PathBuf>,
-    /// What serves it: gitea (also Forgejo), github or git [default: found out]
+    /// Kind of Git host: gitea (also for Forgejo), github or git [default: detected]
     #[arg(long, value_name = "KIND", value_parser = forge)]
     pub(crate) forge: Option<ForgeKind>,
-    /// Whose its runs are [default: the tenant of your own token]
+    /// Tenant that owns the repository's runs [default: the tenant of your own token]
     #[arg(long)]
     pub(crate) tenant: Option<String>,
-    /// Let everybody read its runs and logs, while the forge lets everybody read it
+    /// Let anybody read the repository's runs and logs, as long as it is public on the Git host
     #[arg(long)]
     pub(crate) public: bool,
-    /// How often to compare its refs [default: 15s; with a webhook 5m]
+    /// How often to poll for changed branches and tags [default: 15s; with a webhook 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) poll: Option<u64>,
-    /// Register no webhook, although the coordinator has --public-url
+    /// Do not register a webhook, even if the coordinator has --public-url
     #[arg(long)]
     pub(crate) no_webhook: bool,
-    /// Add it as a new repository, although another one was connected under its name
+    /// Add the repository as a new one, even though a different repository was connected under the same name
     #[arg(long)]
     pub(crate) reuse_name: bool,
 }
@@ -103,16 +104,17 @@ pub(crate) struct AddArgs {
 /// How `coordinator` and `up` serve repositories.
 #[derive(Args, Debug)]
 pub(crate) struct ServedRepositories {
-    /// Address at which forges and browsers reach the page, for webhooks and links [default: none; repositories are polled]
+    /// Address at which Git hosts and browsers reach this coordinator, for webhooks and links [default: none;
+    /// repositories are polled]
     #[arg(long, env = "LONGSHORE_PUBLIC_URL", value_name = "URL", value_parser = public_url)]
     public_url: Option<String>,
-    /// Most that a repository's history may have, and the files of one commit
+    /// Size limit for a repository's history, and for the files of one commit
     #[arg(long, env = "LONGSHORE_REPOSITORY_BYTES", value_name = "SIZE", default_value = "4GiB", value_parser = size_bytes)]
     repository_bytes: u64,
 }
 
 impl ServedRepositories {
-    /// `dir` is that of the coordinator.
+    /// `dir` is the coordinator's state directory.
     pub(crate) fn config(&self, dir: &Path) -> RepositoryConfig {
         RepositoryConfig {
             dir: std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).join("repositories"),

@@ -8,21 +8,21 @@ use super::{HereArgs, Remote, parameter};
 /// Which rows run.
 #[derive(Args, Debug)]
 pub(crate) struct SelectArgs {
-    /// Only the first rows of each data set, this many
+    /// Run only this many rows from the start of each data set
     #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) limit: Option<u64>,
 
-    /// Only the rows with these keys
+    /// Run only the rows with these keys
     #[arg(long, value_name = "KEY,...", value_delimiter = ',')]
     rows: Vec<String>,
 
-    /// The same for one key, which may have commas; may be repeated
+    /// Run only the row with this key, which may contain commas; may be repeated
     #[arg(long, value_name = "KEY")]
     row: Vec<String>,
 }
 
 impl SelectArgs {
-    /// Empty: all rows.
+    /// The selected keys. An empty list selects all rows.
     pub(crate) fn keys(&self) -> Vec<String> {
         [&self.rows[..], &self.row].concat()
     }
@@ -31,11 +31,11 @@ impl SelectArgs {
 /// Which row of a step a command is about.
 #[derive(Args, Debug)]
 pub(crate) struct RowArgs {
-    /// Of a step with rows: the row with this key
+    /// For a step with rows: select the row with this key
     #[arg(long, value_name = "KEY")]
     pub(crate) row: Option<String>,
 
-    /// Which repeat of that row [default: 1]
+    /// Which repeat of the row given by --row [default: 1]
     #[arg(long, value_name = "N", requires = "row", value_parser = repeats())]
     pub(crate) repeat: Option<u32>,
 }
@@ -46,10 +46,10 @@ fn repeats() -> clap::builder::RangedI64ValueParser<u32> {
 
 #[derive(Args, Debug)]
 #[command(after_help = "The command finds its row as JSON in the file $LONGSHORE_ROW. ${{ row.FIELD }} works in its \
-    words, and in --image, --env, --timeout, --memory, --cpus and --gpus. Lines of NAME=VALUE that it appends to the file \
-    $LONGSHORE_OUTPUT are the row's values.")]
+    arguments, and in --image, --env, --timeout, --memory, --cpus and --gpus. Lines of NAME=VALUE that it appends to \
+    the file $LONGSHORE_OUTPUT are the row's values.")]
 #[command(mut_arg("coordinator", |arg| arg.help("Address of the fleet's coordinator [default: run on this machine]")))]
-#[command(mut_arg("approve", |arg| arg.hide(true)))] // its steps ask for none
+#[command(mut_arg("approve", |arg| arg.hide(true)))] // a batch's steps never need approval
 pub(crate) struct BatchArgs {
     /// The rows: Parquet, JSON, JSON lines, CSV or TSV; a directory or a pattern of shards; - for stdin
     pub(crate) file: String,
@@ -66,7 +66,7 @@ pub(crate) struct BatchArgs {
     #[arg(long, value_name = "FIELD")]
     pub(crate) key: Option<String>,
 
-    /// Take rows with the same key for samples of one task, and estimate pass@k over them
+    /// Treat rows with the same key as samples of one task, and estimate pass@k over them
     #[arg(long)]
     pub(crate) samples: bool,
 
@@ -74,15 +74,15 @@ pub(crate) struct BatchArgs {
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub(crate) columns: Vec<String>,
 
-    /// What the entries are if the file is one JSON object [default: found from the file]
+    /// Whether the entries of a file that is a single JSON object are rows or columns [default: detected]
     #[arg(long, value_name = "KIND", value_parser = ["rows", "columns"])]
     pub(crate) entries: Option<String>,
 
-    /// How often each row runs [default: 1]
+    /// How many times each row runs [default: 1]
     #[arg(long, value_name = "N", value_parser = repeats())]
     pub(crate) repeat: Option<u32>,
 
-    /// How many rows run at once at most [default: as many as there are slots]
+    /// Maximum number of rows that run at once [default: as many as there are slots]
     #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) parallel: Option<u32>,
 
@@ -93,7 +93,7 @@ pub(crate) struct BatchArgs {
     #[command(flatten)]
     pub(crate) select: SelectArgs,
 
-    /// Keep the results of rows that pass, and do not run equal rows again
+    /// Cache the results of rows that pass, and do not run identical rows again
     #[arg(long)]
     pub(crate) cache: bool,
 
@@ -101,11 +101,11 @@ pub(crate) struct BatchArgs {
     #[arg(long, value_name = "N")]
     pub(crate) retry: Option<u32>,
 
-    /// In the summary, a line for each value of this field
+    /// Group the summary by this field of the rows, with a line for each value
     #[arg(long, value_name = "FIELD")]
     pub(crate) by: Option<String>,
 
-    /// Name of the run [default: that of the file]
+    /// Name of the run [default: the file's name]
     #[arg(long)]
     pub(crate) name: Option<String>,
 
@@ -122,7 +122,7 @@ pub(crate) struct BatchArgs {
     #[command(flatten, next_help_heading = "On a fleet")]
     pub(crate) remote: Remote,
 
-    /// The workers that may run the rows [default: default]
+    /// Pool whose workers run the rows [default: default]
     #[arg(long, value_name = "NAME")]
     pub(crate) pool: Option<String>,
 }
@@ -138,15 +138,15 @@ pub(crate) struct ContainerArgs {
     #[arg(long, value_name = "SCRIPT")]
     pub(crate) prepare: Option<String>,
 
-    /// Set a variable; may be repeated
+    /// Set an environment variable; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = parameter)]
     pub(crate) env: Vec<(String, String)>,
 
-    /// Give the command a secret as a variable; may be repeated
+    /// Give the command a secret as an environment variable; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) secret: Vec<String>,
 
-    /// File, directory or pattern that each row hands out, for `longshore get`; may be repeated
+    /// File, directory or pattern to save from each row, for `longshore get`; may be repeated
     #[arg(long, value_name = "PATH")]
     pub(crate) outputs: Vec<String>,
 
@@ -154,39 +154,40 @@ pub(crate) struct ContainerArgs {
     #[arg(short, long, value_name = "DIR")]
     pub(crate) workdir: Option<String>,
 
-    /// Name or id, with or without :GROUP [default: the image's]
+    /// User to run as: a name or an id, optionally with :GROUP [default: the image's]
     #[arg(short, long)]
     pub(crate) user: Option<String>,
 
-    /// Limit for one row [default: 1h]
+    /// Time limit for one row [default: 1h]
     #[arg(long, value_name = "DURATION")]
     pub(crate) timeout: Option<String>,
 
-    /// Memory of one row, such as 512MiB [default: no limit]
+    /// Memory limit for one row, such as 512MiB [default: no limit]
     #[arg(long, value_name = "SIZE")]
     pub(crate) memory: Option<String>,
 
-    /// Cores of one row, such as 0.5 [default: no limit]
+    /// CPU cores for one row, such as 0.5 [default: no limit]
     #[arg(long, value_name = "CORES")]
     pub(crate) cpus: Option<String>,
 
-    /// What one row may write, such as 1GiB [default: no limit]
+    /// Disk space that one row may write, such as 1GiB [default: no limit]
     #[arg(long, value_name = "SIZE")]
     pub(crate) disk: Option<String>,
 
-    /// Devices that each row has for itself [default: 0]
+    /// Number of GPUs that each row gets exclusively [default: 0]
     #[arg(long, value_name = "N")]
     pub(crate) gpus: Option<String>,
 
-    /// none; internet for public addresses; bridge for all that the Engine reaches [default: none]
+    /// Network access: none, internet (public addresses only), or bridge (everything that the Docker Engine can reach)
+    /// [default: none]
     #[arg(long)]
     pub(crate) network: Option<String>,
 
-    /// Reach only this host, such as example.org or '*.example.net'; may be repeated
+    /// Allow network access only to this host, such as example.org or '*.example.net'; may be repeated
     #[arg(long, value_name = "HOST", conflicts_with = "network")]
     pub(crate) allow_host: Vec<String>,
 
-    /// Start a new container for each row, instead of resetting that of an earlier one
+    /// Start a new container for each row, instead of resetting an earlier row's container
     #[arg(long)]
     pub(crate) fresh: bool,
 }
@@ -199,7 +200,7 @@ fn source(text: &str) -> Result<(String, String), &'static str> {
 
 #[derive(Args, Debug)]
 pub(crate) struct ResultsArgs {
-    /// Id of the run, a unique prefix of it, or last
+    /// Id of the run, a unique prefix of it, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
@@ -210,7 +211,7 @@ pub(crate) struct ResultsArgs {
     #[arg(long, value_enum)]
     pub(crate) format: Option<RecordFormat>,
 
-    /// In the summary, a line for each value of this field of the rows
+    /// Group the summary by this field of the rows, with a line for each value
     #[arg(long, value_name = "FIELD", conflicts_with = "format")]
     pub(crate) by: Option<String>,
 

@@ -1,4 +1,4 @@
-//! The arguments of `longshore sandbox`, and what `coordinator` and `up` take for sandboxes.
+//! The arguments of `longshore sandbox`, and the sandbox flags of `coordinator` and `up`.
 
 use clap::{Args, Subcommand};
 use longshore_pipeline::{duration_ms, size_bytes};
@@ -26,15 +26,15 @@ pub(crate) enum SandboxCommand {
         #[arg(default_value = "base")]
         template: String,
 
-        /// End it after this time
+        /// Kill the sandbox after this time
         #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration_ms)]
         timeout: u64,
 
-        /// A variable for its commands
+        /// Set an environment variable for the sandbox's commands
         #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
         env: Vec<(String, String)>,
 
-        /// none, internet, or the hosts that it may reach
+        /// Network access: none, internet, or the hosts that the sandbox may reach
         #[arg(long, value_name = "HOST,...", value_delimiter = ',', default_value = "internet")]
         network: Vec<String>,
     },
@@ -51,29 +51,29 @@ pub(crate) enum SandboxCommand {
     Shell(ExecPlace),
     /// Copy a file into a sandbox or out of one
     Cp {
-        /// FILE, or SANDBOX:PATH
+        /// Source: a local FILE, or SANDBOX:PATH
         from: String,
-        /// Likewise; one of the two is in a sandbox
+        /// Destination: a local FILE, or SANDBOX:PATH; either the source or the destination must be in a sandbox
         to: String,
     },
     /// List the sandboxes, newest first
     Ls,
-    /// Start sandboxes with a copy of one's files, and print their ids
+    /// Start new sandboxes with a copy of a sandbox's files, and print their ids
     Fork {
-        /// Its id, or a unique end of it
+        /// Id of the sandbox, or a unique suffix of it
         sandbox: String,
 
-        /// How many
+        /// How many sandboxes to start
         #[arg(long, default_value_t = 1)]
         count: u32,
 
-        /// End them after this time
+        /// Kill the new sandboxes after this time
         #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration_ms)]
         timeout: u64,
     },
-    /// End sandboxes
+    /// Kill sandboxes
     Rm {
-        /// Their ids, or unique ends of them
+        /// Ids of the sandboxes, or unique suffixes of them
         #[arg(required = true)]
         sandboxes: Vec<String>,
     },
@@ -90,7 +90,7 @@ pub(crate) struct ExecPlace {
     #[arg(long, value_name = "DIR")]
     pub(crate) workdir: Option<String>,
 
-    /// Its id, or a unique end of it
+    /// Id of the sandbox, or a unique suffix of it
     pub(crate) sandbox: String,
 }
 
@@ -106,7 +106,7 @@ pub(crate) struct ServedArgs {
     #[arg(long, env = "LONGSHORE_SANDBOX_MEMORY", value_name = "SIZE", default_value = "512MiB", value_parser = size_bytes)]
     sandbox_memory: u64,
 
-    /// Admit so many times as many sandboxes as their memory limits allow
+    /// Overcommit memory: admit this many times the number of sandboxes that would fit by their memory limits
     #[arg(long, env = "LONGSHORE_SANDBOX_OVERCOMMIT", value_name = "TIMES", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     sandbox_overcommit: u32,
 

@@ -18,15 +18,16 @@ pub(crate) enum SecretCommand {
     /// Store a secret, or replace it; the value comes from standard input
     #[command(group = ArgGroup::new("refs").multiple(true))]
     Set {
-        /// Letters, digits and _
+        /// Name of the secret: letters, digits and _
         name: String,
-        /// Only for the runs of a repository on branches that match; may be repeated [default: as before, else any run]
+        /// Limit the secret to repository runs on matching branches; may be repeated [default: the secret's current
+        /// limit, or else any run]
         #[arg(long, value_name = "PATTERN", group = "refs")]
         branch: Vec<String>,
-        /// Likewise on tags
+        /// Limit the secret to repository runs on matching tags; may be repeated
         #[arg(long, value_name = "PATTERN", group = "refs")]
         tag: Vec<String>,
-        /// With those: only of this repository [default: any of the tenant's]
+        /// With --branch or --tag: limit the secret to this repository [default: any of the tenant's]
         #[arg(long, value_name = "REPOSITORY", requires = "refs")]
         repo: Option<String>,
     },
@@ -34,7 +35,7 @@ pub(crate) enum SecretCommand {
     List,
     /// Remove a secret
     Remove {
-        /// Its name
+        /// Name of the secret
         name: String,
     },
 }

@@ -17,11 +17,11 @@ use super::{KeepArgs, Remote, RowArgs};
 #[derive(Args, Debug)]
 #[command(mut_arg("host_gpus", plain_gpus))]
 pub(crate) struct UpArgs {
-    /// Address of the page and the API; any but loopback needs a token
+    /// Address on which the web UI and the API listen; an address other than loopback requires a token
     #[arg(long, env = "LONGSHORE_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:7420")]
     pub(crate) listen: SocketAddr,
 
-    /// Token that commands must send and the page asks for; it has every scope [default: none is asked for]
+    /// Token that commands must send and the web UI asks for; it has every scope [default: no token is required]
     #[arg(long, env = "LONGSHORE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub(crate) token: Option<String>,
 
@@ -36,11 +36,11 @@ pub(crate) struct UpArgs {
     #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]
     pub(crate) docker: Option<String>,
 
-    /// Start privileged services; whoever may submit then has all rights on the Engine's host
+    /// Allow privileged services; anyone who may submit then has root access to the Docker host
     #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = super::switch)]
     pub(crate) allow_privileged: bool,
 
-    /// Seconds that the container of a failed step is kept, stopped, for `longshore debug`; 0 for none
+    /// Seconds to keep the stopped container of a failed step for `longshore debug`; 0 keeps none
     #[arg(long, env = "LONGSHORE_FAILED_FOR", value_name = "SECONDS", default_value_t = FAILED_FOR.as_secs())]
     pub(crate) failed_for: u64,
 
@@ -64,28 +64,28 @@ pub(crate) struct TokenArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TokenCommand {
-    /// Add a token and print it, this once
+    /// Add a token and print it; it is never shown again
     Add {
-        /// What it is for
+        /// A name that says what the token is for
         name: String,
 
-        /// What it allows: read, submit, cancel, secrets, debug, sandbox, worker, admin
+        /// What the token allows: read, submit, cancel, secrets, debug, sandbox, worker, admin
         #[arg(long, value_name = "SCOPE,...", value_delimiter = ',', default_value = "read,submit,cancel")]
         scopes: Vec<Scope>,
 
-        /// Whose runs it sees and submits [default: the tenant of your own token]
+        /// Tenant whose runs the token can see and submit [default: the tenant of your own token]
         #[arg(long)]
         tenant: Option<String>,
 
-        /// Refuse it after this time, for example 90d [default: never]
+        /// Let the token expire after this time, for example 90d [default: never]
         #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
         expires: Option<u64>,
     },
-    /// List the tokens that were added; no command shows one again
+    /// List the tokens that were added, without their secret values
     List,
     /// Revoke a token, and sign out those who use it
     Revoke {
-        /// Its id, as in the list
+        /// Id of the token, as `longshore token list` shows it
         id: String,
     },
 }
@@ -103,7 +103,7 @@ pub(crate) struct PolicyArgs {
 pub(crate) enum PolicyCommand {
     /// Replace the policy; `pools: {}` allows everything
     Set {
-        /// Its file, YAML or JSON; - for stdin
+        /// The policy file, YAML or JSON; - for stdin
         file: PathBuf,
     },
     /// Print the policy as a file that `set` takes
@@ -125,11 +125,11 @@ pub(crate) struct DrainArgs {
     /// Id of the worker, as `longshore workers` shows it
     pub(crate) worker: WorkerId,
 
-    /// Let it take steps again
+    /// Let the worker take steps again
     #[arg(long)]
     pub(crate) undo: bool,
 
-    /// Return only when its steps have ended
+    /// Wait until the worker's running steps have finished
     #[arg(long, conflicts_with = "undo")]
     pub(crate) wait: bool,
 
@@ -152,7 +152,7 @@ pub(crate) struct DebugArgs {
     #[arg(last = true)]
     pub(crate) command: Vec<String>,
 
-    /// Do not run earlier steps again whose files are gone
+    /// Do not rerun earlier steps to rebuild files that are gone
     #[arg(long)]
     pub(crate) no_rebuild: bool,
 

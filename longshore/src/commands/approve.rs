@@ -1,4 +1,4 @@
-//! `longshore approve RUN STEP`: lets steps of a fleet's run go on that wait for a person.
+//! `longshore approve RUN STEP`: approves steps of a fleet's run that are waiting for approval.
 
 use super::step_name::or_no_such_step;
 use crate::cli::{ApproveArgs, Output};

@@ -14,11 +14,11 @@ use crate::render::screen;
 use crate::signals::catch;
 use crate::terminal::{self, RawMode};
 
-/// As a shell reports SIGHUP and SIGTERM.
+/// The exit codes that a shell reports for SIGHUP and SIGTERM.
 const EXIT_HANGUP: u8 = 129;
 const EXIT_TERMINATED: u8 = 143;
 
-/// Returns the exit code. Then the session ends.
+/// Forwards input, output and signals, and returns the exit code. The session ends when this function returns.
 pub(super) async fn attend(
     has_terminal: bool,
     inputs: mpsc::Sender<DebugInput>,
@@ -73,7 +73,8 @@ fn forward_stdin(inputs: &mpsc::Sender<DebugInput>, has_terminal: bool) {
     }
 }
 
-/// Returns an exit code when a signal ends the session. SIGINT does that too if the command cannot get it.
+/// Returns an exit code when a signal ends the session. SIGINT ends the session only if it cannot be forwarded to the
+/// command.
 async fn forward_signals(inputs: &mpsc::Sender<DebugInput>, is_ready: &AtomicBool) -> Result<u8, Failure> {
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut window = catch(SignalKind::window_change())?;

@@ -1,4 +1,4 @@
-//! `longshore backup DIR` and `longshore restore DIR`: a coordinator's state, on its own host.
+//! `longshore backup DIR` and `longshore restore DIR`: back up and restore a coordinator's state, on its own host.
 
 use std::fmt::Write as _;
 

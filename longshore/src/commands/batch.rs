@@ -37,7 +37,7 @@ pub(super) async fn run(args: BatchArgs, output: Output) -> Result<u8, Failure> 
     if code != EXIT_CANCELLED {
         let client = Runs::open(&args.remote)?.client(run)?;
         match results::print_last_summary(&client, run, args.by.as_deref(), output).await {
-            // The exit code is the run's.
+            // The command exits with the run's code even if the summary cannot be printed.
             Ok(()) | Err(Failure::ClosedPipe) => {}
             Err(failure) => return Err(failure),
         }
@@ -50,7 +50,7 @@ fn plan(args: &BatchArgs, run: RunId, dir: &Path) -> Result<Pipeline, Failure> {
     let submission = pipeline_file::submission(Local::of_directory(dir), Some(run), args.name.as_deref());
     let planned = pipeline::parse_for(&submission, "batch", &text.lines).map_err(|errors| text.explain(&errors))?;
     let pipeline = pipeline_file::accept(planned, submission.name, &args.select)?;
-    // Not every name of a file is one for a run.
+    // Not every file name is a valid run name.
     let name = Path::new(&args.file).file_name().filter(|_| args.name.is_none() && args.file != "-");
     let name = name.map(|name| pipeline::normalized(&name.to_string_lossy()).into_owned());
     let named = name.map(|name| Pipeline { name, ..pipeline.clone() });
@@ -61,7 +61,7 @@ fn plan(args: &BatchArgs, run: RunId, dir: &Path) -> Result<Pipeline, Failure> {
 #[derive(Default)]
 struct Text {
     lines: String,
-    /// For each line, what the user typed to get it.
+    /// For each line, the flag that produced it.
     flags: Vec<&'static str>,
 }
 
@@ -91,7 +91,7 @@ impl Text {
         text
     }
 
-    /// What both steps have. `fits` says whether the step can render a template.
+    /// Adds the keys that both steps share. `fits` says whether the step can render a template.
     fn shared_keys(&mut self, args: &BatchArgs, fits: impl Fn(&str) -> bool) {
         let ContainerArgs { env, secret, workdir, user, network, allow_host, .. } = &args.container;
         let env = env.iter().filter(|(_, value)| !value.contains("${{") || fits(value));
@@ -146,7 +146,7 @@ impl Text {
         self.flags.push("");
     }
 
-    /// The first error, with its flag in the place of a line that the user never saw.
+    /// Reports the first error with the flag that caused it, because the user never saw the generated lines.
     fn explain(&self, errors: &PipelineErrors) -> Failure {
         let Some(error) = errors.diagnostics().first() else { return Failure::input(errors.to_string()) };
         let flag = errors.place(error).and_then(|(line, _)| self.flags.get(line - 1)).filter(|flag| !flag.is_empty());

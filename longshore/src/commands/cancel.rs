@@ -2,12 +2,12 @@
 
 use std::fmt::Write as _;
 
+use longshore_client::Client;
 use longshore_core::view::StepView;
 use longshore_protocol::RunId;
 
 use super::step_name::or_no_such_step;
 use crate::cli::{CancelArgs, Output};
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::{json, screen};
 use crate::runs;

@@ -25,7 +25,7 @@ pub(super) async fn run(args: DebugArgs) -> Result<u8, Failure> {
     let attending = attend(request.terminal.is_some(), inputs, outputs);
     let session = async {
         match &runs {
-            Runs::OnFleet(client) => Ok(client.debug((run, &step.step), &request, to_send, received).await?),
+            Runs::OnFleet(client) => Ok(client.debug(run, &step.step, &request, to_send, received).await?),
             Runs::OnThisMachine(state) => {
                 drop(state.up().lock_for(run).await?);
                 let lineage = longshore_coordinator::past_lineage(&state.history().store_file(run), run, step).await;

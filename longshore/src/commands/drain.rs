@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use longshore_client::{Client, ClientError};
 use longshore_core::view::WorkerView;
 
 use crate::cli::{DrainArgs, Output};
-use crate::client::{Client, ClientError};
 use crate::failure::Failure;
 use crate::render::{json, screen};
 use crate::runs;
 
-/// The list of workers changes no faster.
+/// The polling interval. The list of workers does not change more often than this.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(args: &DrainArgs, output: Output) -> Result<u8, Failure> {
@@ -44,7 +44,7 @@ async fn until_drained(client: &Client, mut worker: WorkerView) -> Result<Worker
                 return Err(Failure::infra(format!("worker {id} was lost, and its commands may still run")));
             }
             Some(0) if worker.draining && worker.sandboxes.is_none() => return Ok(worker),
-            // Also after a change of leader, until the worker's next heartbeat.
+            // Keep waiting. This case also occurs after a change of leader, until the worker's next heartbeat.
             Some(_) => tokio::time::sleep(ASK_EVERY).await,
         }
         match client.workers().await {

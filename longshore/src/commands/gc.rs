@@ -23,7 +23,7 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
         Runs::OnThisMachine(state) => {
             let docker = args.of.docker.as_deref();
             Reserve::of(&state.history().up_dir()).release_for_start();
-            // First: a run that has containers is not deleted.
+            // Clean up interrupted runs first, because a run that still has containers is not deleted.
             let interrupted = cleanup::interrupted(&state, docker, args.dry_run).await.unwrap_or_else(|failure| {
                 let (reason, _) = failure.into_text_and_hint();
                 screen::note(&format!("longshore: the containers of interrupted runs stay: {reason}"));

@@ -1,4 +1,4 @@
-//! `longshore get RUN STEP [PATH]`: downloads what a step handed out.
+//! `longshore get RUN STEP [PATH]`: downloads a step's output files.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -67,7 +67,7 @@ fn name_among_outputs(path: Option<&Path>) -> Result<PathBuf, Failure> {
     Ok(parts.filter(|part| matches!(part, Component::Normal(_))).collect())
 }
 
-/// The steps that a name means, the instances of a matrix each with the name of its directory.
+/// Returns the steps that a name selects. Each instance of a matrix comes with the name of its directory.
 fn select<'a>(typed: &str, run: &'a RunView) -> Result<Vec<(&'a StepView, Option<String>)>, Failure> {
     let names = || run.steps.iter().map(|step| step.step.as_str());
     let exact = find_name(typed, names()).and_then(|name| run.steps.iter().find(|step| step.step.as_str() == name));

@@ -14,7 +14,7 @@ use crate::render::{json, screen};
 /// Below the timeout of the image's `HEALTHCHECK`, so that Docker records our reason and not its own.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Our reasons are shorter. Another server on that port may send a whole page.
+/// Longshore's own reasons are shorter than this, but another server on the port may send a whole web page.
 const REASON_CHARS_MAX: usize = 200;
 
 pub(super) async fn run(args: &HealthArgs, output: Output) -> Result<u8, Failure> {
@@ -24,7 +24,8 @@ pub(super) async fn run(args: &HealthArgs, output: Output) -> Result<u8, Failure
         Failure::infra(format!("{address} does not answer: {}", http::first_cause(&error)))
             .hint("name the --listen of a coordinator or the --metrics of a worker")
     };
-    // Docker sets a host's proxy in every container, and the proxy's loopback is not ours.
+    // Bypass proxies: Docker sets the host's proxy in every container, and a proxy cannot reach this container's
+    // loopback.
     let client = http::plain().no_proxy().redirect(Policy::none()).timeout(TIMEOUT).build().map_err(silent)?;
     let response = client.get(format!("http://{address}/{path}")).send().await.map_err(silent)?;
     let status = response.status();

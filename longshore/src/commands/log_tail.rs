@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use longshore_client::logs::LogItem;
+use longshore_client::stream::Next;
+use longshore_client::{Client, ClientError, LogQuery};
 use longshore_core::view::RunView;
 use longshore_protocol::{RunId, StepName};
 use longshore_wire::format::count;
 use longshore_wire::logs::LogExcerpt;
 
-use crate::client::logs::LogItem;
-use crate::client::stream::Next;
-use crate::client::{Client, ClientError, LogQuery};
 use crate::render::reports;
 use crate::render::sanitize::sanitize;
 use crate::render::steps::TAIL_LINES;
@@ -18,7 +18,7 @@ use crate::render::style::Style;
 /// Printed instead of a log that cannot be read.
 pub(super) const NOT_READABLE: &str = "(log not readable)";
 
-/// The command has printed everything else by then.
+/// How long to wait for a log. The command has already printed everything else.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The last lines of a step's log, safe for a terminal. `None` if the log cannot be read: its disk may fail, or the
@@ -29,8 +29,8 @@ pub(super) async fn log_tail(client: &Client, run: RunId, step: &StepName) -> Op
     read.inspect_err(|error| tracing::info!(%step, %error, "cannot read a log")).ok()
 }
 
-/// What to print before the last [`TAIL_LINES`]: the first error with its context, unless they have it. Older
-/// coordinators do not know it.
+/// What to print before the last [`TAIL_LINES`]: the first error with its context, unless those lines include it. Older
+/// coordinators do not report the first error.
 pub(crate) async fn cause_lines(client: &Client, run: RunId, step: &StepName) -> Vec<String> {
     let Ok(Ok(LogExcerpt { cause: Some(cause), lines, .. })) =
         tokio::time::timeout(TIMEOUT, client.excerpt(run, step)).await
@@ -68,7 +68,7 @@ async fn read(client: &Client, run: RunId, step: &StepName) -> Result<Vec<String
         match item {
             LogItem::Lines(some) => lines.extend(some.tail(TAIL_LINES).into_iter().map(|line| sanitize(line, false))),
             LogItem::Gap(gap) => lines.push(gap.text),
-            // Only sent on request.
+            // Unfinished lines are sent only on request, and this query does not request them.
             LogItem::Partial(_) => {}
             LogItem::End => return Ok(lines),
         }
@@ -81,12 +81,12 @@ mod tests {
     use axum::body::{Body, Bytes};
     use axum::routing::get;
     use futures_util::{StreamExt as _, stream};
+    use longshore_client::Transport;
     use longshore_core::view::Missing;
     use longshore_protocol::Attempt;
     use longshore_wire::logs::event::LogEvent;
 
     use super::*;
-    use crate::client::Transport;
 
     /// The tail of a log that sends these events and then closes, or stays silent.
     async fn tail_of(events: &[LogEvent], closes: bool) -> Option<Vec<String>> {
@@ -97,7 +97,7 @@ mod tests {
             if closes { Body::from_stream(text) } else { Body::from_stream(text.chain(stream::pending())) }
         };
         let router = Router::new().route("/v1/runs/{run}/logs", get(answer));
-        log_tail(&Client::new(Transport::Local(router)), RunId::new(), &"a".into()).await
+        log_tail(&Client::new(Transport::in_process(router)), RunId::new(), &"a".into()).await
     }
 
     #[tokio::test(start_paused = true)]

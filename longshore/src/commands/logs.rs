@@ -1,13 +1,13 @@
 //! `longshore logs RUN [STEP]`: prints the output of steps.
 
+use longshore_client::logs::LogItem;
+use longshore_client::{Client, LogQuery};
 use longshore_core::view::RunView;
 use longshore_protocol::{Attempt, StepName};
 
 use super::row_name::{find_row, require_one};
 use super::step_name::known_name;
 use crate::cli::{LogsArgs, Output};
-use crate::client::logs::LogItem;
-use crate::client::{Client, LogQuery};
 use crate::failure::Failure;
 use crate::render::lines::LinePrinter;
 use crate::render::rows::members;
@@ -38,7 +38,7 @@ pub(super) async fn run(args: LogsArgs, output: Output) -> Result<u8, Failure> {
             Output::Json => json::push_log(&item, &mut out),
         }
         let is_end = matches!(item, LogItem::End);
-        // A million lines must not be a million writes, but a single line must not wait.
+        // Batch the writes while more lines are ready, but never delay the last available line.
         if is_end || !log.has_next() || out.len() >= WRITE_BYTES {
             printer.lines.flush(&mut out)?;
         }
@@ -62,7 +62,7 @@ async fn name_of_log(client: &Client, view: &RunView, args: &LogsArgs) -> Result
 struct LogPrinter {
     style: Style,
     lines: LinePrinter,
-    /// Without names a pipe gets the very bytes that the step wrote.
+    /// Whether each line begins with its step's name. Without names, a pipe gets exactly the bytes that the step wrote.
     with_names: bool,
 }
 

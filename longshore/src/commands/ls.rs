@@ -19,7 +19,7 @@ pub(super) async fn run(args: &LsArgs, output: Output) -> Result<u8, Failure> {
         Output::Text => table(&listed, Style::detect()),
     };
     screen::print(text.as_bytes())?;
-    // On stderr: scripts count the lines of the table.
+    // The note goes to stderr, because scripts count the lines of the table.
     if let Some(newest) = listed.iter().find(|summary| summary.interrupted && output == Output::Text) {
         screen::note(&format!(
             "longshore: `{}` goes on where that run was interrupted",

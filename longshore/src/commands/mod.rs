@@ -43,7 +43,7 @@ mod workers;
 use crate::cli::{Cli, Command};
 use crate::failure::Failure;
 
-/// Runs a command and returns its exit code. Commands that follow a run return that of its outcome.
+/// Runs a command and returns its exit code. Commands that follow a run return the code for the run's outcome.
 pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
     let output = cli.output;
     match cli.command {

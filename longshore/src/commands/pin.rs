@@ -1,4 +1,4 @@
-//! `longshore pin RUN`, `longshore unpin RUN`: keeps a run from being deleted, or no longer.
+//! `longshore pin RUN`, `longshore unpin RUN`: protects a run from deletion, or removes the protection.
 
 use longshore_storage::history::Owner;
 use serde_json::json;

@@ -12,7 +12,7 @@ pub(super) async fn run(args: PolicyArgs, output: Output) -> Result<u8, Failure>
     let client = runs::fleet(&args.remote)?;
     let (policy, text) = match args.command {
         PolicyCommand::Set { file } => {
-            // Here too, so that errors have the file's name.
+            // Parse the policy locally too, so that errors include the file's name.
             let policy = parse_policy(&file.display().to_string(), &pipeline_file::text_of(&file)?)?;
             let policy = client.set_policy(&policy).await?;
             let text = format!("the policy has rules for {}\n", counted(policy.pools.len() as u64, "pool"));

@@ -16,7 +16,7 @@ use crate::render::{json, screen};
 use crate::runs::pick;
 use crate::state_dir::{StateDir, unusable};
 
-/// Something differs from its journal.
+/// The exit code if the stored state differs from the journal.
 const EXIT_DIFFERS: u8 = 1;
 
 /// Written by coordinators that keep their journal in Postgres (`coordinator/src/shared_dir.rs`), below a coordinator's
@@ -40,8 +40,8 @@ pub(super) async fn run(args: &ReplayArgs, output: Output) -> Result<u8, Failure
     Ok(if report.differing == 0 { 0 } else { EXIT_DIFFERS })
 }
 
-/// The stores below a directory: a coordinator has one, a run on this machine has its own. With a name only those that
-/// may hold this run.
+/// The stores below a directory: a coordinator has one, a run on this machine has its own. If `run` is given, returns
+/// only the stores that may hold that run.
 fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
     let history = History::new(dir);
     let coordinators = [dir.join(SQLITE_FILE), dir.join("coordinator").join(SQLITE_FILE), history.up_store()];
@@ -67,7 +67,7 @@ fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
     };
     match pick(name, &runs) {
         Ok(run) => Ok(vec![store_of(&run)]),
-        // A coordinator may have it.
+        // The run may be in a coordinator's store.
         Err(_) if !found.is_empty() => Ok(found),
         Err(failure) => Err(failure),
     }

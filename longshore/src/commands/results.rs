@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use futures_util::TryStreamExt as _;
+use longshore_client::Client;
 use longshore_core::view::{RunView, Verdict};
 use longshore_pipeline::select_names;
 use longshore_protocol::{RunId, StepName};
@@ -10,7 +11,6 @@ use longshore_wire::results::summary::Summary;
 
 use super::step_name::{listed, no_such_step};
 use crate::cli::{Output, RecordFormat, ResultsArgs};
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::changes::Comparison;
 use crate::render::rows::members;
@@ -36,7 +36,7 @@ pub(super) async fn run(args: &ResultsArgs, output: Output) -> Result<u8, Failur
         let summaries = client.summaries(run, step, args.by.as_deref()).await?;
         print_summaries(&client, run, &summaries, args.by.as_deref(), output).await?;
     }
-    // A part must not be taken for the whole.
+    // Warn the user, so that partial results are not mistaken for complete ones.
     if view.summary.interrupted {
         screen::note(&format!("longshore: the run was interrupted; `{}` goes on", runs.how_to_resume(run)));
     } else if view.summary.outcome.is_none() {
@@ -56,7 +56,7 @@ pub(super) async fn print_last_summary(
         return Ok(());
     }
     let (summaries, by) = match client.summaries(run, None, by).await {
-        // A misspelt field must cost neither the summary nor the exit code.
+        // A misspelt `--by` field must neither suppress the summary nor change the exit code.
         Err(error) if by.is_some() && error.is_users_fault() => {
             Failure::input(format!("--by: {error}")).print(false);
             (client.summaries(run, None, None).await?, None)
@@ -108,7 +108,7 @@ async fn print_summaries(
     Ok(())
 }
 
-/// A pipe gets the very bytes. A terminal gets whole lines, without what would control it.
+/// Prints the records. A pipe gets the exact bytes, and a terminal gets whole lines without control sequences.
 async fn print_records(client: &Client, run: RunId, step: Option<&str>, format: RecordFormat) -> Result<(), Failure> {
     let format = match format {
         RecordFormat::Jsonl => "jsonl",

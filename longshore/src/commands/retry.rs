@@ -1,5 +1,7 @@
 //! `longshore retry RUN`: retries the steps and rows of a run that did not pass, or resumes an interrupted run.
 
+use longshore_client::Client;
+use longshore_client::feed::Baseline;
 use longshore_core::journal::NotPassed;
 use longshore_core::view::{RunOutcome, RunSummary, Verdict};
 use longshore_protocol::RunId;
@@ -9,8 +11,6 @@ use longshore_wire::runs::RunEvent;
 use super::step_name::or_no_such_step;
 use crate::approvals::Asking;
 use crate::cli::{Only, Output, RetryArgs};
-use crate::client::Client;
-use crate::client::feed::Baseline;
 use crate::embedded::{Embedded, Session, Settings, find_engine, still_running};
 use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, close, follow};
@@ -124,7 +124,7 @@ async fn retry_and_follow(
             if matches!(event, RunEvent::End) {
                 break;
             }
-            // A clean-up step may ask.
+            // A clean-up step may ask for approval.
             Asking::among([&event]).answer(embedded, run).await?;
         }
         baseline = Baseline::now(&client, run).await?;

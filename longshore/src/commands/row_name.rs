@@ -1,5 +1,6 @@
 //! Finds the row that a user named: `solve#17`, or `solve --row KEY`.
 
+use longshore_client::{Client, ClientError};
 use longshore_core::view::{RunView, StepView};
 use longshore_pipeline::{RowId, find_name};
 use longshore_protocol::StepName;
@@ -7,12 +8,11 @@ use reqwest::StatusCode;
 
 use super::step_name::{find_step, listed};
 use crate::cli::RowArgs;
-use crate::client::{Client, ClientError};
 use crate::failure::Failure;
 use crate::render::format::shell_quoted;
 use crate::render::rows::members;
 
-/// The row that a step's name and `--row` mean. `None` if they mean no row.
+/// The row that a step's name and `--row` select. `None` if they select no row.
 pub(super) async fn find_row(
     client: &Client,
     run: &RunView,
@@ -32,7 +32,7 @@ pub(super) async fn find_row(
     }
 }
 
-/// Refuses a step that stands for rows: `what` belongs to each of those.
+/// Refuses a step with rows, because `what` exists for each row and not for the step.
 pub(super) fn require_one(step: &StepView, what: &str) -> Result<(), Failure> {
     if step.rows.is_none() {
         return Ok(());

@@ -31,7 +31,8 @@ pub(super) async fn here(
     output: Output,
 ) -> Result<u8, Failure> {
     let settings = Settings::new(args.slots, &args.grants, &pipeline)?;
-    // Both may take a while, and neither leaves anything behind if the other one fails.
+    // Find the Docker Engine and pack the sources concurrently. Both may take a while, and neither leaves anything
+    // behind if the other one fails.
     let (found, prepared) =
         tokio::join!(find_engine(args.docker.as_deref()), pipeline_file::prepare(pipeline, dir, "run"));
     let prepared = prepared?;

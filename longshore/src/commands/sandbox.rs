@@ -1,8 +1,10 @@
-//! `longshore sandbox`: what the SDKs do, for people.
+//! `longshore sandbox`: the operations of E2B's SDKs, on the command line.
 
 use std::path::{Path, PathBuf};
 
 use futures_util::TryStreamExt as _;
+use longshore_client::Client;
+use longshore_client::sandboxes::{Exec, Sandbox};
 use longshore_protocol::debug::BATCH_MAX;
 use longshore_wire::transport::{E2B_API_PATH, E2B_SANDBOX_PATH};
 use serde_json::json;
@@ -11,8 +13,6 @@ use tokio::sync::mpsc;
 
 use super::attend::attend;
 use crate::cli::{ExecPlace, Output, SandboxArgs, SandboxCommand};
-use crate::client::Client;
-use crate::client::sandboxes::{Exec, Sandbox};
 use crate::failure::Failure;
 use crate::render::format::{local_time, shell_quoted};
 use crate::render::sanitize::printable;
@@ -60,10 +60,11 @@ pub(super) async fn run(args: SandboxArgs, output: Output) -> Result<u8, Failure
         .map_or(Ok(0), |reason| Err(Failure::infra(format!("a fork did not start: {}", printable(&reason)))))
 }
 
-/// Asks the coordinator first: a wrong token shows now, and not in the middle of a harness.
+/// Prints the SDKs' variables. Contacts the coordinator first, so that a wrong token fails now and not in the middle of
+/// an evaluation.
 async fn env(client: &Client, token: &str, output: Output) -> Result<u8, Failure> {
     client.sandboxes().await?;
-    // Older SDKs take no other spelling, and no empty key.
+    // Older E2B SDKs accept only keys in E2B's own format, and reject an empty key.
     let token = if token.is_empty() { "none" } else { token };
     let key = token.bytes().fold("e2b_".to_owned(), |key, byte| format!("{key}{byte:02x}"));
     let variables = [
@@ -94,12 +95,12 @@ async fn list(client: &Client, output: Output) -> Result<u8, Failure> {
         .map(|()| 0)?)
 }
 
-/// Ids begin with their time, so it is their ends that differ.
+/// Finds a sandbox by a suffix of its id. Ids begin with a timestamp, so they differ mostly at the end.
 async fn find(client: &Client, name: &str) -> Result<String, Failure> {
     let all = client.sandboxes().await?;
     match all.iter().filter(|it| !name.is_empty() && it.id.ends_with(name)).collect::<Vec<_>>()[..] {
         [only] => Ok(only.id.clone()),
-        // The coordinator may know how it has ended.
+        // Accept a full id that is not listed, because the coordinator may know how that sandbox ended.
         [] if name.len() == 32 && name.bytes().all(|it| it.is_ascii_hexdigit()) => Ok(name.to_owned()),
         [] => Err(Failure::input(format!("there is no sandbox {}", printable(name)))
             .hint("`longshore sandbox ls` lists them")),
@@ -144,7 +145,7 @@ async fn copy(client: &Client, from: &str, to: &str) -> Result<(), Failure> {
         (Some((sandbox, path)), None) => {
             let mut pieces = client.read_file(&open(client, &sandbox).await?, &path).await?;
             let to = if Path::new(to).is_dir() { Path::new(to).join(name_of(&path)) } else { PathBuf::from(to) };
-            // What was there stays until the new file is whole.
+            // An existing file is replaced only when the download is complete.
             let dir = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
             let new = tempfile::Builder::new()
                 .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o666))

@@ -2,12 +2,12 @@
 
 use std::fmt::Write as _;
 
+use longshore_client::Client;
 use longshore_core::view::{AttemptView, RunView, StepView};
 use longshore_wire::repositories::labels::REPOSITORY;
 
 use super::log_tail::{NOT_READABLE, cause_lines, log_tail, tests_text};
 use crate::cli::{Output, ShowArgs};
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, duration, local_time};
 use crate::render::rows::{containers_table, next_commands, rows_table};
@@ -18,7 +18,7 @@ use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
 use crate::runs;
 
-/// A value fits a line of a terminal. `--output json` has all of it.
+/// Values are truncated to fit one terminal line. `--output json` prints them in full.
 const VALUE_CHARS_MAX: usize = 72;
 
 pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> {
@@ -31,7 +31,7 @@ pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> 
         return Ok(0);
     }
     let style = Style::detect();
-    // First what is known: logs may be slow to read.
+    // Print the run before its logs, which may be slow to read.
     screen::print(page(&view, style).as_bytes())?;
     print_failures(&client, &view, style).await?;
     screen::print(tests_text(&client, &view, style).await.as_bytes())?;
@@ -116,7 +116,7 @@ fn attempt_line(attempt: &AttemptView) -> String {
     }
 }
 
-/// What the steps handed out: their files, and the beginning of each value.
+/// The steps' outputs: their files, and the beginning of each value.
 fn outputs_table(run: &RunView) -> String {
     let mut rows = Vec::new();
     for (step, outputs) in run.steps.iter().filter_map(|step| Some((&step.step, step.outputs.as_ref()?))) {

@@ -1,15 +1,15 @@
 //! Finds the step that a user named.
 
+use longshore_client::{Client, ClientError};
 use longshore_core::view::{RunView, StepView};
 use longshore_pipeline::{find_name, select_names};
 use longshore_protocol::RunId;
 use reqwest::StatusCode;
 
-use crate::client::{Client, ClientError};
 use crate::failure::Failure;
 use crate::render::format::shell_quoted;
 
-/// A few lines of a terminal.
+/// How many step names a hint lists: a few terminal lines' worth.
 const NAMES_MAX: usize = 20;
 
 /// The name of a step or a rebuild as the run spells it.
@@ -24,7 +24,7 @@ pub(super) fn find_step<'a>(name: &str, run: &'a RunView) -> Result<&'a StepView
     run.steps.iter().find(|step| step.step.as_str() == known).ok_or_else(|| no_such_step(name, run))
 }
 
-/// The answer to a request about the steps that a name selects.
+/// Passes on the response to a request about named steps, but explains a "not found" error.
 pub(super) async fn or_no_such_step<T>(
     answer: Result<T, ClientError>,
     client: &Client,

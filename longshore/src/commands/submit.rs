@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use longshore_client::{Client, ClientError};
 use longshore_pipeline::{Pipeline, check_labels, locate};
 use longshore_protocol::RunId;
 use serde_json::json;
 
 use crate::cli::{Output, SubmitArgs};
-use crate::client::{Client, ClientError};
 use crate::failure::Failure;
 use crate::follow::{Host, follow};
 use crate::pipeline_file::Read;

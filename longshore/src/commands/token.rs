@@ -1,11 +1,11 @@
 //! `longshore token add NAME`, `list`, `revoke ID`: the tokens of a fleet.
 
+use longshore_client::ClientError;
 use longshore_wire::tokens::TokenInfo;
 use longshore_wire::tokens::TokenRequest;
 use serde_json::json;
 
 use crate::cli::{Output, TokenArgs, TokenCommand};
-use crate::client::ClientError;
 use crate::failure::Failure;
 use crate::render::format::local_time;
 use crate::render::table::{Align, Table};
@@ -35,7 +35,8 @@ pub(super) async fn run(args: TokenArgs, output: Output) -> Result<u8, Failure> 
         }
         TokenCommand::List => list(&client.tokens().await?, output),
         TokenCommand::Revoke { id } => {
-            // Whoever finds a token that has leaked has all of it. Its secret must not get into a path.
+            // Accept a whole token too, since that is what the finder of a leaked token has. Its secret part must not
+            // end up in a URL.
             let id = id.strip_prefix("lst_").and_then(|rest| rest.split('_').next()).unwrap_or(&id);
             if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
                 return Err(Failure::input("that is not the id of a token").hint("`longshore token list` shows them"));

@@ -66,8 +66,8 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// The steps that are not settled or did not pass, and how many more there are. Skipped steps only if there are no
-/// others.
+/// The steps that are not settled or did not pass, and how many more there are. Skipped steps are included only if
+/// there are no others.
 fn steps_to_explain(run: &RunView) -> (Vec<&StepView>, usize) {
     let is_skipped = |step: &&StepView| matches!(step.outcome, Some(Outcome::Skipped { .. }));
     let not_passed = run.steps.iter().filter(|step| step.outcome != Some(Outcome::Passed));
@@ -80,7 +80,7 @@ fn steps_to_explain(run: &RunView) -> (Vec<&StepView>, usize) {
     (steps, more)
 }
 
-/// What to type next.
+/// Suggests commands to run next.
 fn hints(run: &RunView, all_passed: bool, more: usize, resume: Option<&str>, style: Style) -> String {
     let run = run.summary.run;
     let mut text = String::new();

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::render::screen;
 use crate::state_dir::StateDir;
 
-/// In RabbitMQ's list of connections, and before each line on stderr.
+/// The name that appears in RabbitMQ's list of connections, and before each line on stderr.
 const NAME: &str = "longshore worker";
 
 /// P7: five heartbeats may be lost before a lease ends.
@@ -53,7 +53,12 @@ pub(super) async fn run(args: WorkerArgs) -> Result<u8, Failure> {
     let done = worker.run(shutdown.clone()).await;
     shutdown.cancel();
     broker.close().await;
-    let _ = tokio::join!(announced, upkeep);
+    if let Err(error) = announced.await {
+        tracing::debug!(%error, "the task that announces readiness failed");
+    }
+    if let Err(error) = upkeep.await {
+        tracing::debug!(%error, "the task that maintains the metrics failed");
+    }
     done.map(|()| 0).map_err(|error| worker_failure(&error))
 }
 
@@ -103,7 +108,7 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
     })
 }
 
-/// Returns the details once the worker is ready, and never if it ends before.
+/// Returns the details once the worker is ready. Never returns if the worker stops first.
 async fn when_ready(mut ready: watch::Receiver<bool>, details: String) -> String {
     if ready.wait_for(|ready| *ready).await.is_err() {
         pending::<()>().await;

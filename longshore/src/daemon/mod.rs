@@ -26,7 +26,8 @@ pub(crate) fn broker(args: &FleetArgs, name: &str) -> Result<AmqpBroker, Failure
     AmqpBroker::new(&args.amqp, name).map_err(|error| Failure::input(error.reason()))
 }
 
-/// Each follower of a log is a socket, and service managers allow 1,024 unless a program asks for more.
+/// Raises the limit on open files. Each follower of a log is a socket, and service managers allow 1,024 unless a
+/// program asks for more.
 pub(crate) fn allow_more_open_files() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
@@ -58,8 +59,8 @@ async fn wait_for_broker(amqp: &str, name: &str) {
     }
 }
 
-/// Returns a token that the first signal cancels. With `hurry` a second signal cancels that one: it hands running steps
-/// over at once. The next signal ends the process: what is on disk is consistent (promise 4).
+/// Returns a token that the first signal cancels. A second signal cancels `hurry`, if given, which hands running steps
+/// over at once. The next signal ends the process, leaving consistent data on disk (promise 4).
 pub(crate) fn shutdown_on_signals(hurry: Option<CancellationToken>) -> Result<CancellationToken, Failure> {
     let mut interrupts = Interrupts::catch()?;
     let shutdown = CancellationToken::new();
@@ -80,7 +81,7 @@ pub(crate) fn shutdown_on_signals(hurry: Option<CancellationToken>) -> Result<Ca
     Ok(shutdown)
 }
 
-/// The error's text says what to do.
+/// Adds no hint, because the error's message already says what to do.
 pub(crate) fn coordinator_failure(error: &CoordinatorError) -> Failure {
     match error {
         CoordinatorError::OpenToAnybody { .. }
@@ -91,7 +92,7 @@ pub(crate) fn coordinator_failure(error: &CoordinatorError) -> Failure {
     }
 }
 
-/// The error's text says what to do.
+/// Adds no hint, because the error's message already says what to do.
 pub(crate) fn worker_failure(error: &WorkerError) -> Failure {
     match error {
         WorkerError::NoSlots | WorkerError::Registry { .. } | WorkerError::Listen { .. } => {

@@ -1,5 +1,5 @@
-//! Removes what runs on this machine left on the Engine: containers and ephemeral snapshots. Touches only what belongs
-//! to this state directory, and only if the process of its run is dead.
+//! Removes what runs on this machine left on the Docker Engine: containers and ephemeral snapshots. Touches only what
+//! belongs to this state directory, and only if the process of its run is dead.
 
 use std::collections::HashSet;
 
@@ -13,8 +13,8 @@ use super::engine::{FoundEngine, find_engine};
 use crate::failure::Failure;
 use crate::state_dir::{DeadRun, LockNote, RunLock, StateDir, unusable};
 
-/// Cleans up after dead runs. Keeps the lock of a run if that fails: then the next run tries again. Returns the
-/// runs of which nothing is left.
+/// Cleans up after dead runs. Keeps the lock of a run if that fails: then the next run tries again. Returns the runs
+/// that were cleaned up completely.
 pub(super) async fn clean_up(
     state: StateDir,
     engine: DockerEngine,
@@ -25,8 +25,8 @@ pub(super) async fn clean_up(
         Ok(found) => dead.extend(found),
         Err(error) => tracing::warn!(%error, "cannot tell whether older runs left containers here"),
     }
-    // Older versions removed the lock of a run, but not all containers of its worker. One that still runs may belong to
-    // a copy of this directory: it ends by itself when it has no owner (P17).
+    // Older versions removed the lock of a run, but not all containers of its worker. A container that is still running
+    // may belong to a copy of this directory: it ends by itself when it has no owner (P17).
     if let Err(error) = engine.remove_dead(|owner, has_exited| has_exited && state.has_ended(owner)).await {
         tracing::warn!(%error, "cannot remove the containers of older runs; the next run tries again");
     }
@@ -48,7 +48,8 @@ pub(super) async fn clean_up(
     cleaned
 }
 
-/// [`clean_up`] for `longshore gc`, or only the runs that it is for. Needs the Engine only if there are some.
+/// Runs [`clean_up`] for `longshore gc`. With `dry_run`, only lists the dead runs. Needs the Docker Engine only if
+/// there are dead runs.
 pub(crate) async fn interrupted(state: &StateDir, docker: Option<&str>, dry_run: bool) -> Result<Vec<RunId>, Failure> {
     let unreadable = |error| unusable(state.root(), &error);
     if state.dead_runs_where(|_| true).map_err(unreadable)?.is_empty() {
@@ -76,7 +77,8 @@ async fn dead_before_upgrade(
     Ok(elsewhere.into_iter().filter(|dead| here.contains(&state.owner(dead.run))).collect())
 }
 
-/// For a process whose worker has ended, and has removed what it knew of. The lock goes only if nothing is left.
+/// Cleans up after this process's worker has stopped and removed the containers that it knew of. The lock is deleted
+/// only if nothing is left.
 pub(super) async fn leave(state: &StateDir, engine: &DockerEngine, run: RunId, note: &LockNote, lock: RunLock) {
     match remove_all_of(state, engine, &[(run, note)]).await {
         Ok(()) => {
@@ -100,7 +102,7 @@ async fn remove_all_of(
             engine.destroy(&container).await?;
         }
     }
-    // After the steps' containers, which use their networks.
+    // Remove the remaining containers last, because the steps' containers use their networks.
     engine.remove_dead(|owner, _| owners.contains(owner)).await?;
     let snapshots = engine.snapshots().await?;
     for (run, note) in runs {

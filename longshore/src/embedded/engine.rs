@@ -6,13 +6,13 @@ use longshore_worker_docker::DockerEngine;
 
 use crate::failure::Failure;
 
-/// An Engine that answered.
+/// A Docker Engine that answered.
 pub(crate) struct FoundEngine {
     pub(crate) engine: DockerEngine,
     pub(crate) info: EngineInfo,
 }
 
-/// Connects to the Engine, by default the one that the `docker` command uses. Creates nothing on it.
+/// Connects to the Docker Engine, by default the one that the `docker` command uses. Creates nothing on it.
 pub(crate) async fn find_engine(address: Option<&str>) -> Result<FoundEngine, Failure> {
     let address = address.filter(|address| !address.is_empty());
     let engine = DockerEngine::connect(address).await.map_err(|error| engine_failure(&error))?;

@@ -1,4 +1,4 @@
-//! The cache directories and built images of runs on this machine. Each goes with the last run that names it.
+//! The cache directories and built images of runs on this machine. Each is deleted with the last run that names it.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +10,16 @@ use longshore_protocol::RunId;
 use super::engine::{engine_failure, find_engine};
 use crate::failure::Failure;
 
-/// What only expired runs name.
+/// The caches and images that only expired runs refer to.
 pub(super) struct Unused {
-    /// All that each of those runs names.
+    /// Everything that each of those expired runs refers to.
     named: Vec<(RunId, BTreeSet<HostCache>)>,
     pub(super) caches: BTreeSet<HostCache>,
 }
 
 impl Unused {
-    /// A run that cannot be read may name anything. So unless `all_read`, nothing is unused, and the runs that would take
-    /// something with them are taken out of `expired`.
+    /// An unreadable run may refer to any cache. So unless `all_read` is set, no cache counts as unused, and runs whose
+    /// deletion would orphan a cache are taken out of `expired`.
     pub(super) fn among(runs: &[KeptRun], user: u32, all_read: bool, expired: &mut BTreeSet<RunId>) -> Self {
         let named_by = |run| named_by(run, user);
         let (going, staying): (Vec<_>, Vec<_>) = runs.iter().partition(|run| expired.contains(&run.summary.run));
@@ -34,8 +34,8 @@ impl Unused {
         unused
     }
 
-    /// Returns what it removed. Runs of which something stays are taken out of `expired`. Needs the Engine only if
-    /// something goes.
+    /// Removes the unused caches and returns them. A run whose caches could not all be removed is taken out of
+    /// `expired`. Needs the Docker Engine only if there is something to remove.
     pub(super) async fn remove(mut self, expired: &mut BTreeSet<RunId>, docker: Option<&str>) -> BTreeSet<HostCache> {
         if self.caches.is_empty() {
             return BTreeSet::new();
@@ -48,10 +48,10 @@ impl Unused {
         removed
     }
 
-    /// Leaves in `caches` what is still on the Engine.
+    /// Leaves in `caches` what is still on the Docker Engine.
     async fn remove_from_engine(&mut self, docker: Option<&str>) -> Result<BTreeSet<HostCache>, Failure> {
         let engine = find_engine(docker).await?.engine;
-        // A step that never started has made nothing.
+        // A step that never started has not created its caches.
         let mut present = engine.host_caches().await.map_err(|error| engine_failure(&error))?;
         present.retain(|cache| self.caches.contains(&cache.as_planned()));
         let mut removed = BTreeSet::new();
@@ -66,7 +66,7 @@ impl Unused {
         Ok(removed)
     }
 
-    /// Keeps the runs that name something of `caches`, because nothing else knows that it is ours.
+    /// Keeps the runs that refer to a remaining cache, because they are the only record that the cache is ours.
     fn spare_runs(&self, expired: &mut BTreeSet<RunId>) {
         for (run, _) in self.named.iter().filter(|(_, named)| !named.is_disjoint(&self.caches)) {
             tracing::warn!(%run, "a run stays until its caches and built images can be removed");
@@ -75,7 +75,8 @@ impl Unused {
     }
 }
 
-/// Before 0.3.0 the caches of all users had the names that root's have. Those may be in use, so they stay.
+/// Before 0.3.0, all users' caches had the names that root's caches have now. Caches with those names may be in use, so
+/// they are kept.
 fn named_by(run: &KeptRun, user: u32) -> impl Iterator<Item = HostCache> {
     let volumes = run
         .cache_keys

@@ -13,6 +13,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_client::{Client, Transport};
 use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError};
 use longshore_documents::secrets::SecretSource;
 use longshore_pipeline::{Pipeline, select_names};
@@ -30,12 +31,11 @@ pub(crate) use self::engine::{FoundEngine, find_engine};
 pub(crate) use self::service::Service;
 pub(crate) use self::session::{Session, still_running};
 use crate::cli::{CapacityArgs, GrantArgs};
-use crate::client::{Client, Transport};
 use crate::failure::Failure;
 use crate::secrets;
 use crate::state_dir::{LockNote, RunLock, StateDir, unusable};
 
-/// Nobody else uses this broker.
+/// A fixed queue prefix is enough, because nobody else uses the in-memory broker.
 const PREFIX: &str = "longshore";
 
 /// A fleet of one worker, for one run.
@@ -49,7 +49,7 @@ pub(crate) struct Embedded {
     broker: MemoryBroker,
     coordinator: Part<CoordinatorError>,
     worker: Part<WorkerError>,
-    /// Of the worker: skips the grace period of cancelled steps.
+    /// Tells the worker to skip the grace period of cancelled steps.
     kill: CancellationToken,
     cleanup: JoinHandle<Vec<RunId>>,
     /// Names and patterns of the steps that the user has approved.
@@ -94,7 +94,7 @@ impl Settings {
     }
 }
 
-/// No other worker will come, so a step that lacks devices here is refused.
+/// Refuses a step that needs more GPUs than this machine offers, because no other worker could run it.
 fn check_gpus(pipeline: &Pipeline, given: usize) -> Result<(), Failure> {
     let too_large = pipeline.steps.iter().find(|step| step.spec.features.shape.gpus as usize > given);
     let wanted = match too_large {
@@ -127,7 +127,8 @@ impl Embedded {
         let config =
             capacity.apply(WorkerConfig { allow_privileged, ..worker_config(&state, run, slots, starts_before) })?;
         let broker = MemoryBroker::new();
-        // Each has its own connection, as on a fleet: closing one does not close the other.
+        // The coordinator and the worker each have their own broker connection, as on a fleet: closing one does not
+        // close the other.
         let (coordinator, worker) = tokio::join!(
             Coordinator::open(coordinator_config(&state, run, secrets), Arc::new(broker.another())),
             Worker::open_knowing(config, Arc::new(broker.another()), engine.clone(), Some(info.clone())),
@@ -135,7 +136,7 @@ impl Embedded {
         let coordinator = coordinator.map_err(|error| Failure::infra(format!("the run cannot be stored: {error}")))?;
         let worker = worker.map_err(|error| Failure::infra(format!("the worker cannot start: {error}")))?;
         Ok(Self {
-            client: Client::new(Transport::Local(coordinator.router())),
+            client: Client::new(Transport::in_process(coordinator.router())),
             kill: worker.kill(),
             cleanup: tokio::spawn(cleanup::clean_up(state.clone(), engine.clone(), info.id, dead)),
             coordinator: Part::start("coordinator", |stop| tokio::spawn(coordinator.run(stop))),
@@ -196,13 +197,15 @@ fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -
         starts_before,
         worker_id: Some(state.owner(run)),
         pull_times_dir: state.pull_times(),
-        // A later session may have containers to adopt.
+        // Only the first session uses cached findings about the Docker Engine, because a later session may have
+        // containers to adopt.
         findings: (starts_before == 0).then(|| state.findings()),
         // After the run nobody needs a parked container.
         leaving: Duration::ZERO,
         // Whoever stops a run does not want to wait for its steps.
         drain: Duration::ZERO,
-        // No other host could take its steps, and it does not know what other runs need. Snapshots go with their runs.
+        // This worker does not react to a full disk: no other host could take its steps, and it does not know what
+        // other runs need. Snapshots are deleted with their runs.
         watches_disk: false,
         caches_of: Some(state.user()),
         ..WorkerConfig::new(PREFIX, state.worker_dir(run), BlobSource::Dir(state.history().blobs()))

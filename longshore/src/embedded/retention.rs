@@ -24,14 +24,14 @@ use crate::cli::KeepArgs;
 use crate::failure::Failure;
 use crate::state_dir::{StateDir, UpLock, unusable};
 
-/// A month covers a holiday.
+/// By default, runs are kept for a month, so that they outlast a holiday.
 const KEEP_MS: u64 = 30 * 24 * 60 * 60 * 1000;
-/// A hundred versions of large sources, or ten of a large cached build.
+/// The default size limit holds a hundred versions of large sources, or ten of a large cached build.
 const KEEP_BYTES: u64 = 10 << 30;
-/// A cleanup reads every store, about a millisecond each.
+/// Cleanups run at most hourly, because each reads every store, at about a millisecond per store.
 const INTERVAL_MS: u64 = 60 * 60 * 1000;
 
-/// One cleanup. Whatever its scope, what another run of the machine needs stays.
+/// One cleanup. Regardless of its scope, it keeps everything that another run on this machine needs.
 pub(crate) struct Cleanup<'a> {
     pub(crate) state: &'a StateDir,
     pub(crate) keep: KeepArgs,
@@ -39,14 +39,15 @@ pub(crate) struct Cleanup<'a> {
     pub(crate) scope: Scope<'a>,
 }
 
-/// The runs to which the limits apply. A command that cleans up unasked must not apply its own to those of another.
+/// The runs to which the retention limits apply. An automatic cleanup must not apply one command's limits to another
+/// command's runs.
 #[derive(Clone, Copy)]
 pub(crate) enum Scope<'a> {
-    /// Those of `longshore run`, but the one that has just ended.
+    /// The runs of `longshore run`, except the one that has just ended.
     OfRun { spared: RunId },
-    /// Those of the `longshore up` in this process.
+    /// The runs of the `longshore up` in this process.
     OfUp(&'a OwnRuns),
-    /// All that have no process.
+    /// All runs that no process is running.
     All,
 }
 
@@ -55,12 +56,12 @@ pub(crate) enum Scope<'a> {
 pub(crate) struct Collected {
     #[serde(flatten)]
     pub(crate) garbage: Garbage,
-    /// By the names of their volumes.
+    /// The cache directories, by the names of their volumes.
     pub(crate) caches: Vec<String>,
     pub(crate) built_images: Vec<String>,
     /// The runs whose process was killed, and had left containers.
     pub(crate) interrupted: Vec<RunId>,
-    /// How many runs would go if `longshore up` did not have their store.
+    /// How many more runs would be deleted if `longshore up` were not holding their store.
     #[serde(skip)]
     pub(crate) held_by_up: usize,
 }
@@ -85,7 +86,8 @@ impl Cleanup<'_> {
         }
     }
 
-    /// Cleans up now, or only says what that would delete. Needs the Engine only if something on it goes.
+    /// Cleans up now, or only says what that would delete. Needs the Docker Engine only if something on it must be
+    /// removed.
     pub(crate) async fn collect(&self, inventory: &mut Inventory, dry_run: bool) -> Result<Collected, Failure> {
         let history = self.state.history();
         let retention = limits(self.keep);
@@ -103,7 +105,8 @@ impl Cleanup<'_> {
         let caches = if dry_run {
             Unused::among(&runs, self.state.user(), all_read, &mut expired).caches
         } else if matches!(self.scope, Scope::OfUp(_)) && !expired.is_empty() {
-            // The runs go first. Until then one may be pinned or retried, or a new run may hit what it has cached.
+            // Delete the runs first. Until a run is deleted, it may be pinned or retried, or a new run may hit its
+            // cache entries.
             self.delete(&runs, &mut expired, None).await?;
             let (staying, is_complete) = inventory.of_history(history).await.map_err(|error| self.failed(&error))?;
             runs.retain(|run| expired.contains(&run.summary.run));
@@ -111,7 +114,8 @@ impl Cleanup<'_> {
             all_read &= is_complete;
             self.remove_from_engine(&runs, &mut inventory.references, all_read, &mut expired.clone()).await?
         } else {
-            // The runs go last: only they know that these things are ours, and the Engine may be away.
+            // Delete these runs last: they are the only record of what we own on the Docker Engine, which may be
+            // unreachable.
             let caches = self.remove_from_engine(&runs, &mut inventory.references, all_read, &mut expired).await?;
             self.delete(&runs, &mut expired, up.as_ref().map(|(_, writer)| writer)).await?;
             caches
@@ -147,13 +151,14 @@ impl Cleanup<'_> {
         match (self.state.history().owner(run.run), self.scope) {
             (Owner::Run, Scope::OfRun { spared }) => run.run != spared && !self.state.is_locked(run.run),
             (Owner::Run, Scope::All) => !self.state.is_locked(run.run),
-            // Its next start continues an open run.
+            // The next start of `longshore up` continues an unfinished run.
             (Owner::Up, Scope::OfUp(_) | Scope::All) => run.outcome.is_some() && !run.detached,
             (Owner::Run, Scope::OfUp(_)) | (Owner::Up, Scope::OfRun { .. }) => false,
         }
     }
 
-    /// Locks the store of `longshore up` if runs go from it. If another process has it, they stay, and are counted.
+    /// Locks the store of `longshore up` if runs must be deleted from it. If another process holds the lock, those runs
+    /// are kept and counted.
     async fn lock_up(
         &self,
         expired: &mut BTreeSet<RunId>,
@@ -175,7 +180,8 @@ impl Cleanup<'_> {
         Ok((None, of_up.len()))
     }
 
-    /// Returns the caches and built images that are gone. A run of which something stays is taken out of `expired`.
+    /// Returns the caches and built images that were removed. A run that still has something on the Docker Engine is
+    /// taken out of `expired`.
     async fn remove_from_engine(
         &self,
         runs: &[KeptRun],
@@ -212,7 +218,7 @@ impl Cleanup<'_> {
         Ok(())
     }
 
-    /// Leaves in `expired` the runs that are gone.
+    /// Deletes the expired runs. Afterwards, `expired` holds only the runs that were really deleted.
     async fn delete(
         &self,
         runs: &[KeptRun],
@@ -243,7 +249,7 @@ impl Cleanup<'_> {
     }
 }
 
-/// All snapshots on the Engine, also those of fleets and of other state directories.
+/// All snapshots on the Docker Engine, also those of fleets and of other state directories.
 pub(crate) async fn snapshots(state: &StateDir, docker: Option<&str>) -> Result<Vec<ListedSnapshot>, Failure> {
     let here = find_engine(docker).await?.engine.snapshots().await.map_err(|error| engine_failure(&error))?;
     let mut inventory = Inventory::default();

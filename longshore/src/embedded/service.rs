@@ -1,5 +1,5 @@
-//! The coordinator and the worker of `longshore up`. Unlike those of `longshore run` they serve many runs, and keep their
-//! state between starts: a start continues where the last one ended or was killed, as on a fleet (P10).
+//! The coordinator and the worker of `longshore up`. Unlike those of `longshore run` they serve many runs, and keep
+//! their state between starts: a start continues where the last one ended or was killed, as on a fleet (P10).
 
 use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -35,7 +35,7 @@ pub(crate) struct Service {
     worker: Part<WorkerError>,
     leading: watch::Receiver<bool>,
     worker_ready: watch::Receiver<bool>,
-    /// Of the worker: hands running steps back at once.
+    /// Tells the worker to hand running steps back at once.
     hurry: CancellationToken,
     _lock: UpLock,
 }
@@ -65,7 +65,7 @@ impl Service {
         })
     }
 
-    /// Returns its URL once steps can run. After a kill that takes 3 s (P21).
+    /// Returns the coordinator's URL once steps can run. If the previous process was killed, this takes 3 s (P21).
     pub(crate) async fn ready(&mut self) -> Result<String, Failure> {
         let ready = async {
             for part in [&mut self.leading, &mut self.worker_ready] {
@@ -142,16 +142,17 @@ fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> Result<WorkerCon
         allow_privileged: args.allow_privileged,
         failed_for: Duration::from_secs(args.failed_for),
         relay: Some(Relay { url: url.to_owned(), token: args.token.clone().map(SecretValue) }),
-        // No other host could take its steps, and the Engine has the snapshots of `longshore run` too.
+        // This worker does not react to a full disk: no other host could take its steps, and the Docker Engine has the
+        // snapshots of `longshore run` too.
         watches_disk: false,
-        // Who stops `up` expects no container to stay.
+        // A user who stops `longshore up` expects no containers to remain.
         keeps_sandboxes: false,
         caches_of: Some(state.user()),
         ..WorkerConfig::new(PREFIX, state.up().worker(), BlobSource::Dir(state.history().blobs()))
     })
 }
 
-/// `0.0.0.0` and `[::]` are no address to connect to.
+/// The URL for clients, which cannot connect to `0.0.0.0` or `[::]`.
 fn url_of(mut address: SocketAddr) -> String {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());

@@ -62,8 +62,8 @@ pub(crate) fn still_running(run: RunId) -> Failure {
         .hint("wait until it ends, or stop it there with Ctrl-C")
 }
 
-/// The executions whose snapshots outlive the run: steps with `snapshot: always`, and their rebuilds (P20), those that
-/// this session may add included. Only the journal will know the instances of a computed matrix.
+/// The executions whose snapshots outlive the run: steps with `snapshot: always`, and their rebuilds (P20), including
+/// rebuilds that this session may add. Only the journal will know the instances of a computed matrix.
 fn lasting_executions(run: RunId, pipeline: &Pipeline, rebuilds: impl Fn(usize) -> usize) -> Vec<ExecutionId> {
     let lasting = pipeline.steps.iter().enumerate().filter(|(_, step)| step.snapshot == SnapshotRule::Always);
     lasting.flat_map(|(index, step)| with_rebuilds(ExecutionId::of_step(run, &step.name), rebuilds(index))).collect()

@@ -7,18 +7,19 @@ use std::io::{self, Seek as _};
 use std::path::PathBuf;
 
 use futures_util::TryStreamExt as _;
+use longshore_client::Client;
 use longshore_protocol::features::OutputFiles;
 use longshore_protocol::{BlobHash, RunId, StepName};
 use tokio::io::{AsyncWriteExt as _, BufWriter};
 
 pub(crate) use self::unpack::Unpacked;
-use crate::client::Client;
 use crate::failure::Failure;
 
-/// Few large writes: each is a trip to another thread.
+/// The buffer is large because each write is handed to another thread.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
-/// Puts the output `wanted` of a step into `dir`, or into the directory `below` in it; all of them if it is empty.
+/// Puts the output `wanted` of a step into `dir`, or into the directory `below` in it. An empty `wanted` selects all
+/// outputs.
 pub(crate) async fn fetch(
     client: &Client,
     run: RunId,
@@ -35,7 +36,7 @@ pub(crate) async fn fetch(
     unpacked.map_err(|reason| Failure::infra(format!("the outputs of `{step}` cannot be unpacked: {reason}")))
 }
 
-/// The tar, positioned at its start. It has no name, so nothing is left if this process is killed.
+/// Downloads the tar and rewinds it. The file is anonymous, so nothing is left if this process is killed.
 async fn download(client: &Client, run: RunId, step: &StepName, files: &OutputFiles) -> Result<File, Failure> {
     let unwritable = |error: io::Error| {
         Failure::infra(format!("the download cannot be written to {}: {error}", std::env::temp_dir().display()))

@@ -26,8 +26,8 @@ pub(crate) struct Unpacked {
     pub(crate) others: Vec<PathBuf>,
 }
 
-/// Unpacks `wanted` and what is below it, under their whole names. Replaces files. They get the time of now.
-/// Only `dir` is the user's choice and may be a link; `below` is a directory in it.
+/// Unpacks `wanted` and everything below it, under their full names. Existing files are replaced, and files get the
+/// current time. Only `dir` is the user's choice and may be a link; `below` is a directory in it.
 pub(super) fn unpack(tar: impl Read, wanted: &Path, dir: &Path, below: Option<&str>) -> Result<Unpacked, String> {
     let below = Path::new(below.unwrap_or_default());
     let mut unpacked = Unpacked::default();
@@ -52,7 +52,7 @@ pub(super) fn unpack(tar: impl Read, wanted: &Path, dir: &Path, below: Option<&s
 struct Target<'a> {
     dir: &'a Path,
     below: &'a Path,
-    /// The files that were written: a hard link may lead to no other.
+    /// The files that were written. A hard link may only point to one of them.
     files: HashSet<PathBuf>,
 }
 
@@ -61,7 +61,7 @@ impl Target<'_> {
         let kind = entry.header().entry_type();
         let mode = entry.header().mode()? & 0o777;
         let link = entry.link_name()?.unwrap_or_default().into_owned();
-        // Before anything of the user's is replaced.
+        // Check the link before any of the user's files is replaced.
         if kind.is_hard_link() && (link == name || !self.files.contains(&link)) {
             return Err(io::Error::other("it is a hard link to a file that is left out; get all outputs"));
         }
@@ -70,7 +70,7 @@ impl Target<'_> {
         }
         let (parent, last) = self.parent_of(name)?;
         if kind.is_dir() {
-            // We must be able to fill it.
+            // The directory must be writable, so that its content can be unpacked.
             return enter(&parent, last, mode | 0o700).map(drop);
         }
         match unlinkat(&parent, last, AtFlags::empty()) {

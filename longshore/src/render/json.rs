@@ -2,6 +2,8 @@
 
 use std::io;
 
+use longshore_client::feed::Update;
+use longshore_client::logs::{LogItem, LogLines};
 use longshore_core::view::{RunOutcome, RunSummary, RunView};
 use longshore_wire::logs::event::LogLine;
 use longshore_wire::runs::RunEvent;
@@ -9,8 +11,6 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::screen;
-use crate::client::feed::Update;
-use crate::client::logs::{LogItem, LogLines};
 
 /// Prints an object on a line of its own.
 pub(crate) fn print(kind: &str, value: &impl Serialize) -> io::Result<()> {
@@ -29,7 +29,7 @@ pub(crate) fn line(kind: &str, value: &impl Serialize) -> String {
     format!("{}\n", Value::Object(object))
 }
 
-/// The same, with another field.
+/// Like [`line`], with one additional field.
 pub(crate) fn line_with(kind: &str, value: &impl Serialize, name: &str, field: impl Into<Value>) -> String {
     let mut value = serde_json::to_value(value).unwrap_or_default();
     if let Some(object) = value.as_object_mut() {
@@ -67,7 +67,7 @@ fn push_lines(lines: &LogLines, out: &mut Vec<u8>) {
     }
 }
 
-/// About how much is printed at once.
+/// Roughly how many bytes are printed in one write.
 const WRITE_BYTES: usize = 1024 * 1024;
 
 /// Prints a run while it happens.
@@ -77,7 +77,7 @@ pub(crate) struct JsonProgress {
 }
 
 impl JsonProgress {
-    /// Takes every update, also if printing fails.
+    /// Prints the updates. Every update is applied to the run's state, even if printing fails.
     pub(crate) fn print(&mut self, updates: Vec<Update>) -> io::Result<()> {
         let mut printed = Ok(());
         let mut out = Vec::new();
@@ -107,7 +107,7 @@ impl JsonProgress {
                 if let Some(run) = &mut self.run {
                     match run.steps.iter_mut().find(|known| known.step == step.step) {
                         Some(known) => *known = step,
-                        // An instance of a computed matrix.
+                        // An unknown step is a new instance of a computed matrix.
                         None => run.steps.push(step),
                     }
                 }

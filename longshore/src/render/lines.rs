@@ -2,6 +2,7 @@
 
 use std::io;
 
+use longshore_client::logs::LogLines;
 use longshore_protocol::output::Segment;
 use longshore_wire::logs::event::PartialLine;
 use longshore_wire::logs::text::Text;
@@ -10,15 +11,14 @@ use super::partials::Partials;
 use super::sanitize::sanitize;
 use super::screen;
 use super::style::Style;
-use crate::client::logs::LogLines;
 
-/// On a terminal lines are [sanitized](super::sanitize), and those that have not ended stand below all others. Into a
-/// pipe go the bytes that the step wrote, and a line that has not ended is continued where it stands.
+/// On a terminal, lines are [sanitized](super::sanitize), and unfinished lines are shown below all others. A pipe gets
+/// the bytes that the step wrote, and an unfinished line is continued in place.
 pub(crate) struct LinePrinter {
     style: Style,
-    /// For a terminal.
+    /// The unfinished lines, if stdout is a terminal.
     partials: Partials,
-    /// For a pipe.
+    /// The plain-text writer, if stdout is a pipe.
     text: Text,
 }
 
@@ -54,7 +54,7 @@ impl LinePrinter {
         self.text.own_line(out);
     }
 
-    /// Prints `out` and empties it, also if that fails.
+    /// Prints `out` and empties it, even if that fails.
     pub(crate) fn flush(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
         self.before_flush(out);
         let printed = screen::print(out);

@@ -1,4 +1,4 @@
-//! The lower edge of a terminal: a line for each running step, and one for the run.
+//! The bottom of a terminal: a line for each running step, and one for the run.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -18,7 +18,7 @@ const STEPS_MAX: usize = 8;
 /// Rotating dots.
 const SPINNER: &str = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏ ";
 
-/// What runs now.
+/// The live display of the running steps.
 pub(super) struct Live {
     progress: MultiProgress,
     style: Style,
@@ -58,7 +58,7 @@ impl Live {
         self.run.tick();
     }
 
-    /// Removes all of it from the screen.
+    /// Removes the live display from the screen.
     pub(super) fn clear(&mut self) {
         for line in std::mem::take(&mut self.steps).into_values() {
             self.progress.remove(&line);
@@ -131,7 +131,7 @@ fn run_line(run: &RunView, running: usize, now: u64, style: Style) -> String {
     parts.join(&style.paint(Colour::Dim, " · "))
 }
 
-/// Compared with the coordinator's times. People do not mind the difference between the two clocks.
+/// The local time, which is compared with the coordinator's timestamps. Clock skew only affects the display.
 pub(super) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
 }

@@ -1,10 +1,10 @@
-//! What people and programs see.
+//! Renders output for people and for programs.
 //!
 //! [`progress`] prints a run as text while it happens, [`json`] prints it as one object per line. [`lines`] prints the
-//! output of steps, [`steps`] prints the steps themselves. On a terminal [`live`] and [`partials`] draw below that what
-//! still changes. [`screen`] owns stdout and stderr, [`sanitize`] keeps a step's output from controlling the terminal.
-//! Of steps with rows, [`rows`] prints the counts, [`row_progress`] how they advance, [`summary`] what their results add
-//! up to, and [`changes`] how those differ from another run's.
+//! output of steps, [`steps`] prints the steps themselves. On a terminal [`live`] and [`partials`] redraw the changing
+//! lines at the bottom. [`screen`] owns stdout and stderr, [`sanitize`] keeps a step's output from controlling the
+//! terminal. For steps with rows, [`rows`] prints the counts, [`row_progress`] how they advance, [`summary`] what their
+//! results add up to, and [`changes`] how those differ from another run's.
 
 pub(crate) mod changes;
 pub(crate) mod format;

@@ -1,17 +1,17 @@
-//! Lines that have not ended, at the lower edge of a terminal. Once a line ends it is printed above like any other.
+//! Lines that have not ended, at the bottom of a terminal. Once a line ends it is printed above like any other.
 
 use std::collections::BTreeMap;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use longshore_client::logs::LogLines;
 use longshore_protocol::output::Stream;
 use longshore_protocol::{Attempt, StepName};
 use longshore_wire::logs::event::PartialLine;
 
 use super::sanitize::sanitize;
 use super::screen;
-use crate::client::logs::LogLines;
 
-/// Of a longer line only the end is shown, where it changes. This takes two rows of a small terminal.
+/// A longer line is cut to its end, which is the part that changes. This takes two rows of a small terminal.
 const CHARS_MAX: usize = 120;
 
 /// The lines on the screen.
@@ -32,7 +32,7 @@ impl Partials {
         bar.tick();
     }
 
-    /// Removes the beginnings of these lines.
+    /// Removes the unfinished lines that `lines` have completed.
     pub(super) fn remove_ended(&mut self, lines: &LogLines) {
         if self.bars.is_empty() {
             return;

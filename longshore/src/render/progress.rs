@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
+use longshore_client::feed::Update;
+use longshore_client::logs::{LogItem, LogLines};
 use longshore_core::view::{AttemptView, RunView, StepView};
 use longshore_protocol::{Attempt, StepName};
 use longshore_wire::logs::event::PartialLine;
@@ -21,40 +23,38 @@ use super::steps::{
     computed_instances, failed_steps, failure, has_log, rebuilt_line, retried_line, settled_line, steps_table,
 };
 use super::style::{Colour, Style};
-use crate::client::feed::Update;
-use crate::client::logs::{LogItem, LogLines};
 
 /// How long a settled step waits for output that may never come: where bytes were lost, or nobody knows how many there
 /// are.
 const LATE_OUTPUT: Duration = Duration::from_millis(500);
 
-/// How much output may wait for news of its attempt. Beyond that it is printed, whatever delays the news.
+/// How much output is held back until an event announces its attempt. Beyond this size, the output is printed anyway.
 const EARLY_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// About how much is printed at once.
+/// Roughly how many bytes are printed in one write.
 const WRITE_BYTES: usize = 1024 * 1024;
 
 pub(crate) struct Progress {
     style: Style,
-    /// On a terminal.
+    /// The live display. `None` unless stdout is a terminal.
     live: Option<Live>,
     output: StepOutput,
     rows: RowProgress,
     /// The run as far as it is known.
     run: Option<RunView>,
-    /// The run before it was retried or resumed: what it holds is no news.
+    /// The run before it was retried or resumed. This state is not printed again.
     baseline: Option<RunView>,
-    /// Settled steps that may still have output to come, each since when.
+    /// Settled steps that may still have output to come, each with the time at which it settled.
     settled: Vec<(StepName, Instant)>,
     early: EarlyOutput,
     log_ended: bool,
 }
 
-/// Output of attempts of which no event has told yet.
+/// Output of attempts that no event has announced yet.
 #[derive(Default)]
 struct EarlyOutput {
     lines: Vec<LogLines>,
-    /// The newest of each stream.
+    /// The newest unfinished line of each stream.
     partials: Vec<PartialLine>,
 }
 
@@ -76,7 +76,7 @@ impl Progress {
         }
     }
 
-    /// Takes every update, also if printing fails.
+    /// Prints the updates. Every update is applied to the run's state, even if printing fails.
     pub(crate) fn print(&mut self, updates: Vec<Update>) -> io::Result<()> {
         let mut printed = Ok(());
         let mut out = Vec::new();
@@ -101,7 +101,8 @@ impl Progress {
         self.live.is_some() || !self.settled.is_empty() || self.rows.is_active()
     }
 
-    /// Prints the end of each failed log, the tests, the steps and their rows as tables, and the outcome as the last line.
+    /// Prints the end of each failed log, the tests, the steps and their rows as tables, and the outcome as the last
+    /// line.
     pub(crate) fn finish(&mut self, causes: &Causes, tests: &str) -> io::Result<()> {
         let mut out = Vec::new();
         self.log_ended = true;
@@ -146,7 +147,8 @@ impl Progress {
             }
             Update::Log(LogItem::Lines(lines)) if self.knows(&lines.step, lines.attempt) => {
                 self.output.lines(&lines, out);
-                // Perhaps its last line: then it settles before a step that waited for it prints.
+                // This may be the step's last line. If so, print its outcome before any output of a step that waited
+                // for it.
                 if self.settled.iter().any(|(step, _)| *step == lines.step) {
                     self.push_settled(out);
                 }
@@ -173,7 +175,7 @@ impl Progress {
         } else {
             push_line(out, &first_line(&view, self.baseline.as_ref(), self.style));
             self.output.add_steps(steps.iter().map(|step| &step.step));
-            // Without a baseline everything that has happened is news.
+            // Without a baseline everything that has happened is printed.
             let known = self.baseline.take().map(|run| run.steps);
             self.run = Some(RunView { steps: known.unwrap_or_else(|| steps.iter().map(blank).collect()), ..view });
         }
@@ -188,7 +190,7 @@ impl Progress {
         let before = if let Some(known) = run.steps.iter_mut().find(|known| known.step == step.step) {
             std::mem::replace(known, step.clone())
         } else {
-            // An instance of a computed matrix.
+            // An unknown step is a new instance of a computed matrix.
             self.output.add_steps([&step.step].into_iter());
             run.steps.push(step.clone());
             blank(&step)
@@ -208,7 +210,7 @@ impl Progress {
         }
     }
 
-    /// Whether an event has told of this attempt, of a step or of a rebuild.
+    /// Whether an event has announced this attempt, of a step or of a rebuild.
     fn knows(&self, name: &StepName, attempt: Attempt) -> bool {
         if self.output.bytes(name, attempt).is_some() {
             return true;
@@ -258,7 +260,7 @@ impl Progress {
         });
     }
 
-    /// Notes how far the rows are. Without a terminal, says it now and then.
+    /// Records the progress of rows. Without a terminal, prints it periodically.
     fn push_rows(&mut self, now: u64, out: &mut Vec<u8>) {
         let Some(run) = &self.run else { return };
         self.rows.observe(run, now);
@@ -327,7 +329,7 @@ fn has_all_output(step: &StepView, output: &StepOutput, since: Instant) -> bool 
     }
 }
 
-/// `hello  018f…  3 steps`; of a retried run also how many of them are to be settled again.
+/// `hello  018f…  3 steps`. For a retried run, the line also says how many steps run again.
 fn first_line(run: &RunView, baseline: Option<&RunView>, style: Style) -> String {
     let summary = &run.summary;
     let left = baseline.map_or_else(String::new, |known| {

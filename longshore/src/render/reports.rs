@@ -10,7 +10,7 @@ use super::sanitize::sanitize;
 use super::steps::printable_cell;
 use super::style::{Colour, Style};
 
-/// The page and the API have more.
+/// How many tests are named. The web UI and the API list more.
 const NAMED_MAX: usize = 10;
 const CHARS_MAX: usize = 160;
 

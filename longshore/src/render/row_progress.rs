@@ -9,7 +9,7 @@ use super::format::{duration, number};
 use super::rows::{counts, members};
 use super::style::{Colour, Style};
 
-/// The rate is that of the last samples: a minute of fast rows, and more of slow ones.
+/// The rate is computed from this many recent samples, which cover a minute for fast rows and longer for slow rows.
 const SAMPLES_MAX: usize = 60;
 
 /// The least time between two samples, and before the first rate.
@@ -23,14 +23,14 @@ const PAUSE_MAX_MS: u64 = 300_000;
 
 pub(super) struct RowProgress {
     style: Style,
-    /// Whether the run may have stood still since its first row began.
+    /// Whether the run was resumed, and so may have been idle for some of the time since its first row started.
     is_resumed: bool,
     steps: BTreeMap<StepName, Pace>,
 }
 
 /// How one step has advanced.
 struct Pace {
-    /// Times, each with the results until then. INVARIANT: not empty.
+    /// Pairs of a time and the number of results at that time. INVARIANT: not empty.
     samples: VecDeque<(u64, u64)>,
     first_seen_ms: u64,
     /// When a pipe gets its next line.
@@ -42,7 +42,7 @@ impl RowProgress {
         Self { style, is_resumed, steps: BTreeMap::new() }
     }
 
-    /// Notes how far the steps are.
+    /// Records each step's progress.
     pub(super) fn observe(&mut self, run: &RunView, now: u64) {
         for (step, rows) in members(run) {
             let Some(began) = rows.began_at_ms.filter(|_| step.outcome.is_none()) else {
@@ -55,7 +55,7 @@ impl RowProgress {
         }
     }
 
-    /// Whether the rows of some step run.
+    /// Whether any step is running rows.
     pub(super) fn is_active(&self) -> bool {
         !self.steps.is_empty()
     }

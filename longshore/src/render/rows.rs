@@ -10,7 +10,7 @@ use super::sanitize::printable;
 use super::style::{Colour, Style, mark};
 use super::table::{Align, Table};
 
-/// In the order in which they are shown.
+/// The verdicts, in the order in which they are shown.
 pub(super) const VERDICTS: [Verdict; 6] =
     [Verdict::Passed, Verdict::Failed, Verdict::Infra, Verdict::Unscored, Verdict::Skipped, Verdict::Cancelled];
 
@@ -19,7 +19,7 @@ pub(crate) fn members(run: &RunView) -> impl Iterator<Item = (&StepView, &RowsVi
     run.steps.iter().filter_map(|step| Some((step, step.rows.as_deref()?)))
 }
 
-/// The rows of a step with this verdict. Those that never began end with their step.
+/// Counts a step's rows with this verdict. Rows that never started get their verdict when the step ends.
 pub(crate) fn count(step: &StepView, rows: &RowsView, verdict: Verdict) -> u64 {
     let of_the_rest = match step.outcome {
         None => None,
@@ -113,7 +113,7 @@ pub(crate) fn containers_table(run: &RunView) -> String {
     if is_empty { String::new() } else { format!("\n{}", table.render()) }
 }
 
-/// What to type next about the rows of a run.
+/// Suggests commands to run next.
 pub(crate) fn next_commands(run: &RunView, style: Style) -> String {
     let id = run.summary.run;
     let is_settled = run.summary.outcome.is_some();

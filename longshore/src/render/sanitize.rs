@@ -1,8 +1,8 @@
 //! Keeps a step's output from controlling the terminal: only its colours pass.
 
 /// Makes a line safe for a terminal. Drops escape sequences, but with `colour` keeps colours (SGR), which end with the
-/// line. Makes other control characters visible. Of a line that overwrites itself with carriage returns (a progress
-/// bar) keeps the last state.
+/// line. Makes other control characters visible. If a line overwrites itself with carriage returns, like a progress
+/// bar, only its last state is kept.
 pub(crate) fn sanitize(line: &[u8], colour: bool) -> String {
     let text = String::from_utf8_lossy(line);
     let last_state = text.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use longshore_client::logs::{LogGap, LogLines};
 use longshore_protocol::{Attempt, StepName};
 use longshore_wire::logs::event::PartialLine;
 
@@ -10,7 +11,6 @@ use super::sanitize::sanitize;
 use super::steps::TAIL_LINES;
 use super::style::{Colour, Style};
 use super::table::width;
-use crate::client::logs::{LogGap, LogLines};
 
 /// Tells steps apart. Red and green have another meaning.
 const STEP_COLOURS: [Colour; 4] = [Colour::Cyan, Colour::Magenta, Colour::Blue, Colour::Yellow];

@@ -11,7 +11,7 @@ use super::sanitize::{printable, visible};
 use super::style::{Colour, Style, mark, short_outcome};
 use super::table::{Align, Table};
 
-/// How much of a failed step's log is repeated: about a compiler's error.
+/// How much of a failed step's log is repeated: about the length of a compiler's error.
 pub(crate) const TAIL_LINES: usize = 10;
 
 /// How many failed steps have their log repeated. The table names the others.
@@ -73,7 +73,7 @@ pub(super) fn settled_line(step: &StepView, outcome: &Outcome, style: Style) -> 
     line
 }
 
-/// Which run executed the command, for a step that takes the result of an equal one.
+/// Which run executed the command, for a step that reuses the result of an identical step.
 fn origin(step: &StepView) -> Option<String> {
     Some(format!("from run {}", step.attempts.last()?.origin.as_ref()?.run))
 }
@@ -111,7 +111,8 @@ pub(crate) fn is_failure(outcome: &Outcome) -> bool {
     outcome.is_users_failure() || outcome.is_infra()
 }
 
-/// The first steps that failed without being allowed to. Not those that have rows: these have counts instead of a log.
+/// The first steps that failed without being allowed to. Steps with rows are excluded, because they have counts instead
+/// of a log.
 pub(crate) fn failed_steps(run: &RunView) -> impl Iterator<Item = (&StepView, &Outcome)> {
     let settled = run.steps.iter().filter_map(|step| Some((step, step.outcome.as_ref()?)));
     settled
@@ -124,7 +125,7 @@ pub(crate) fn has_log(step: &StepView) -> bool {
     step.attempts.iter().any(|attempt| attempt.worker.is_some() || attempt.origin.is_some())
 }
 
-/// The instances that a step stands for, if its matrix is computed. It may have values from its parent's matrix.
+/// The instances of a step whose matrix is computed. The step may itself have values from its parent's matrix.
 pub(crate) fn computed_instances<'a>(
     step: &StepView,
     run: &'a RunView,

@@ -1,4 +1,5 @@
-//! The summary of a step's results as text. Keys, fields, values and last lines are the user's data, and may hold anything.
+//! The summary of a step's results as text. Keys, fields, values and last lines are the user's data, and may hold
+//! anything.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -17,11 +18,11 @@ use super::table::{Align, Table};
 /// How many failed, slow or flaky rows are named. `--output json` and `--format` have more.
 pub(crate) const NAMED_MAX: u8 = 5;
 
-/// A key and the last words of its row fit a wide terminal together.
+/// Keys are truncated so that a key and its row's last log line fit on one line of a wide terminal.
 const NAME_CHARS_MAX: usize = 60;
 const WORDS_CHARS_MAX: usize = 100;
 
-/// The table of groups has a column for so many values.
+/// The table of groups has a column for this many values.
 const MEANS_MAX: usize = 4;
 
 /// A line of a table of scores.
@@ -38,7 +39,7 @@ pub(crate) fn steps_table(summaries: &[Summary], style: Style) -> String {
     scores_table("step", &lines.collect::<Vec<_>>(), &[], style)
 }
 
-/// Whatever else there is to say about one step. `not_passed`: its first rows of each such verdict.
+/// The rest of one step's summary. `not_passed` holds the step's first rows for each verdict other than `passed`.
 pub(crate) fn details(
     summary: &Summary,
     by: Option<&str>,
@@ -85,7 +86,7 @@ pub(super) fn last_words(row: &Record) -> String {
     printable_cell(&(row.ending() + &line.unwrap_or_default()), WORDS_CHARS_MAX)
 }
 
-/// `infra` always has its column, beside those of the denominator.
+/// The table of scores. The `infra` column is always shown, next to `passed` and `failed`.
 fn scores_table(head: &str, lines: &[Line<'_>], means: &[&str], style: Style) -> String {
     let is_shown = |verdict: &Verdict| {
         *verdict <= Verdict::Infra || lines.iter().any(|line| count(&line.scores.counts, *verdict) > 0)
@@ -184,7 +185,7 @@ fn notes(summary: &Summary, style: Style) -> String {
     text
 }
 
-/// A title, and the first of `all` rows, each with a text.
+/// Lists `rows` under a title, each with a description. `all` is the total, including rows that are not listed.
 fn rows_list(title: &str, all: u64, rows: impl Iterator<Item = (String, String)>, style: Style) -> String {
     let rows: Vec<_> = rows.take(NAMED_MAX.into()).collect();
     if rows.is_empty() {
@@ -212,7 +213,7 @@ fn count(counts: &Counts, verdict: Verdict) -> u64 {
     }
 }
 
-/// Four significant digits, and all before the point.
+/// Formats a number with four significant digits, but keeps all digits before the decimal point.
 fn decimal(value: f64) -> String {
     let size = value.abs();
     if size > 0.0 && !(1e-4..1e15).contains(&size) {

@@ -38,7 +38,7 @@ fn value(text: &str) -> Result<(String, &str), &'static str> {
         Some('“' | '„' | '‘' | '«') => {
             return Err("the value begins with a typographic quote; write `\"` or `'`");
         }
-        // Some tools read a comment there, and others a part of the value.
+        // A `#` after a space is ambiguous: some tools read it as a comment, and others as part of the value.
         _ if line.contains(" #") || line.contains("\t#") => {
             return Err("put a value in quotes if ` #` follows or is part of it");
         }

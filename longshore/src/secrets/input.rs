@@ -1,4 +1,4 @@
-//! Reads a value that no argument should have, and no screen.
+//! Reads a secret value, which must appear neither in the arguments nor on the screen.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
@@ -9,20 +9,20 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use crate::failure::Failure;
 use crate::render::screen;
 
-/// All of standard input; from a terminal one line, which is not shown.
+/// Reads all of standard input. From a terminal, reads one line without echoing it.
 pub(crate) fn value(what: &str) -> Result<SecretValue, Failure> {
     let mut bytes = Vec::new();
     let read = if io::stdin().is_terminal() {
         prompt(&format!("{what} (one line, not shown; for more, use `< FILE`):"), &mut bytes)
     } else {
-        // Enough to see that it is too long, even without its line end.
+        // Read just enough to detect a value that is too long even after its line ending is stripped.
         io::stdin().take(SECRET_BYTES_MAX as u64 + 3).read_to_end(&mut bytes)
     };
     read.map_err(|error| Failure::input(format!("standard input cannot be read: {error}")))?;
     value_of(bytes).map_err(|reason| Failure::input(format!("{what}, from standard input: {reason}")))
 }
 
-/// One line, which is not shown. `None` if it is empty, and without a terminal.
+/// Prompts for one line without echoing it. Returns `None` if the line is empty or there is no terminal.
 pub(crate) fn asked(question: &str) -> Result<Option<String>, Failure> {
     let mut bytes = Vec::new();
     if io::stdin().is_terminal() {
@@ -33,7 +33,8 @@ pub(crate) fn asked(question: &str) -> Result<Option<String>, Failure> {
 }
 
 fn prompt(question: &str, bytes: &mut Vec<u8>) -> io::Result<usize> {
-    let (stdin, before) = (io::stdin(), tcgetattr(io::stdin())?);
+    let stdin = io::stdin();
+    let before = tcgetattr(&stdin)?;
     let mut silent = before.clone();
     silent.local_modes.remove(LocalModes::ECHO);
     tcsetattr(&stdin, OptionalActions::Now, &silent)?;
@@ -44,9 +45,9 @@ fn prompt(question: &str, bytes: &mut Vec<u8>) -> io::Result<usize> {
     read
 }
 
-/// `echo` and editors end a line that is no part of a token. A key of several lines needs its last one.
+/// Strips the line ending that `echo` and editors add to a token. A multi-line key keeps its final line ending.
 fn value_of(bytes: Vec<u8>) -> Result<SecretValue, String> {
-    // Only a mark tells UTF-16 from a key that is no text.
+    // Only a byte order mark distinguishes UTF-16 text from a binary key.
     let is_marked = matches!(*bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]);
     let text = if is_marked { decode(bytes).ok() } else { String::from_utf8(bytes).ok() };
     let text = &*text.ok_or("the value is not UTF-8 text; encode it with base64")?;

@@ -1,5 +1,5 @@
-//! Where secrets come from: the key of a fleet's coordinator, or for a run on this machine the environment and a
-//! [`file`]; what a command sends is its [`input`]. No message repeats a value.
+//! Where secrets come from. A fleet's coordinator decrypts them with its key. A run on this machine reads them from the
+//! environment and a [`file`]. [`input`] reads the values that commands send. No message repeats a value.
 
 mod file;
 pub(crate) mod input;
@@ -20,7 +20,7 @@ use crate::failure::Failure;
 /// Room for a hundred of the largest secrets. A device such as `/dev/urandom` has no end.
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
-/// The source of a coordinator with this `--secrets-key`.
+/// The secret source of a coordinator with this `--secrets-key`.
 pub(crate) fn stored(key: Option<&Path>) -> Result<SecretSource, Failure> {
     let Some(path) = unless_empty(key) else { return Ok(SecretSource::None) };
     let key = read(path).map_err(|error| error.to_string()).and_then(|bytes| SecretsKey::new(&bytes));
@@ -30,8 +30,8 @@ pub(crate) fn stored(key: Option<&Path>) -> Result<SecretSource, Failure> {
     })
 }
 
-/// The secrets that a pipeline names, from the file, else from the environment. One that is missing or empty is the
-/// error of its step, which may never run.
+/// The secrets that a pipeline names, from the file, else from the environment. A missing or empty secret fails only
+/// the step that needs it, because that step may never run.
 pub(crate) fn given(pipeline: &Pipeline, file: Option<&Path>) -> Result<SecretSource, Failure> {
     let mut in_file = unless_empty(file).map(read_secrets).transpose()?.unwrap_or_default();
     let names: BTreeSet<_> =

@@ -10,20 +10,20 @@ use longshore_protocol::{EngineId, ExecutionId};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
-/// More than 10,000 executions fit. A damaged file may be larger.
+/// How much of a lock file is read: enough for more than 10,000 executions. A damaged file may be larger.
 const LOCK_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The content of a lock: what others must know to clean up after its process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LockNote {
-    /// Where its containers are.
+    /// The Docker Engine that has the run's containers.
     pub(crate) engine: EngineId,
     /// The executions whose snapshots outlive the run (`snapshot: always`).
     #[serde(rename = "keeps")]
     pub(crate) lasting: Vec<ExecutionId>,
 }
 
-/// Released when dropped. The file stays, so that others clean up.
+/// A run's lock, released on drop. The file stays, which tells other processes to clean up.
 #[derive(Debug)]
 pub(crate) struct RunLock {
     file: File,
@@ -31,7 +31,8 @@ pub(crate) struct RunLock {
 }
 
 impl RunLock {
-    /// Creates a lock. Holds it before it has its name, so that nobody takes it for that of a dead process.
+    /// Creates a lock. The file is locked before it gets its name, so that nobody mistakes it for a dead process's
+    /// lock.
     pub(super) fn create(path: PathBuf, note: &LockNote) -> io::Result<Self> {
         let dir = path.parent().expect("a lock is in the directory of locks");
         let mut file = tempfile::Builder::new().prefix(".new-").tempfile_in(dir)?;
@@ -60,7 +61,7 @@ impl RunLock {
 
     /// Removes the file: nothing of its process is left to clean up.
     pub(crate) fn remove(self) -> io::Result<()> {
-        // Still held, so that nobody finds it released.
+        // Delete the file while it is still locked, so that no other process finds it unlocked.
         fs::remove_file(&self.path)
     }
 }
@@ -68,6 +69,8 @@ impl RunLock {
 impl Drop for RunLock {
     fn drop(&mut self) {
         // Closing the file is not enough if a child process inherited it.
-        let _ = flock(&self.file, FlockOperation::Unlock);
+        if let Err(error) = flock(&self.file, FlockOperation::Unlock) {
+            tracing::debug!(%error, "cannot release the run's lock");
+        }
     }
 }

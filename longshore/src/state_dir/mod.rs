@@ -44,9 +44,9 @@ pub(crate) struct StateDir {
 #[derive(Debug)]
 pub(crate) enum Takeover {
     Taken(RunLock),
-    /// Another process runs it, or cleans up after it.
+    /// Another process is running the run, or is cleaning up after it.
     Held,
-    /// Its process is dead, and its containers are on this Engine.
+    /// The run's process is dead, and its containers are on the given Docker Engine.
     OnAnotherEngine(EngineId),
 }
 
@@ -95,7 +95,7 @@ impl StateDir {
         &self.root
     }
 
-    /// The Unix user whose runs these are, also if root cleans up for them.
+    /// The Unix user whose runs these are, even if root cleans up for them.
     pub(crate) fn user(&self) -> u32 {
         let owner = self.root().metadata().map(|dir| std::os::unix::fs::MetadataExt::uid(&dir));
         owner.unwrap_or_else(|_| rustix::process::geteuid().as_raw())
@@ -148,7 +148,7 @@ impl StateDir {
         }
         match self.lock(run, note) {
             Ok(lock) => Ok(Takeover::Taken(lock)),
-            // Another process did the same, and was faster.
+            // Another process took the lock first.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(Takeover::Held),
             Err(error) => Err(error),
         }
@@ -159,7 +159,7 @@ impl StateDir {
         self.dead_runs_where(|note| note.engine == *engine)
     }
 
-    /// The dead runs of an Engine with another id: another Engine, or this one before an upgrade.
+    /// The dead runs of a Docker Engine with another id: another Engine, or this one before an upgrade.
     pub(crate) fn dead_runs_elsewhere(&self, engine: &EngineId) -> io::Result<Vec<DeadRun>> {
         self.dead_runs_where(|note| note.engine != *engine)
     }
@@ -316,7 +316,7 @@ mod tests {
         );
         let Takeover::Taken(taken) = state.take_over(run, &note()).unwrap() else { panic!("nobody holds it") };
         assert!(is_running(&state, run) && state.dead_runs(&engine()).unwrap().is_empty());
-        // It ended normally: there is no lock, and any Engine will do.
+        // The run ended normally: there is no lock, and any Engine will do.
         taken.remove().unwrap();
         assert!(matches!(state.take_over(run, &elsewhere).unwrap(), Takeover::Taken(_)));
     }

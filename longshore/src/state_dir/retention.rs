@@ -10,7 +10,7 @@ use super::StateDir;
 use super::lock::LockNote;
 
 impl StateDir {
-    /// Whether a process runs it, or its containers are not cleaned up yet.
+    /// Whether a process is running the run, or the run's containers have not been cleaned up yet.
     pub(crate) fn is_locked(&self, run: RunId) -> bool {
         self.history.run_lock(run).exists()
     }
@@ -31,7 +31,8 @@ impl StateDir {
         removed.map(|()| true)
     }
 
-    /// Whether the last cleanup is so long ago. If so, it counts as done now. The first call only starts the clock.
+    /// Whether `interval` has passed since the last cleanup. If so, records the current time as the last cleanup. The
+    /// first call only starts the clock.
     pub(crate) fn is_cleanup_due(&self, interval: Duration) -> bool {
         let stamp = self.root.join("cleaned");
         let age = fs::metadata(&stamp).and_then(|stamp| stamp.modified()).ok().and_then(|at| at.elapsed().ok());

@@ -19,10 +19,10 @@ use tempfile::NamedTempFile;
 use super::{create_private_dir, unusable};
 use crate::failure::Failure;
 
-/// It need not exist.
+/// The directory of `longshore up`, which may not exist yet.
 pub(crate) struct UpDir(pub(super) History);
 
-/// Proves that no other process has the directory.
+/// Proves that no other process is using the directory.
 pub(crate) struct UpLock {
     history: History,
     pub(crate) store: StoppedUp,
@@ -35,7 +35,7 @@ impl UpDir {
         self.0.up_dir().join("worker")
     }
 
-    /// Creates the directory, locks it, and brings it to today's format. `None` if another process has it.
+    /// Creates the directory, locks it, and brings it to the current format. `None` if another process holds the lock.
     pub(crate) async fn try_lock(&self) -> Result<Option<UpLock>, Failure> {
         let dir = self.0.up_dir();
         let file = create_private_dir(&dir).and_then(|()| File::create(dir.join("lock")));
@@ -49,7 +49,8 @@ impl UpDir {
         Ok(Some(UpLock { history: self.0.clone(), store, held: vec![file] }))
     }
 
-    /// Locks it if the run is one of its own. Before format 6, pins and blobs were not where a command looks.
+    /// Locks and upgrades the directory if the run belongs to `longshore up`. Before format 6, pins and blobs were not
+    /// where a command looks.
     pub(crate) async fn lock_for(&self, run: RunId) -> Result<Option<UpLock>, Failure> {
         if self.0.owner(run) == Owner::Up { self.lock().await.map(Some) } else { Ok(None) }
     }
@@ -74,7 +75,8 @@ impl UpLock {
         Ok(file)
     }
 
-    /// Tells commands where to connect. In a file of its own, since their looks at its lock must not fail a start.
+    /// Publishes the URL to which commands connect. The URL has its own file, because commands probe that file's lock,
+    /// and a probe of the directory's lock could make a start fail.
     pub(crate) fn publish(&mut self, url: &str) -> Result<(), Failure> {
         let file = self.write_locked(&self.history.up_address_file(), url)?;
         self.held.push(file);

@@ -99,7 +99,7 @@ fn a_pipeline_file_may_be_utf_8_or_utf_16() {
         let output = plan("saved.yaml");
         assert_eq!(stdout(&output), expected, "{}", stderr(&output));
     }
-    // Nothing says which old code page this is.
+    // The file does not say which legacy code page it uses.
     std::fs::write(sandbox.path("old.yaml"), b"name: p\nsteps:\n  - name: \xd2\xe5\xf1\xf2\n").unwrap();
     assert_eq!(
         stderr(&plan("old.yaml")),
@@ -284,7 +284,7 @@ fn a_coordinator_waits_for_its_broker() {
     };
     let address = until("listens on http://").split_once("listens on ").unwrap().1.to_owned();
     until("waiting for RabbitMQ at amqp://127.0.0.1:1,");
-    // Its API answers meanwhile, so that health checks do not restart it.
+    // The coordinator's API responds while it is waiting, so that health checks do not restart it.
     let doctor = finish(sandbox.longshore(&["--output", "json", "doctor", "--coordinator", &address]));
     let checks = objects(&stdout(&doctor));
     let found = checks.iter().find(|check| check["name"] == "coordinator").unwrap()["found"].as_str().unwrap();

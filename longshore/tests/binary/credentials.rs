@@ -16,9 +16,9 @@ const ADMIN: &str = "admin-token";
 struct Site {
     sandbox: Sandbox,
     prefix: String,
-    /// Empty for SQLite.
+    /// The Postgres address. Empty for SQLite.
     database: String,
-    /// Of the coordinator that was started last.
+    /// The address of the coordinator that was started last.
     address: String,
 }
 

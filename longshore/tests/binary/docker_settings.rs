@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::harness::{BUSYBOX, Sandbox, exit_code, finish, objects, stderr, stdout};
 
-/// Podman's response to `GET /version`, as far as anybody reads it.
+/// Podman's response to `GET /version`, reduced to the fields that are read.
 const PODMAN: &str =
     r#"{"Version": "4.3.1", "ApiVersion": "1.41", "Components": [{"Name": "Podman Engine", "Version": "4.3.1"}]}"#;
 

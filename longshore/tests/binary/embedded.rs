@@ -27,7 +27,7 @@ fn pipeline(steps: &[(&str, &str, &str)]) -> String {
 /// Prints `up`, then runs for longer than any test.
 const LONG: &str = "trap 'exit 0' TERM\necho up\nwhile :; do sleep 1 & wait $!; done";
 
-/// The same, but ignores TERM.
+/// Like [`LONG`], but ignores SIGTERM.
 const DEAF: &str = "trap '' TERM\necho up\nwhile :; do sleep 1; done";
 
 #[test]
@@ -50,14 +50,14 @@ fn a_run_passes_and_can_be_read_afterwards() {
     assert!(last.starts_with(&format!("{run} passed in ")), "{last}");
     assert!(sandbox.containers().is_empty() && sandbox.snapshots().is_empty() && sandbox.locks().is_empty());
 
-    // This needs neither an Engine nor a server.
+    // This needs neither a Docker Engine nor a server.
     let listed = stdout(&finish(sandbox.longshore(&["ls"])));
     assert!(listed.lines().nth(1).unwrap().starts_with(&run) && listed.contains("passed"), "{listed}");
     let shown = stdout(&finish(sandbox.longshore(&["show", &run[..13]])));
     assert!(shown.contains("passed in") && shown.contains("✓ passed"), "{shown}");
     let logs = stdout(&finish(sandbox.longshore(&["logs"])));
     assert_eq!(logs, "greet | hello\nread | from the source\nread | no newline\n");
-    // The log of one step is the very bytes that it wrote.
+    // The log of one step is exactly the bytes that it wrote.
     let one = finish(sandbox.longshore(&["logs", "last", "read"]));
     assert_eq!(stdout(&one), "from the source\nno newline");
     let tail = stdout(&finish(sandbox.longshore(&["logs", &run, "read", "--tail", "1", "--follow"])));
@@ -295,7 +295,7 @@ fn the_next_run_cleans_up_after_a_killed_one_and_touches_no_others() {
     assert!(ours.snapshots().iter().all(|snapshot| snapshot.contains(&lock(&living_run))));
     assert_eq!(ours.locks().into_iter().collect::<Vec<_>>(), [lock(&living_run)]);
     assert_eq!(others.containers().len(), 1);
-    // Its store stays.
+    // The killed run's store is kept.
     assert!(stdout(&finish(ours.longshore(&["show", &killed_run]))).contains("interrupted"));
 
     for process in [living, foreign] {
@@ -340,7 +340,7 @@ fn gc_removes_the_containers_of_a_killed_run() {
     assert_eq!((sandbox.all_containers(), gc(&[]).as_str()), (Vec::new(), "nothing to delete\n"));
 }
 
-/// An upgrade of Docker gives the Engine another id.
+/// An upgrade of Docker gives the Docker Engine another id.
 #[test]
 fn a_killed_run_is_cleaned_up_after_an_upgrade_of_docker() {
     for next in [&["run", "short.yaml"][..], &["retry"]] {
@@ -426,7 +426,7 @@ fn a_cache_key_is_not_shared_with_another_image_or_command() {
         .file("p.yaml", &pipeline(&steps).replace(BUSYBOX, "longshore-test/configured").replace("/deps", "/tmp/deps"));
     let printed = stdout(&finish(second.with_docker(&["run", "p.yaml"])));
     assert!(printed.contains("use | b\nuse | yes\n"), "{printed}");
-    // Nor is it shared by the same command with another image.
+    // The same command with a different image does not share the cache entry either.
     first.file("q.yaml", &pipeline(&[("deps", &key, "echo a > /tmp/deps")]));
     second.file(
         "q.yaml",
@@ -487,7 +487,7 @@ fn a_pipeline_can_be_read_from_stdin() {
     assert_eq!(exit_code(&output), 0);
 }
 
-/// Its second step passes at the third attempt.
+/// A pipeline whose second step passes at the third attempt.
 fn flaky() -> String {
     pipeline(&[
         ("build", "timeout: 1m", "echo built > /made\necho building"),
@@ -514,7 +514,7 @@ fn a_failed_run_can_be_retried_until_it_passes() {
         "a skipped step is not explained: {why}"
     );
 
-    // No step ended in that way.
+    // No step ended as `infra`.
     let nothing = finish(sandbox.with_docker(&["retry", &run, "--only", "infra"]));
     assert_eq!(exit_code(&nothing), 2, "{}{}", stdout(&nothing), stderr(&nothing));
     assert!(stderr(&nothing).contains("nothing to retry"), "{}", stderr(&nothing));

@@ -9,7 +9,7 @@ fn one_step(sandbox: &Sandbox, script: &str) {
     sandbox.file("p.yaml", &format!("{{name: p, steps: [{{name: a, image: '{BUSYBOX}', run: '{script}'}}]}}"));
 }
 
-/// Begins a run. Returns how many containers it has beside that of its step.
+/// Starts a run, and returns how many containers it has besides its step's container.
 fn holders_made(sandbox: &Sandbox) -> usize {
     one_step(sandbox, "echo ready; sleep 600");
     let mut run = Process::start(sandbox.with_docker(&["run", "p.yaml"]));
@@ -36,7 +36,7 @@ fn only_the_first_run_on_an_engine_starts_a_test_container() {
     assert_eq!(sandbox.all_containers(), Vec::<String>::new());
 }
 
-/// The Engine loses sight of the state directory, which none of the findings' subject shows.
+/// The Docker Engine can no longer see the state directory, and the key of the cached findings does not reflect that.
 #[test]
 fn outdated_findings_cost_a_step_one_attempt_and_are_forgotten() {
     let sandbox = Sandbox::new();

@@ -25,7 +25,8 @@ impl Fleet {
         Self::behind(|_, address| (address, None))
     }
 
-    /// `proxy` gets the coordinator's address, and returns the one that all use, with a certificate to trust.
+    /// `proxy` gets the coordinator's address, and returns the address that the worker and the clients use, with a
+    /// certificate to trust.
     fn behind(proxy: impl FnOnce(&Sandbox, String) -> (String, Option<PathBuf>)) -> Self {
         let sandbox = Sandbox::new();
         // Other tests use the same broker.
@@ -112,7 +113,7 @@ fn every_metric_exists_from_the_first_scrape() {
         (page(workers), longshore_worker::METRICS),
     ];
     for (page, table) in pages {
-        // A label with open values has none at first.
+        // A metric whose label values are not known in advance has no series at first.
         let known = |metric: &&MetricDoc| metric.labels.iter().all(|(_, values)| !values.is_empty());
         for metric in table.iter().filter(known) {
             let sample = match metric.kind {
@@ -154,7 +155,7 @@ fn steps_are_cancelled_by_name_and_dots_do_not_cancel_the_run() {
     while !(watcher.printed.contains("one | up") && watcher.printed.contains("two | up")) {
         watcher.wait_for(" | up");
     }
-    // As part of a path these would address the run.
+    // In a URL path, these step names would address the whole run.
     for typed in ["..", ".", ""] {
         let refused = finish(fleet.client(&["cancel", "last", typed]));
         assert_eq!(exit_code(&refused), 2, "{typed:?}: {}", stdout(&refused));

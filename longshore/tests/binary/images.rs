@@ -1,13 +1,13 @@
-//! Whatever image can change a result is in its cache key by content.
+//! Every image that can affect a result is part of the cache key, identified by its content.
 
 use longshore_protocol::RunId;
 
 use crate::harness::{BUSYBOX, Sandbox, ends_with, exit_code, finish, stdout};
 
-/// A name that gets new content, as by `docker pull`.
+/// An image tag whose content changes, as after `docker pull`.
 struct Tag {
     name: String,
-    /// Keeps the snapshots that had the name.
+    /// Keeps the snapshots to which the tag has pointed.
     maker: Sandbox,
 }
 
@@ -16,7 +16,7 @@ impl Tag {
         Self { name: format!("moving-{}", RunId::new()), maker: Sandbox::new() }
     }
 
-    /// From now on it has this text in `/version`.
+    /// Points the tag at an image that has this text in `/version`.
     fn point_to(&self, version: &str) {
         let step = format!("{{name: a, image: '{BUSYBOX}', snapshot: always, run: echo {version} > /version}}");
         self.maker.file("p.yaml", &format!("{{name: p, steps: [{step}]}}"));

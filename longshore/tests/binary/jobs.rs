@@ -128,7 +128,7 @@ fn outputs_are_shown_and_downloaded_and_outlive_a_cleanup() {
     let shown = ends_with(0, sandbox.longshore(&["show"]));
     assert!(shown.contains("2 files, ") && shown.contains(r#"dirs=["a", "b/c"]"#), "{shown}");
 
-    // A blob that nothing refers to would go.
+    // Make the blobs old enough that an unreferenced blob would be deleted.
     let old = std::time::UNIX_EPOCH;
     for blob in walkdir::WalkDir::new(sandbox.path("state/blobs")) {
         fs::File::open(blob.unwrap().path()).unwrap().set_modified(old).unwrap();

@@ -1,5 +1,5 @@
-//! A state directory that 0.1.0 wrote opens whole: `tests/released/state`, made with its `longshore run` by
-//! `tests/released/make.sh`. So does one of each later format.
+//! A state directory that 0.1.0 wrote can be read in full: `tests/released/state`, made with its `longshore run` by
+//! `tests/released/make.sh`. So can a directory in each later format.
 
 use std::path::Path;
 use std::process::Command;
@@ -31,7 +31,7 @@ fn the_runs_of_the_first_release_are_listed_shown_and_replayed() {
     {
         assert!(shown.contains(expected), "{expected} in {shown}");
     }
-    // What the release itself printed then.
+    // The expected text is what version 0.1.0 itself printed.
     assert_eq!(text(&["logs", "last"]), include_str!("../released/logs.txt"));
     assert!(text(&["why", "last", "fails"]).contains("it failed with exit status 3"));
     let replayed = text(&["replay", "last"]);

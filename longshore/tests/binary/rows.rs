@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::{BUSYBOX, Process, Sandbox, ends_with, exit_code, finish, objects, run_id, stderr, stdout};
 
-/// As a spreadsheet saves it. One field would clear a terminal.
+/// A CSV file as a spreadsheet saves it. One field would clear a terminal.
 const TASKS: &str = "\u{feff}id;kind;want\r\na;sum;1\r\nb;sum;2\r\nc;\u{1b}[2J;3\r\nd;\u{1b}[2J;4\r\n";
 
 /// Passes for numbers below `$1`.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use longshore_protocol::{Blob, BlobHash};
 
-/// Few large system calls.
+/// A large buffer keeps the number of system calls low.
 const BUFFER_BYTES: usize = 256 * 1024;
 
 pub(super) struct BlobFile {

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 
 use bytes::Bytes;
+use longshore_pipeline::ForEach;
 use longshore_protocol::BlobHash;
 use longshore_protocol::features::OutputFiles;
 use longshore_storage::blobs::{BlobError, BlobKind, Blobs, Bucket};

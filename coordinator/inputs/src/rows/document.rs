@@ -40,7 +40,8 @@ pub(super) fn read(line: u64, object: &str, extension: &str, writer: &mut Writer
     }
 }
 
-/// A document such as `{"data": [ROW, …]}` would run as one row, and pass.
+/// Refuses an object that may only wrap the rows. A document such as `{"data": [ROW, …]}` would run as one row, and
+/// pass.
 fn check_is_row(line: u64, object: &str) -> Result<(), RowsError> {
     let Some((name, _)) = json_members(object).find(|(_, value)| value.starts_with(['[', '{'])) else { return Ok(()) };
     let name = listed([name.as_str()]);
@@ -95,7 +96,7 @@ fn read_columns(object: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> 
     }
     let (_, first) = json_members(object).next().unwrap_or_default();
     let labels = || cells(first).map(|(label, _)| label);
-    // An index of integers is usually what filtering or shuffling has left of the positions.
+    // An integer index usually holds only the rows' positions from before filtering or shuffling.
     let is_position = labels().enumerate().all(|(at, label)| label == at.to_string());
     let has_key = writer.for_each().key.is_some();
     let is_named = has_key || !labels().all(|label| is_integer(&label));

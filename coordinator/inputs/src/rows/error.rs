@@ -3,16 +3,17 @@
 use std::path::Path;
 use std::{fmt, io};
 
-/// Most bytes of a row as JSON. Whoever reads rows has a few copies of one in memory.
+/// The largest row, as JSON. A reader holds a few copies of a row in memory.
 pub(super) const WHOLE_ROW_BYTES_MAX: usize = 64 << 20;
 
-/// Parsers of JSON recurse. Ours stops at 128 levels, and a result has some around its row.
+/// The deepest nesting in a row. The recursive JSON parser stops at 128 levels, and a result adds a few levels around
+/// its row.
 pub(super) const DEPTH_MAX: usize = 100;
 
 /// Why rows cannot be read. The caller names the file.
 #[derive(Debug)]
 pub(crate) enum RowsError {
-    /// For the file's author. Lines count from 1.
+    /// The file is invalid, and `reason` tells its author why. Lines count from 1.
     Refused { line: Option<u64>, reason: String },
     /// The file's disk or stream failed.
     Read(io::Error),
@@ -33,7 +34,7 @@ impl RowsError {
         Self::at(line, too_large())
     }
 
-    /// For a format whose places are no lines.
+    /// Reports the error's position in `unit`, for a format that has no lines.
     pub(super) fn counted_in(self, unit: &str) -> Self {
         match self {
             Self::Refused { line: Some(number), reason } => Self::of_file(format!("{unit} {number}: {reason}")),
@@ -41,7 +42,7 @@ impl RowsError {
         }
     }
 
-    /// Names the file within a directory.
+    /// Adds the shard's file name to the error.
     pub(super) fn in_shard(self, shard: &Path) -> Self {
         match self {
             Self::Refused { .. } => Self::of_file(self.in_file(shard.display())),
@@ -66,9 +67,9 @@ pub(super) fn too_large() -> String {
     format!("the row has more than {} MiB as JSON; {hint}", WHOLE_ROW_BYTES_MAX >> 20)
 }
 
-/// The first of some names from a file, each cut and without control characters.
+/// Lists the first few names for a message, each truncated and without control characters.
 pub(super) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    /// As many as one reads in a message.
+    /// A longer list would make the message hard to read.
     const NAMES_MAX: usize = 12;
     const CHARS_MAX: usize = 60;
     let shown = |name: &str| {

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::error::listed;
 
-/// So many fields of a row are indexed. A large row may have millions, which are searched instead.
+/// This many fields of a row are indexed. A large row may have millions, which are searched instead.
 const INDEXED_MAX: usize = 20_000;
 
 /// The fields of an object. Errors are for the file's author.
@@ -26,7 +26,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// Of two fields with one name the last counts, as in templates and in Python.
+    /// If two fields have the same name, the last one wins, as in templates and in Python.
     fn get(&self, name: &str) -> Option<&'a str> {
         if self.indexed.len() < INDEXED_MAX {
             return self.indexed.iter().rfind(|(own, _)| own == name).map(|(_, json)| *json);
@@ -41,14 +41,14 @@ impl<'a> Fields<'a> {
         if json == "null" {
             return Err(format!("`{path}` is null{hint}"));
         }
-        // Only an escape can be wrong.
+        // Only a string with a `\u` escape can be unusable.
         if json.starts_with('"') && json.contains("\\u") && text(path, json)?.contains('\0') {
             return Err(format!("`{path}` contains a NUL character, which arguments and variables cannot have"));
         }
         Ok(())
     }
 
-    /// A number is a key as it is written.
+    /// Returns a field as a row key. A number keeps its original spelling.
     pub(super) fn key(&self, path: &str) -> Result<String, String> {
         let json = self.find(path).ok_or_else(|| self.missing(path))?;
         let key = match json.as_bytes().first() {
@@ -83,7 +83,7 @@ pub(super) fn object_of(fields: impl IntoIterator<Item = (impl AsRef<str>, impl 
     object + "}"
 }
 
-/// An object without spaces, with one more field at its end.
+/// Appends a field to a compact JSON object.
 pub(super) fn with_field(object: &str, name: &str, value: &Value) -> String {
     let comma = if object == "{}" { "" } else { "," };
     format!("{}{comma}{}:{value}}}", &object[..object.len() - 1], Value::from(name))

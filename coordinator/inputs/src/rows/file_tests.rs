@@ -1,8 +1,9 @@
 //! Data files as people save them: the same rows, or a message with the line.
 
-use std::io::{self, Write as _};
+use std::io::{self, Read, Write as _};
+use std::path::Path;
 
-use longshore_pipeline::{NonFinite, RowLine};
+use longshore_pipeline::{ForEach, NonFinite, RowLine};
 
 use super::error::WHOLE_ROW_BYTES_MAX;
 use super::*;
@@ -10,7 +11,7 @@ use super::*;
 const ROWS: [&str; 2] = [r#"{"id":"a","text":"é, \"x\"; 🚀\nmore"}"#, r#"{"id":"007","text":""}"#];
 const CSV: &str = "id,text\na,\"é, \"\"x\"\"; 🚀\nmore\"\n007,\n";
 
-/// Of a step with these keys.
+/// The `for_each` of a step with these YAML keys.
 pub(super) fn for_each(keys: &str) -> ForEach {
     let text = format!("{{name: p, steps: [{{name: a, image: i, run: x, {keys}}}]}}");
     *longshore_pipeline::parse("p.yaml", &text).unwrap().steps.remove(0).for_each.unwrap()

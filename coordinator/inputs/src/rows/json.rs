@@ -7,10 +7,10 @@ use super::{document, json_text};
 
 pub(super) const EXTENSIONS: [&str; 3] = ["json", "jsonl", "ndjson"];
 
-/// An object as it is written: a row with its indentation, or a whole [`document`].
+/// The largest object in a file, including whitespace. The object is a row or a whole [`document`].
 const WRITTEN_BYTES_MAX: usize = 4 * WHOLE_ROW_BYTES_MAX;
 
-/// A table's title may begin with a bracket too.
+/// Whether a file is JSON. The first character is not enough, because a table's title may begin with a bracket too.
 pub(super) fn is_json(beginning: &[u8], extension: &str) -> bool {
     let mut signs = beginning.iter().filter(|byte| !byte.is_ascii_whitespace());
     match (signs.next(), signs.next()) {
@@ -24,7 +24,7 @@ pub(super) fn read(text: &mut Text<'_>, extension: &str, writer: &mut Writer<'_>
     let mut objects = Objects { text, written: Vec::new() };
     let must_be_document = writer.for_each().layout.entries.is_some();
     let mut is_first = true;
-    // Files that were joined have several lists.
+    // Concatenated files contain several lists.
     while let Some(sign) = objects.next_sign()? {
         if must_be_document && !(is_first && sign == b'{') {
             return Err(RowsError::at(objects.text.line(), "with `entries`, the file must be one JSON object"));
@@ -51,7 +51,7 @@ struct Objects<'t, 'a> {
 }
 
 impl Objects<'_, '_> {
-    /// Skips spaces, and the marks of files that were appended.
+    /// Returns the next byte after any whitespace and any byte order marks of concatenated files.
     fn next_sign(&mut self) -> Result<Option<u8>, RowsError> {
         loop {
             let bytes = self.text.peek()?;
@@ -100,7 +100,7 @@ impl Objects<'_, '_> {
         }
     }
 
-    /// Takes the bytes up to the closing brace. If it stops before, the parser says why.
+    /// Reads up to the object's closing brace. If reading stops early, the JSON parser reports the reason later.
     fn take_object(&mut self, line: u64) -> Result<(), RowsError> {
         self.written.clear();
         let mut nesting = Nesting::default();

@@ -24,7 +24,7 @@ pub(super) fn check(json: &[u8]) -> serde_json::Result<()> {
 }
 
 /// Removes the spaces of checked JSON, so that a row is one line and has the same cache key however its file is
-/// indented. Texts and numbers stay as they are written, except for those that [`NonFinite`] is about.
+/// indented. Strings and numbers stay as they are written, except for those that [`NonFinite`] handles.
 pub(super) fn stored(json: &str) -> String {
     let mut stored = String::with_capacity(json.len());
     let mut rest = json.trim_ascii_start();

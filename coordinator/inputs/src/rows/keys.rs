@@ -4,12 +4,13 @@ use std::collections::HashMap;
 
 use longshore_pipeline::{SampleCounts, check_row_key};
 
-/// Stands between a task's key and the number of its sample.
+/// Separates a task's key from the sample number.
 const SAMPLE_SIGN: char = '#';
 
-/// Stands for a key or an image. Among the most rows, two are equal by chance once in 10^15 files.
+/// A short hash of a key or an image. At the maximum number of rows, one file in 10^15 has a collision.
 pub type Digest = [u8; 12];
 
+/// Computes the [`Digest`] of a key or an image.
 pub fn digest(text: &str) -> Digest {
     *blake3::hash(text.as_bytes()).as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
@@ -37,7 +38,8 @@ impl Keys {
         if has_samples { Self::Samples(HashMap::new()) } else { Self::Unique(HashMap::new()) }
     }
 
-    /// Returns the row's own key. In a message, `place_name` stands before the place of an earlier row.
+    /// Registers a key, and returns the row's unique key. An error about a duplicate puts `place_name` before the
+    /// position of the earlier row.
     pub(super) fn add(&mut self, key: String, place: u64, place_name: &str) -> Result<String, String> {
         let own = match self {
             Self::Unique(places) => {
@@ -56,14 +58,14 @@ impl Keys {
         check_row_key(&own).map(|()| own).map_err(|why| format!("the row's key {why}"))
     }
 
-    /// Notes that the row with this own key runs.
+    /// Records that the row with this unique key is selected to run.
     pub(super) fn select(&mut self, own: &str) {
         if let Self::Samples(tasks) = self {
             tasks.entry(digest(task_of(own))).or_default().selected += 1;
         }
     }
 
-    /// Of the selected rows. `None` unless they are samples.
+    /// The sample counts of the selected rows. `None` unless the rows are samples.
     pub(super) fn sample_counts(&self) -> Option<SampleCounts> {
         let Self::Samples(tasks) = self else { return None };
         let counts = || tasks.values().map(|task| task.selected).filter(|count| *count > 0);

@@ -1,4 +1,5 @@
-//! A row that is too large for a job and the journal. It travels as a blob, and the core gets only what it reads of it.
+//! A row that is too large for a job and the journal. It travels as a blob, and the core gets only the fields that it
+//! reads.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -3,10 +3,10 @@
 use super::error::{RowsError, listed};
 use super::records::{Dialect, Record, without_end};
 
-/// Of two that fit equally, the first counts: texts have commas more often than tabs.
+/// If two separators fit equally well, the earlier one wins, because cells contain commas more often than tabs.
 const SEPARATORS: [char; 4] = ['\t', ';', ',', '|'];
 
-/// Enough to outnumber the lines of a title.
+/// How many records are examined: enough to outnumber the lines of a title above the table.
 const RECORDS_MAX: usize = 100;
 
 /// How a table is written.
@@ -26,7 +26,7 @@ pub(super) fn find(lines: &[(u64, String)], extension: &str, wanted: &[&str]) ->
         (it.has_wanted, it.is_table(), it.fitting_percent, it.dialect.separator == '\t' && usual == '\t', it.width)
     };
     let others = SEPARATORS.into_iter().rev().filter(|_| stated.is_none()).map(read).filter(Reading::is_table);
-    // The last of equal ones is the maximum.
+    // In a tie, `max_by_key` returns the last candidate.
     let best = [read(stated.unwrap_or(usual))].into_iter().chain(others).max_by_key(rank);
     let Some(Reading { dialect, mut records, error, header, width, has_wanted, .. }) = best else { return Ok(None) };
     let Some(at) = header else { return error.map_or(Ok(None), Err) };
@@ -52,7 +52,7 @@ pub(super) fn of_columns(lines: &[(u64, String)], extension: &str, columns: usiz
         records.iter().filter(|record| record.cells.len() == columns).count()
     };
     let usual = usual_separator(extension);
-    // The last of equal ones is the maximum.
+    // In a tie, `max_by_key` returns the last candidate.
     let best = || SEPARATORS.into_iter().rev().filter(|it| columns > 1 && fitting(it) > 0).max_by_key(fitting);
     Layout { dialect: dialect(stated.or_else(best).unwrap_or(usual)), header_line: 1 + u64::from(stated.is_some()) }
 }
@@ -70,11 +70,11 @@ fn stated_separator(line: &str) -> Option<char> {
 /// The first lines, read with one separator.
 struct Reading {
     dialect: Dialect,
-    /// Those that are not blank.
+    /// The records that are not blank.
     records: Vec<Record>,
-    /// What ended them. It may be only the end of these lines within a cell.
+    /// The error that stopped the parsing. It may only mean that the sampled lines end inside a cell.
     error: Option<RowsError>,
-    /// Its index.
+    /// The header's index in `records`.
     header: Option<usize>,
     /// How many columns most records fill.
     width: usize,
@@ -122,7 +122,8 @@ impl Reading {
         let header = named.or(widest);
         let fitting_percent = header.map_or(0, |at| {
             let cells = records[at].cells.len();
-            // A title is no misfit of its table, but a table without one is more likely.
+            // Title lines do not count as records of the wrong width, but cost a little, because most tables have no
+            // title.
             let fitting = records[at..].iter().filter(|record| record.cells.len() == cells).count();
             (100 * fitting / (records.len() - at + usize::from(error.is_some()))).saturating_sub(at)
         });
@@ -130,7 +131,7 @@ impl Reading {
         Self { dialect, records, error, header, width, fitting_percent, has_wanted: named.is_some() }
     }
 
-    /// Whether the separator divides most rows alike, and is not only in the text of some.
+    /// Whether the separator splits most rows into the same number of cells, rather than just occurring in some text.
     fn is_table(&self) -> bool {
         let Some(at) = self.header else { return false };
         let has_rows = at == 0 || at + 1 < self.records.len();
@@ -138,8 +139,8 @@ impl Reading {
     }
 }
 
-/// What stands above the header is a title if a blank line follows it, or if it is a comment. Otherwise it may as well
-/// be the header, and the rows have too many cells.
+/// Lines above the header count as a title if a blank line follows them, or if they are comments. Otherwise they could
+/// be the real header of a table whose rows have too many cells.
 fn check_title(above: &[Record], header: &Record, lines: &[(u64, String)]) -> Result<(), RowsError> {
     let Some(first) = above.first() else { return Ok(()) };
     if has_gap(header, lines) || above.iter().all(is_comment) {
@@ -165,7 +166,7 @@ fn is_comment(record: &Record) -> bool {
     record.cells[0].starts_with('#')
 }
 
-/// Without a column to look for, a title that is as wide as the table would pass for its header.
+/// If the pipeline names no column, a title that is as wide as the table would pass for its header.
 fn check_is_no_title(from_header: &[Record], lines: &[(u64, String)]) -> Result<(), RowsError> {
     let [header, next, below @ ..] = from_header else { return Ok(()) };
     if header.cells[0].starts_with("```") {
@@ -184,7 +185,7 @@ fn check_is_no_title(from_header: &[Record], lines: &[(u64, String)]) -> Result<
     Ok(())
 }
 
-/// Without a column to look for, a file without a header would lose its first row.
+/// If the pipeline names no column, a file without a header would lose its first row.
 fn check_is_header(header: &Record, below: &[Record], width: usize, extension: &str) -> Result<(), RowsError> {
     let is_number = |name: &&str| name.contains(|c: char| c.is_ascii_digit()) && name.parse::<f64>().is_ok();
     let why = match header.names().find(is_number) {

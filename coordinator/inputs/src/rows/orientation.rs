@@ -2,20 +2,20 @@
 
 use longshore_pipeline::{Entries, ForEach, json_members};
 
-/// The field for the content of an entry that is no object.
+/// The field for the content of an entry that is not an object.
 pub(super) const VALUE_FIELD: &str = "value";
 
 /// The field for an entry's name, if the pipeline has no `key`.
 const NAME_FIELD: &str = "key";
 
-/// So many entries are looked at, and so many names in each.
+/// How many entries are examined, and how many names in each entry.
 const SAMPLE: usize = 200;
 
 pub(super) fn name_field(for_each: &ForEach) -> &str {
     for_each.key.as_deref().unwrap_or(NAME_FIELD)
 }
 
-/// `None` if neither the file nor the fields that the pipeline uses tell.
+/// `None` if neither the file nor the fields that the pipeline uses reveal the orientation.
 pub(super) fn find(object: &str, for_each: &ForEach) -> Option<Entries> {
     let entries: Vec<(String, &str)> = json_members(object).take(SAMPLE).collect();
     let (_, first) = *entries.first()?;
@@ -49,7 +49,7 @@ pub(super) fn find(object: &str, for_each: &ForEach) -> Option<Entries> {
     are_rows.then_some(Entries::Rows)
 }
 
-/// Whether a field of an object has this name as its text, as `instance_id` has in the predictions for SWE-bench.
+/// Whether a field of an object has `name` as its value, as `instance_id` has in the predictions for SWE-bench.
 pub(super) fn is_named_within(name: &str, object: &str) -> bool {
     json_members(object).any(|(_, value)| serde_json::from_str::<String>(value).is_ok_and(|text| text == name))
 }

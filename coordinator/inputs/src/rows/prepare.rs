@@ -1,4 +1,4 @@
-//! Makes the rows that the submitter cannot: those of a range, and those that a step has written.
+//! Generates the rows that the submitter cannot provide: the rows of a range, and rows that a step has written.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek as _, SeekFrom};
@@ -10,12 +10,13 @@ use longshore_protocol::process::blocking;
 use longshore_storage::blobs::{BlobError, Blobs};
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
+use super::data_file;
 use super::error::{RowsError, listed};
 use super::room::Room;
 use super::shards::{SHARDS_MAX, check_one_data_set, is_beside_shards};
 use super::writer::{Writer, Written};
 
-/// How many other files a message could name.
+/// How many other file names are collected for an error message.
 const EXAMPLES_MAX: usize = 20;
 
 /// Why a step has no rows.
@@ -98,7 +99,7 @@ fn of_output(tar: impl Read, path: &Path, for_each: &ForEach, room: Room<'_>) ->
         let name = entry.path().map_err(RowsError::Read)?.into_owned();
         let kind = entry.header().entry_type();
         if name == path && kind.is_file() {
-            return crate::rows::read(entry, path, for_each, room);
+            return data_file::read(entry, path, for_each, room);
         }
         if let Some(shard) = name.strip_prefix(path).ok().filter(|shard| !kind.is_dir() && !is_beside_shards(shard)) {
             if !kind.is_file() {
@@ -120,7 +121,7 @@ fn of_output(tar: impl Read, path: &Path, for_each: &ForEach, room: Room<'_>) ->
             (&copies).seek(SeekFrom::Start(place.start)).map_err(RowsError::Read)?;
             Ok((&copies).take(place.end - place.start))
         };
-        return crate::rows::read_shards(paths, open, for_each, room);
+        return data_file::read_shards(paths, open, for_each, room);
     }
     Err(RowsError::of_file(match listed(others.iter().map(String::as_str)) {
         others if others.is_empty() => "that step handed out no files".to_owned(),

@@ -6,17 +6,17 @@
 use super::error::{RowsError, WHOLE_ROW_BYTES_MAX};
 use super::text::{BYTE_ORDER_MARK, Text, utf8};
 
-/// A row as it is written. Its JSON is longer, except for columns without a name.
+/// The largest row in the file. A row's JSON is longer than its text, unless the table has unnamed columns.
 const WRITTEN_BYTES_MAX: usize = WHOLE_ROW_BYTES_MAX;
 
-/// As many as a spreadsheet has. Each cell takes memory, even an empty one.
+/// A row may have as many cells as a spreadsheet has columns. Each cell takes memory, even an empty one.
 pub(super) const CELLS_MAX: usize = 16_384;
 
 const QUOTE_HINT: &str = "to have a quote in a cell, put the cell in quotes and write the quote twice";
 
-/// Gives lines with their ends, which a cell in quotes keeps.
+/// A source of lines. The lines include their line endings, because a quoted cell keeps them.
 pub(super) trait Lines {
-    /// The next one and its number.
+    /// Returns the next line and its number.
     fn next_line(&mut self) -> Result<Option<(u64, String)>, RowsError>;
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Without the blank cells at its end. 0 for a blank row.
+    /// The number of cells, not counting trailing blank cells. 0 for a blank row.
     pub(super) fn width(&self) -> usize {
         self.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1)
     }
@@ -85,7 +85,8 @@ impl Record {
 impl Dialect {
     pub(super) fn next_record(self, lines: &mut impl Lines) -> Result<Option<Record>, RowsError> {
         let Some((first_line, mut line)) = lines.next_line()? else { return Ok(None) };
-        // Files that were joined have a mark each. Before anything but a quote, it may be the text of a cell.
+        // Each of several concatenated files may begin with a byte order mark. Skip it only before a quote, because
+        // elsewhere it may belong to a cell's text.
         let mut at = if line.starts_with("\u{feff}\"") { BYTE_ORDER_MARK.len() } else { 0 };
         let mut has_quotes = false;
         let mut cells = Vec::new();
@@ -133,7 +134,7 @@ pub(super) fn without_end(line: &str) -> &str {
     line.trim_end_matches(['\n', '\r'])
 }
 
-/// Adds what follows `at` to a cell in quotes. `false` if that goes on in the next line.
+/// Appends the text after `at` to a quoted cell. Returns `false` if the cell continues on the next line.
 fn unquote(line: &str, at: &mut usize, cell: &mut String) -> bool {
     while let Some((text, rest)) = line[*at..].split_once('"') {
         cell.push_str(text);

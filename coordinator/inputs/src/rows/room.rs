@@ -7,21 +7,21 @@ use std::path::Path;
 
 use super::error::RowsError;
 
-/// Few large system calls.
+/// A large buffer keeps the number of system calls low.
 const PIECE_BYTES: u64 = 256 * 1024;
 
 /// Where blobs are written, and how much may be read and written.
 #[derive(Clone, Copy)]
 pub(crate) struct Room<'a> {
     pub(crate) scratch: &'a Path,
-    /// Of the decompressed file, and of each blob.
+    /// The size limit for the decompressed file, and for each blob.
     pub(crate) bytes_max: u64,
-    /// Is told of all bytes, and may refuse them.
+    /// Is called with every byte count, and fails when the budget is used up.
     pub(crate) spend: &'a dyn Fn(u64) -> io::Result<()>,
 }
 
 impl Room<'_> {
-    /// Counts `bytes`, with which a file has `total`.
+    /// Charges `bytes` to the budget. `total` is the file's size including those bytes.
     pub(super) fn take(self, bytes: u64, total: u64) -> Result<(), String> {
         if total > self.bytes_max {
             return Err(format!("the rows have more than {} bytes; divide them among several steps", self.bytes_max));
@@ -34,7 +34,7 @@ impl Room<'_> {
         tempfile::tempfile_in(self.scratch).map_err(RowsError::Write)
     }
 
-    /// Copies a stream to the position of a file, and returns where it is there.
+    /// Copies a stream to a file's current position, and returns the byte range that it occupies in the file.
     pub(super) fn append(self, mut from: impl Read, to: &mut File) -> Result<Range<u64>, RowsError> {
         let start = to.stream_position().map_err(RowsError::Write)?;
         let mut end = start;

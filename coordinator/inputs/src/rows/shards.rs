@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::error::{RowsError, listed};
 
-/// Their names are in memory.
+/// The number of shards is limited because all their names are held in memory.
 pub(crate) const SHARDS_MAX: usize = 100_000;
 
 /// What Hugging Face's libraries write beside the data.
@@ -38,7 +38,7 @@ pub(crate) fn is_beside_shards(path: &Path) -> bool {
     is_document || METADATA_FILES.contains(&&*name) || path.iter().any(|name| is_hidden(name.as_encoded_bytes()))
 }
 
-/// In lower case, and without a last `.gz`.
+/// The file's extension in lower case, ignoring a final `.gz`.
 pub(super) fn extension(path: &Path) -> String {
     let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     name.trim_end_matches(".gz").rsplit_once('.').map_or("", |(_, extension)| extension).to_owned()
@@ -63,7 +63,7 @@ pub(crate) fn check_one_data_set(paths: &[PathBuf], hint: &str) -> Result<(), Ro
     Err(RowsError::of_file(format!("the directory has {mixture}; {hint}")))
 }
 
-/// The shards by the bytes of their paths, which is the order of pyarrow and `datasets`.
+/// Sorts the shards by the bytes of their paths, which is the order of pyarrow and `datasets`.
 pub(super) fn in_order(mut paths: Vec<PathBuf>) -> Result<Vec<Shard>, RowsError> {
     match paths.len() {
         0 => return Err(RowsError::of_file("there are no data files")),

@@ -1,4 +1,4 @@
-//! Reads some lines of a blob of rows. Anybody who may submit can have made it, so each line is checked.
+//! Reads some lines of a blob of rows. Any submitter could have crafted the blob, so each line is checked.
 
 use std::io;
 
@@ -13,14 +13,15 @@ use super::error::WHOLE_ROW_BYTES_MAX;
 /// The largest row with the longest key, each byte of it escaped, and the rest of its line.
 const LINE_BYTES_MAX: usize = WHOLE_ROW_BYTES_MAX + 6 * ROW_KEY_BYTES_MAX + 100;
 
-/// The first read: a window of small rows. Each further one is as large as all before it, up to the maximum.
+/// The size of the first read, enough for a window of small rows. Each further read doubles the total, up to the
+/// maximum.
 const FIRST_READ_BYTES: usize = 64 * 1024;
 const READ_BYTES_MAX: usize = 4 << 20;
 
 /// A line of a blob, and its place there.
 #[derive(Debug)]
 pub struct StoredLine {
-    /// Of its first byte.
+    /// The offset of the line's first byte.
     pub offset: u64,
     /// The offset of the next line.
     pub end: u64,
@@ -28,12 +29,12 @@ pub struct StoredLine {
     pub line: RowLine,
 }
 
-/// Up to `lines_max` lines from the one that begins at `offset`. The line that reaches `bytes_max` is the last. None only
-/// at the end of the blob. The cost is that of these lines, whatever the blob's size.
+/// Reads up to `lines_max` lines from the one that begins at `offset`. The line that reaches `bytes_max` is the last.
+/// The result is empty only at the end of the blob. The cost depends on these lines, not on the blob's size.
 ///
 /// # Errors
 /// [`BlobError::Io`] of the kind [`NotFound`](io::ErrorKind::NotFound) if the blob is missing, and
-/// [`InvalidData`](io::ErrorKind::InvalidData) if one of these lines is no row.
+/// [`InvalidData`](io::ErrorKind::InvalidData) if one of these lines is not a row.
 pub async fn read_lines(
     blobs: &Blobs,
     blob: &BlobHash,
@@ -44,7 +45,7 @@ pub async fn read_lines(
     read_lines_in_turn(blobs, blob, offset, lines_max, bytes_max, &Mutex::new(())).await.map(|(lines, _)| lines)
 }
 
-/// As [`read_lines`], but takes `large_rows` before it reads more of a line than a job can carry. The caller keeps the
+/// As [`read_lines`], but locks `large_rows` before it reads more of a line than a job can carry. The caller keeps the
 /// guard while it has the lines, so that readers do not all hold a large row at once.
 pub async fn read_lines_in_turn<'a>(
     blobs: &Blobs,
@@ -93,7 +94,7 @@ pub async fn read_lines_in_turn<'a>(
 
 /// The error is the rest of a sentence about the line.
 fn parsed(bytes: &[u8]) -> Result<RowLine, String> {
-    // Not the parser's message: it may quote a blob that is somebody else's.
+    // Hide the parser's message, because it may quote somebody else's blob.
     let line: RowLine = serde_json::from_slice(bytes).map_err(|_| "is no JSON with `number`, `key` and `row`")?;
     if !(1..=ROWS_MAX).contains(&line.number) {
         return Err(format!("has a number that is not 1 to {ROWS_MAX}"));

@@ -8,7 +8,7 @@ use super::records::{Dialect, Lines, Record};
 use super::text::Text;
 use super::writer::Writer;
 
-/// The layout is found in so many lines, or in fewer that have so many bytes. A cell may have many lines.
+/// The layout is detected from a sample that ends at this many lines or bytes. One cell may span many lines.
 const SAMPLE_LINES: usize = 2000;
 const SAMPLE_BYTES: usize = 1 << 20;
 
@@ -42,7 +42,7 @@ fn sample(text: &mut Text<'_>, keeps_blank_top: bool) -> Result<Vec<(u64, String
         && bytes < SAMPLE_BYTES
         && let Some((number, line)) = text.next_line()?
     {
-        // In the search for a header, blank lines at the top must not be all that is looked at.
+        // Leading blank lines must not fill the sample in which the header is searched.
         if keeps_blank_top || !sample.is_empty() || !line.trim().is_empty() {
             bytes += line.len();
             sample.push((number, line));
@@ -129,14 +129,15 @@ fn read_below_header(
     Ok(())
 }
 
-/// Whether the first row begins later than the second, and has words where that has numbers.
+/// Whether the first row looks like units: it starts in a later column than the second row, and has words where the
+/// second row has numbers.
 fn has_units(first: &Record, second: &Record) -> bool {
     let start = |record: &Record| record.names().position(|cell| !cell.is_empty());
     let is_unit = |(own, below): (&str, &str)| !own.is_empty() && !is_amount(own) && is_amount(below);
     start(first) > start(second) && first.names().zip(second.names()).any(is_unit)
 }
 
-/// Whether a row is the word for a total, and numbers.
+/// Whether a row consists of a word such as "total" followed by numbers.
 fn has_totals(record: &Record) -> bool {
     let mut filled = record.names().filter(|cell| !cell.is_empty());
     let label = filled.next().unwrap_or_default().trim_end_matches(':').to_lowercase();
@@ -167,7 +168,7 @@ impl Lines for Rest<'_, '_> {
 }
 
 struct Columns<'a> {
-    /// Up to the last one that has a name.
+    /// The column names, up to the last named column.
     names: Vec<&'a str>,
 }
 
@@ -201,7 +202,7 @@ impl<'a> Columns<'a> {
             let hint = "put a cell in quotes if it contains the separator";
             return wrong(format!("the row has {} cells, and the header only {columns}; {hint}", record.width()));
         }
-        // It may be cut off, a footnote, or the rest of a cell whose line break is not in quotes.
+        // A short row may be cut off, a footnote, or the rest of a cell whose line break is not in quotes.
         if cells.len() < columns {
             return wrong(format!("the row has only {} of the header's {columns} cells", cells.len()));
         }

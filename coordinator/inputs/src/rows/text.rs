@@ -10,13 +10,14 @@ use longshore_protocol::encoding::SAVE_AS_UTF8;
 use super::error::RowsError;
 use super::room::Room;
 
-/// Read at a time. The first so many bytes decide the format.
+/// How much is read at a time. The format is detected from the first piece.
 const PIECE_BYTES: u64 = 256 * 1024;
 
-/// Rows that differ only in a counter shrink to about a 300th, and a repeated byte to a 1000th.
+/// The highest accepted compression ratio. Rows that differ only in a counter shrink to about a 300th, and a repeated
+/// byte to a 1000th.
 const EXPANSION_MAX: u64 = 500;
 
-/// So much is read however well it was compressed.
+/// Up to this decompressed size, any compression ratio is accepted.
 const EXPANDED_BYTES_FREE: u64 = 16 << 20;
 
 pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -30,7 +31,7 @@ pub(super) struct Text<'a> {
     piece: Vec<u8>,
     /// How much of `piece` was consumed.
     at: usize,
-    /// What followed `piece`. It is reported when the reader gets there, with that line.
+    /// The read error that followed `piece`. It is reported, with the line number, when the reader reaches that point.
     error: Option<io::Error>,
     /// The last byte that was consumed is `\r`.
     after_return: bool,
@@ -74,7 +75,7 @@ impl<'a> Text<'a> {
         self.at += bytes;
     }
 
-    /// `false` at the end.
+    /// Reads the next piece. Returns `false` at the end of the file.
     fn read_piece(&mut self) -> Result<bool, RowsError> {
         if let Some(error) = self.error.take() {
             return Err(self.source.blame(error, Some(self.line)));
@@ -97,7 +98,8 @@ fn line_ends(bytes: &[u8]) -> u64 {
     memchr::memchr2_iter(b'\n', b'\r', bytes).filter(|at| !bytes[*at..].starts_with(b"\r\n")).count() as u64
 }
 
-/// The text of bytes that begin in this line. Old code pages are refused: the bytes do not say which one it is.
+/// Checks that `bytes`, which begin in `line`, are UTF-8. Legacy code pages are refused, because the bytes do not
+/// identify the code page.
 pub(super) fn utf8(bytes: &[u8], line: u64) -> Result<&str, RowsError> {
     str::from_utf8(bytes).map_err(|error| {
         let (valid, rest) = bytes.split_at(error.valid_up_to());
@@ -106,7 +108,7 @@ pub(super) fn utf8(bytes: &[u8], line: u64) -> Result<&str, RowsError> {
     })
 }
 
-/// The file below the decoders.
+/// The raw file from which the decoders read.
 struct Source<R> {
     file: R,
     state: Rc<SourceState>,
@@ -115,7 +117,7 @@ struct Source<R> {
 #[derive(Default)]
 struct SourceState {
     bytes: Cell<u64>,
-    /// The decoders pass its errors on like their own.
+    /// Whether reading the file itself failed. The decoders do not distinguish such errors from their own.
     has_failed: Cell<bool>,
 }
 
@@ -141,7 +143,7 @@ impl<R: Read> Read for Source<R> {
     }
 }
 
-/// The first bytes, and all of them.
+/// Returns a stream's first bytes, and a reader that still yields the whole stream.
 pub(super) fn with_magic(mut bytes: impl Read) -> io::Result<(Vec<u8>, impl Read)> {
     let mut magic = Vec::new();
     bytes.by_ref().take(8).read_to_end(&mut magic)?;
@@ -153,7 +155,7 @@ fn decompressed<'a>(file: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     Ok(if magic.starts_with(&[0x1f, 0x8b]) { Box::new(MultiGzDecoder::new(file)) } else { Box::new(file) })
 }
 
-/// Knows UTF-16 as [`longshore_protocol::encoding::decode`] does, which needs the whole file in memory.
+/// Detects UTF-16 as [`longshore_protocol::encoding::decode`] does, but without holding the whole file in memory.
 fn decoded<'a>(bytes: Box<dyn Read + 'a>) -> io::Result<Box<dyn Read + 'a>> {
     let (magic, bytes) = with_magic(bytes)?;
     let other = |kind: &str| {
@@ -180,11 +182,11 @@ fn invalid(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-/// Gives UTF-16 as UTF-8, one character at a time: so all before an error arrives.
+/// Converts UTF-16 to UTF-8 one character at a time, so that the reader gets all text before an error.
 struct Utf16<R> {
     bytes: BufReader<R>,
     to_u16: fn([u8; 2]) -> u16,
-    /// Of the current character.
+    /// The unread UTF-8 bytes of the current character.
     rest: Vec<u8>,
 }
 

@@ -25,8 +25,8 @@ pub(crate) struct Written {
     pub(crate) files: Vec<(Blob, File)>,
 }
 
-/// Takes the rows of one source in their order. It checks those that are not selected too: a trial of a few rows finds
-/// the errors of all.
+/// Takes the rows of one source in order. Unselected rows are checked too, so that a trial run with a few rows finds
+/// the errors in all rows.
 pub(super) struct Writer<'a> {
     for_each: &'a ForEach,
     room: Room<'a>,
@@ -39,16 +39,16 @@ pub(super) struct Writer<'a> {
     has_lines: bool,
     /// Each of `only_keys`, and whether a row has had it.
     named: BTreeMap<&'a str, bool>,
-    /// How many of those no row has had yet.
+    /// How many of `only_keys` have not been seen yet.
     unseen: usize,
     /// The fields that the path of the current shard gives its rows.
     partition: Vec<(String, Value)>,
     has_extended_rows: bool,
     has_named_rows: bool,
     assumptions: Vec<String>,
-    /// The columns of the first shard, if nothing but its place says that a line is the header.
+    /// The first shard's columns, if its header was recognized only by its position.
     guessed_header: Option<BTreeSet<String>>,
-    /// The rank of each image, by its first row.
+    /// Each image's rank, in order of first appearance.
     images: HashMap<Digest, usize>,
     /// For each selected row: the rank of its image, and the offset of its line. Empty without image fields.
     places: Vec<(usize, u64)>,
@@ -97,7 +97,7 @@ impl<'a> Writer<'a> {
         self.partition = fields;
     }
 
-    /// Tells the file's author of a choice that the file has left open.
+    /// Records an assumption about an ambiguous file, which is shown to the file's author.
     pub(super) fn assume(&mut self, assumption: impl Into<String>) {
         let assumption = assumption.into();
         if self.assumptions.len() < RowData::ASSUMPTIONS_MAX && !self.assumptions.contains(&assumption) {
@@ -105,7 +105,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Refuses a shard with other columns than the first. After `split -l`, its first line is a row.
+    /// Refuses a shard whose columns differ from the first shard's. After `split -l`, later shards begin with a row
+    /// instead of a header.
     pub(super) fn check_guessed_header(&mut self, line: u64, names: &[&str]) -> Result<(), RowsError> {
         let names: BTreeSet<String> = names.iter().map(|name| (*name).to_owned()).collect();
         if *self.guessed_header.get_or_insert_with(|| names.clone()) == names {
@@ -175,7 +176,7 @@ impl<'a> Writer<'a> {
         is_named
     }
 
-    /// Returns the row's key, and what stands for its image.
+    /// Checks a row, and returns its key and the digest of its image.
     fn check(&mut self, line: u64, name: Option<&str>, row: &str) -> Result<(String, Option<Digest>), String> {
         let ForEach { key, layout, fields: used, image_fields, .. } = self.for_each;
         let fields = std::cell::LazyCell::new(|| Fields::of(row));
@@ -203,7 +204,8 @@ impl<'a> Writer<'a> {
         let mut by_image = None;
         if !places.is_sorted() {
             (room.spend)(lines.0.1).map_err(RowsError::of_file)?;
-            by_image = Some(grouped(&lines, &places, room.scratch).map_err(RowsError::Write)?);
+            let ((_, bytes), file) = &lines;
+            by_image = Some(grouped(file, *bytes, &places, room.scratch).map_err(RowsError::Write)?);
         }
         let data = RowData {
             by_image: by_image.as_ref().map(|(blob, _)| blob.clone()),
@@ -218,15 +220,15 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The same lines by the rank of their image, and otherwise in their order.
-fn grouped(((_, bytes), lines): &(Blob, File), places: &[(usize, u64)], scratch: &Path) -> io::Result<(Blob, File)> {
+/// Copies the lines into a new blob, stably sorted by the rank of their image.
+fn grouped(lines: &File, bytes: u64, places: &[(usize, u64)], scratch: &Path) -> io::Result<(Blob, File)> {
     let mut order: Vec<usize> = (0..places.len()).collect();
     order.sort_unstable_by_key(|at| places[*at]);
     let mut grouped = BlobFile::new(scratch)?;
     let mut line = Vec::new();
     for at in order {
         let offset = places[at].1;
-        let end = places.get(at + 1).map_or(*bytes, |(_, next)| *next);
+        let end = places.get(at + 1).map_or(bytes, |(_, next)| *next);
         line.resize(usize::try_from(end - offset).map_err(io::Error::other)?, 0);
         lines.read_exact_at(&mut line, offset)?;
         grouped.write_all(&line)?;

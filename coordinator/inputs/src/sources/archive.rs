@@ -1,4 +1,5 @@
-//! A project that somebody has uploaded as a tar. It is unpacked, so that it is packed and hashed as on their own machine.
+//! A project that somebody has uploaded as a tar. It is unpacked, so that it is packed and hashed as on their own
+//! machine.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -15,35 +16,38 @@ use tar::{Entry, EntryType};
 use tempfile::TempDir;
 use walkdir::WalkDir;
 
-use super::directory::{Directory, ENTRY_COST};
+use super::cache_files;
+use super::directory::{Directory, ENTRY_COST, Unfetched};
 use super::error::SourceError;
-use super::{Sources, cache_files};
+use super::pipeline::Sources;
 
-/// The header of an entry with its long names, which are read into memory.
+/// The size limit for an entry's header, including long names, which are read into memory.
 const HEADER_BYTES_MAX: u64 = 1 << 20;
 
-/// Linux takes no longer path.
+/// The longest path that Linux accepts.
 const NAME_BYTES_MAX: usize = 4096;
 
 /// How often a pipeline may read all files: as sources, as build contexts, and twice for each `cache.files`.
 const READS_MAX: u64 = 16;
 
-/// A small project may be read this much in any case.
+/// The minimum read budget, however small the project is.
 const READ_BYTES_MIN: u64 = 1 << 30;
 
 /// An unpacked archive. Dropping it removes the files.
 #[derive(Debug)]
 pub struct Archive {
     directory: Directory,
-    /// `None` for a checkout, which stays.
+    /// `None` for a checkout, whose files are not deleted on drop.
     _files: Option<TempDir>,
 }
 
-/// Whose fault it is.
+/// Why an archive's sources could not be packed.
 #[derive(Debug, thiserror::Error)]
 pub enum NotPacked {
+    /// The pipeline or its files are at fault. The message is for the submitter.
     #[error("{0}")]
     Pipeline(String),
+    /// The coordinator's disk is at fault.
     #[error("the coordinator cannot write the sources to its disk: {0}")]
     Disk(io::Error),
 }
@@ -56,7 +60,7 @@ struct Limited<'a, R> {
 
 impl Archive {
     /// Unpacks a tar, which may be compressed with gzip, into `scratch`. `base` is the pipeline file's directory in it.
-    /// Each entry counts as [`ENTRY_COST`] beside its size. Blocks on the disk.
+    /// Each entry counts as [`ENTRY_COST`] beside its size. Does blocking disk I/O.
     pub fn unpack(tar: impl Read, base: &str, scratch: &Path, bytes_max: u64) -> io::Result<Self> {
         let files = tempfile::tempdir_in(scratch)?;
         // Only we may enter the directory above, whatever modes the archive has.
@@ -72,14 +76,15 @@ impl Archive {
         Ok(Self { directory, _files: Some(files) })
     }
 
-    /// The checkout of a commit with so many entries and bytes, in the same bounds.
+    /// Wraps the checkout of a commit with this many entries and bytes. The limits of an uploaded archive apply.
     pub fn of_checkout(root: &Path, scratch: &Path, (entries, bytes): (u64, u64)) -> io::Result<Self> {
         let work = (READS_MAX * (bytes + entries * ENTRY_COST)).max(READ_BYTES_MIN);
         Ok(Self { directory: Directory::within(root, Path::new(""), scratch, work)?, _files: None })
     }
 
     /// Refuses to pack these files, which are only pointers of Git LFS.
-    pub fn refusing(mut self, unfetched: crate::sources::Unfetched) -> Self {
+    #[must_use]
+    pub fn refusing(mut self, unfetched: Unfetched) -> Self {
         self.directory.unfetched = unfetched;
         self
     }
@@ -89,7 +94,7 @@ impl Archive {
         self.reading(|directory| Sources::pack(pipeline, directory))
     }
 
-    /// Runs something that reads its directory, and takes the paths of this machine out of the error.
+    /// Runs `work` on the archive's directory, and removes this machine's paths from any error.
     pub fn reading<T>(&self, work: impl FnOnce(&Directory) -> Result<T, SourceError>) -> Result<T, NotPacked> {
         work(&self.directory).map_err(|error| match error {
             SourceError::Write { error, .. } => NotPacked::Disk(error),
@@ -98,10 +103,13 @@ impl Archive {
     }
 }
 
-/// What the planner knows of a pipeline file that came over HTTP, or from a commit. It runs no git: the submitter says what that would.
+/// What the planner knows of a pipeline file that came over HTTP, or from a commit. The planner does not run Git here,
+/// so the submitter supplies the Git information.
 #[derive(Debug)]
 pub struct Uploaded {
+    /// The project's files, if there are any.
     pub archive: Option<Archive>,
+    /// Information about the project's commit, if it is known.
     pub git: Option<Git>,
 }
 
@@ -150,7 +158,7 @@ fn decompressed<'a>(mut tar: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>
     }
 }
 
-/// Returns what the entries cost.
+/// Unpacks a tar into `root`, and returns the total cost of its entries in bytes.
 fn unpack(tar: impl Read, root: &Path, bytes_max: u64) -> io::Result<u64> {
     let left = Cell::new(HEADER_BYTES_MAX);
     let mut archive = tar::Archive::new(Limited { reader: tar, left: &left });
@@ -163,7 +171,7 @@ fn unpack(tar: impl Read, root: &Path, bytes_max: u64) -> io::Result<u64> {
             _ => error,
         })?;
         let name = name_of(&entry)?;
-        // Directories that it does not name are made too.
+        // Parent directories that the archive does not list are created too.
         let parents = name.ancestors().skip(1).take_while(|parent| !directories.contains_key(*parent));
         let parents: Vec<PathBuf> = parents.map(Path::to_owned).collect();
         bytes = bytes.saturating_add(entry.size()).saturating_add(ENTRY_COST * (1 + parents.len() as u64));
@@ -225,7 +233,7 @@ fn restore_directories(root: &Path, declared: &BTreeMap<PathBuf, (u32, u64)>) ->
     Ok(())
 }
 
-/// The library's messages name the place on this machine.
+/// Rewrites an error of the tar library, whose messages reveal paths on this machine.
 fn without_paths(name: &Path, error: &io::Error) -> io::Error {
     let reason = match error.kind() {
         io::ErrorKind::StorageFull => "the disk is full",

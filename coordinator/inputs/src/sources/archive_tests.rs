@@ -80,7 +80,7 @@ fn no_path_and_no_link_reads_outside() {
         assert!(error.contains("does not exist") || error.contains("no file matches"), "{keys}: {error}");
         assert!(!error.contains(scratch.path().to_str().unwrap()), "{error}");
     }
-    // Read as rules, the secret would be quoted in an error.
+    // If the secret file were parsed as ignore rules, an error would quote it.
     plan(&tar, "", scratch.path(), "image: {build: image}").unwrap();
     assert!(plan(&tar, "out", scratch.path(), "").unwrap_err().contains("no directory `out`"));
 }

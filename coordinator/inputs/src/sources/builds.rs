@@ -14,17 +14,17 @@ pub(super) fn link(pipeline: &mut Pipeline) -> Result<(), SourceError> {
     for build in pipeline.builds() {
         let Some(name) = &build.name else { continue };
         let first = named.entry(name.clone()).or_insert_with(|| Some(build.clone()));
-        // The instances of a matrix may each have their own.
+        // The instances of a matrix may each have a different build under one name.
         first.take_if(|first| first != build);
     }
     pipeline.builds_mut().try_for_each(|build| link_one(build, &named, &mut 0))
 }
 
-/// `count` is how many were linked below the outermost build.
+/// `count` is how many builds were linked below the outermost build.
 fn link_one(build: &mut Build, named: &BTreeMap<String, Option<Build>>, count: &mut usize) -> Result<(), SourceError> {
     let mut bases = Vec::new();
     for base in std::mem::take(&mut build.bases) {
-        // `python` may well be built `FROM python`.
+        // A build named `python` may use `FROM python`, which does not refer to the build itself.
         let other = named.get_key_value(&base).or_else(|| named.get_key_value(Dockerfile::as_built(&base)));
         let Some((_, other)) = other.filter(|(name, _)| build.name.as_ref() != Some(name)) else {
             bases.push(base);

@@ -15,7 +15,8 @@ use walkdir::WalkDir;
 use super::directory::{Directory, ENTRY_COST};
 use super::error::SourceError;
 
-/// Fills in the hash of each step's files. Patterns are relative to `base`, and each is read once. Blocks on the disk.
+/// Fills in the hash of each step's files. Patterns are relative to `base`, and each is read once. Does blocking disk
+/// I/O.
 ///
 /// A second call fails if the files have changed since the first.
 pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Directory) -> Result<(), SourceError> {
@@ -40,8 +41,8 @@ pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Directory) -> Result<(), 
     Ok(())
 }
 
-/// The hash of the files that match, and of those in directories that match. None is an error: after a typing error the
-/// step would never run again.
+/// The hash of the files that match, and of those in directories that match. A pattern without matches is an error,
+/// because after a typo the step would never run again.
 pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
     let mut hasher = blake3::Hasher::new();
     each_match(pattern, base, |name, file| add_content(base, file, hasher.update(name).update(&[0])))?;
@@ -95,7 +96,7 @@ fn each_match(
     let is_wanted = |entry: &walkdir::DirEntry| {
         let may_lead_outside = base.is_bounded() && (entry.depth() == 0 || entry.path_is_symlink());
         let may_match = || entry.file_name() != ".git" && (entry.depth() < depth || matches(entry.path()));
-        // Also what does not match is paid for. The loop below reports that nothing is left.
+        // Entries that do not match are charged to the budget too. The loop below reports an exhausted budget.
         base.spend(ENTRY_COST).is_err()
             || ((entry.depth() == 0 || may_match()) && (!may_lead_outside || base.follow(entry.path()).is_ok()))
     };
@@ -103,7 +104,7 @@ fn each_match(
     for entry in WalkDir::new(&root).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_wanted) {
         base.spend(ENTRY_COST).map_err(|error| error.to_string())?;
         let file = match entry {
-            // It is about a link that leads outside.
+            // The error comes from a link that leads outside the project.
             Err(_) if base.is_bounded() => continue,
             Err(error) if error.loop_ancestor().is_some() => continue,
             Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,

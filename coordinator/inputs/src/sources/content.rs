@@ -46,8 +46,8 @@ fn read_as_packed(path: &Path, entry: &Entry) -> Option<Vec<u8>> {
     (blake3::hash(&content) == entry.hash).then_some(content)
 }
 
-/// The hash of a build context, which is part of the names of built images. Reads a pack from its start, and leaves it there.
-/// What a build copies is root's, so it counts whether others may read.
+/// The hash of a build context, which is part of the names of built images. Reads a pack from its start, and rewinds it
+/// afterwards. Root owns the files that a build copies, so the hash includes whether other users may read them.
 pub(super) fn of_context(mut pack: &File) -> io::Result<BlobHash> {
     let mut hasher = blake3::Hasher::new();
     let mut repositories = BTreeMap::<PathBuf, Repository>::new();

@@ -1,7 +1,7 @@
 //! Packs what has changed in a directory since its [`Index`] was written.
 //!
-//! The base and its deltas give exactly the entries of a whole pack, with their modes and modification times. So a file that
-//! was only touched is packed again.
+//! The base and its deltas give exactly the entries of a whole pack, with their modes and modification times. So a file
+//! that was only touched is packed again.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::Metadata;
@@ -14,15 +14,16 @@ use longshore_protocol::sources::{Entry, Kind, Manifest, Name};
 use walkdir::DirEntry;
 
 use super::directory::Directory;
-use super::error::SourceError;
+use super::error::{SourceError, in_scratch};
 use super::index::{FileStatus, Index, Layer};
 use super::pack::{self, Packed};
-use super::{TAR_HEADER_BYTES, in_scratch};
+use super::tar_file::TAR_HEADER_BYTES;
 
 /// Deltas may add up to this fraction of their base. Every step unpacks them, so beyond it a new base is cheaper.
 const BASE_SHARE: u64 = 10;
 
-/// Some file systems count time in steps of two seconds. A younger file can change again and keep its status.
+/// Some file systems count time in steps of two seconds. A file that was modified more recently can change again and
+/// keep its [`FileStatus`].
 const SETTLED_SECONDS: u64 = 2;
 
 /// Collects the statuses of files for the next index. Note a file before it is read.
@@ -44,8 +45,8 @@ impl Statuses {
     }
 }
 
-/// Returns the new index, and the tar of its last layer; that has no entries if nothing has changed. `None`: the directory
-/// needs a new base.
+/// Returns the new index, and the tar of its last layer; that has no entries if nothing has changed. `None`: the
+/// directory needs a new base.
 pub(super) fn pack(
     base: &Directory,
     dir: &Path,
@@ -53,7 +54,7 @@ pub(super) fn pack(
     deltas_max: usize,
 ) -> Result<Option<(Index, Packed)>, SourceError> {
     let last = index.manifest();
-    // First on top of all layers. If that makes too many or too large deltas, one delta replaces them all.
+    // First try a delta on top of all layers. If that makes too many or too large deltas, one delta replaces them all.
     let mut choices = vec![index.layers.len(), 1];
     choices.dedup();
     for kept in choices {
@@ -94,9 +95,9 @@ fn changes_a_type(delta: &Manifest, layers: &[Layer]) -> bool {
 struct Scan<'a> {
     base: &'a Directory,
     index: &'a Index,
-    /// What all layers of the index add up to.
+    /// The manifest that results from applying all layers of the index.
     last: &'a Manifest,
-    /// What the delta is applied to.
+    /// The manifest to which the delta is applied.
     below: &'a Manifest,
     unchanged: HashSet<&'a [u8]>,
     statuses: Statuses,

@@ -1,23 +1,26 @@
 //! The directory of a pipeline file, and how far its paths and links may lead.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use longshore_protocol::encoding::decode;
 
-use super::Unfetched;
-
-/// What a look at one entry costs, counted as bytes: about as long as reading these.
+/// The cost of visiting one directory entry, as the number of bytes that could be read in the same time.
 pub(super) const ENTRY_COST: u64 = 16 * 1024;
 
-/// What a byte of a Dockerfile or of an ignore file costs, and a line of the latter: each becomes an automaton.
+/// The cost of parsing a byte of a Dockerfile, and a byte or a line of an ignore file. Each ignore pattern is compiled
+/// into an automaton.
 pub(super) const PARSED_BYTE_COST: u64 = 256;
 const PATTERN_BYTE_COST: u64 = 4096;
 const PATTERN_COST: u64 = 64 * 1024;
 
 /// What a pointer of Git LFS begins with.
 pub(super) const LFS_POINTER: &[u8] = b"version http";
+
+/// The files that are still Git LFS pointers, by absolute path, each with the reason why it was not fetched.
+pub type Unfetched = BTreeMap<PathBuf, String>;
 
 /// The directory to which the paths of a pipeline are relative.
 #[derive(Debug)]
@@ -33,19 +36,21 @@ pub struct Directory {
 
 #[derive(Debug)]
 struct Bounds {
-    /// Without links. Nothing outside exists.
+    /// The project's canonical root. Paths outside it are treated as missing.
     root: PathBuf,
-    /// Links to directories, and many paths into one tree, can ask for any amount of work.
+    /// The remaining read budget. Without it, links to directories or many paths into one tree could cause unlimited
+    /// work.
     bytes_left: AtomicU64,
 }
 
 impl Directory {
-    /// One of the user who runs this process: paths lead anywhere. The empty path is the working directory.
+    /// A directory of the user who runs this process; its paths may lead anywhere. The empty path is the working
+    /// directory.
     pub fn own(base: PathBuf) -> Self {
         Self { base, scratch: std::env::temp_dir(), bounds: None, unfetched: Unfetched::new() }
     }
 
-    /// One in somebody else's tree. At most `bytes_max` are read, and only below `root`.
+    /// A directory in an untrusted project. At most `bytes_max` are read, and only below `root`.
     pub(super) fn within(root: &Path, base: &Path, scratch: &Path, bytes_max: u64) -> io::Result<Self> {
         let root = root.canonicalize()?;
         let base = root.join(base);
@@ -53,7 +58,7 @@ impl Directory {
         Ok(Self { base, scratch: scratch.to_owned(), bounds, unfetched: Unfetched::new() })
     }
 
-    /// Refuses a file that begins like this, if it stands for one in Git LFS. A step would take it for the real one.
+    /// Refuses a file that is an unfetched Git LFS pointer. A step would mistake the pointer for the real file.
     pub(super) fn refuse_pointer(&self, path: &Path, beginning: &[u8]) -> io::Result<()> {
         if !self.unfetched.is_empty()
             && beginning.trim_ascii_start().starts_with(LFS_POINTER)
@@ -65,7 +70,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.base
     }
@@ -78,15 +83,15 @@ impl Directory {
         self.bounds.is_some()
     }
 
-    /// The path without links. Whatever may follow a link asks this first.
+    /// Resolves the symbolic links in a path. Call this before any operation that could follow a link.
     pub(super) fn follow(&self, path: &Path) -> io::Result<PathBuf> {
         let real = path.canonicalize();
         let Some(Bounds { root, .. }) = &self.bounds else { return real };
-        // One error for all: another one would tell what is outside.
+        // Always report "not found", because different errors would reveal what exists outside the root.
         real.ok().filter(|real| real.starts_with(root)).ok_or_else(|| ErrorKind::NotFound.into())
     }
 
-    /// A file of settings, which is read whole.
+    /// Reads a whole configuration file.
     pub(super) fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         /// `BuildKit` takes no larger Dockerfile.
         const BYTES_MAX: u64 = 16 << 20;
@@ -99,7 +104,7 @@ impl Directory {
         std::fs::read(path)
     }
 
-    /// The text of a file that a pipeline includes. No link leads out, on the submitter's machine either.
+    /// The text of a file that a pipeline includes. Links may not lead outside, even on the submitter's machine.
     pub fn text(&self, path: &str) -> Result<String, String> {
         let read = || {
             let real = self.follow(&self.base.join(path))?;
@@ -115,7 +120,7 @@ impl Directory {
         decode(bytes).map_err(|error| error.to_string())
     }
 
-    /// An ignore file.
+    /// Reads an ignore file, and charges its patterns to the budget.
     pub(super) fn read_patterns(&self, path: &Path) -> io::Result<Vec<u8>> {
         let bytes = self.read(path)?;
         let lines = memchr::memchr2_iter(b'\n', b'\r', &bytes).count();
@@ -129,7 +134,7 @@ impl Directory {
         spent.map(drop).map_err(|_| io::Error::other("the pipeline and its archive ask for too much work"))
     }
 
-    /// A message without the place of the tree on this machine.
+    /// Removes the project's location on this machine from a message.
     pub(super) fn shown(&self, message: &str) -> String {
         let Some(Bounds { root, .. }) = &self.bounds else { return message.to_owned() };
         let root = root.to_string_lossy();

@@ -1,4 +1,5 @@
-//! `.dockerignore` leaves files out of a build context. That is the client's job: an Engine uses all that it gets.
+//! `.dockerignore` leaves files out of a build context. That is the client's job: a Docker Engine uses all that it
+//! gets.
 //!
 //! Unlike those of `.gitignore`, its patterns start at the context's root, and `!` can bring back a file of an excluded
 //! directory.
@@ -15,7 +16,7 @@ use super::error::SourceError;
 /// The default excludes nothing.
 #[derive(Debug, Default)]
 pub(super) struct DockerIgnore {
-    /// The last one that matches decides.
+    /// The last matching rule wins.
     rules: Vec<Rule>,
 }
 
@@ -24,7 +25,7 @@ pub(super) enum Verdict {
     In,
     /// A directory that is packed only if something in it is.
     InWithContent,
-    /// With all that is below it.
+    /// The entry is excluded, with everything below it.
     Out,
 }
 
@@ -74,7 +75,7 @@ impl DockerIgnore {
         self.rules.len()
     }
 
-    /// What becomes of this path in the context.
+    /// Decides whether a path is included in the build context.
     pub(super) fn verdict(&self, name: &Path, is_dir: bool) -> Verdict {
         let matches = |rule: &Rule| name.ancestors().any(|path| path != Path::new("") && rule.glob.is_match(path));
         let last = self.rules.iter().rposition(matches).filter(|last| self.rules[*last].exception_in.is_none());
@@ -85,7 +86,7 @@ impl DockerIgnore {
     }
 }
 
-/// Without `.`, `..` and a leading or trailing `/`.
+/// Normalizes a pattern so that it is free of `.`, `..` and a leading or trailing `/`.
 fn cleaned(pattern: &str) -> PathBuf {
     let mut path = PathBuf::new();
     for part in Path::new(pattern).components() {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use longshore_protocol::StepName;
 
+use super::directory::Directory;
 use super::ignore_file::{IGNORE_FILE, IgnoreFileError, rule_for};
 
 /// Why the directories of a pipeline cannot be packed.
@@ -36,7 +37,7 @@ pub enum SourceError {
 }
 
 impl SourceError {
-    /// The line of an ignore file that leaves the path out.
+    /// Suggests the line for an ignore file that would exclude the offending path.
     pub fn hint(&self) -> Option<String> {
         let (Self::Unreadable { path, source_dir, .. } | Self::Shrinking { path, source_dir }) = self else {
             return None;
@@ -45,4 +46,9 @@ impl SourceError {
         let ignore_file = source_dir.join(IGNORE_FILE);
         Some(format!("to leave it out, write `{}` into {}", rule_for(name), ignore_file.display()))
     }
+}
+
+/// The error for a failed write to the scratch directory.
+pub(super) fn in_scratch(base: &Directory, error: io::Error) -> SourceError {
+    SourceError::Write { dir: base.scratch().to_owned(), error }
 }

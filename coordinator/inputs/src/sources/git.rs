@@ -1,9 +1,10 @@
-//! What counts of a `.git` directory in a cache key. Its logs and packs, and the times in its index, differ in every clone.
+//! Selects the parts of a `.git` directory that go into a cache key. Its logs and packs, and the times in its index,
+//! differ in every clone.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
-/// The index of 500,000 files.
+/// Large enough for a Git index of 500,000 files.
 const READ_BYTES_MAX: u64 = 64 << 20;
 
 /// Before an object's id, an entry of the index has ten numbers of four bytes. The seventh is its mode.
@@ -20,7 +21,7 @@ pub(super) struct Repository {
     /// `HEAD`, branches and tags, with what they point to.
     refs: BTreeMap<String, String>,
     index: Vec<u8>,
-    /// Of all its files, in case it has a form that is not understood here.
+    /// The hash of all files, as a fallback for a repository format that this module does not understand.
     whole: blake3::Hasher,
 }
 
@@ -44,7 +45,7 @@ impl Repository {
             "packed-refs" => {
                 for (target, name) in String::from_utf8_lossy(&content).lines().filter_map(|line| line.split_once(' '))
                 {
-                    // A file of that name is newer.
+                    // A loose ref is newer than the packed ref of the same name.
                     self.refs.entry(name.to_owned()).or_insert_with(|| target.to_owned());
                 }
             }
@@ -53,8 +54,9 @@ impl Repository {
         Ok(())
     }
 
-    /// The commit, its branch, what is staged, the tags, where the history is cut, and the branches that point to other commits:
-    /// `git diff origin/main` depends on those. Further names for the same commit do not count, because each clone adds some.
+    /// Hashes the commit, its branch, what is staged, the tags, where a shallow history is cut, and the branches that
+    /// point to other commits: `git diff origin/main` depends on those. Further names for the same commit do not count,
+    /// because each clone adds some.
     pub(super) fn hash(&self) -> blake3::Hash {
         self.checked_out().unwrap_or_else(|| self.whole.finalize())
     }
@@ -88,7 +90,7 @@ fn staged(index: &[u8], id_bytes: usize) -> Option<blake3::Hasher> {
         let id = rest.split_off(..id_bytes)?;
         let flags = rest.split_off(..2)?[0];
         rest.split_off(..if flags & EXTENDED == 0 { 0 } else { 2 })?;
-        // Version 4 says how much of the path before is not shared.
+        // Version 4 stores how many bytes to strip from the end of the previous path.
         let kept = if version == 4 { path.len().checked_sub(varint(&mut rest)?)? } else { 0 };
         path.truncate(kept);
         path.extend(rest.split_off(..=memchr::memchr(0, rest)?)?.split_last()?.1);

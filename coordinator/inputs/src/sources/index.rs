@@ -1,4 +1,4 @@
-//! What the last pack of a directory had, so that the next one reads and stores only what has changed.
+//! Records the content of a directory's last pack, so that the next one reads and stores only what has changed.
 //!
 //! An index is a cache. If it is missing, damaged or cannot be written, the directory is packed whole.
 
@@ -15,7 +15,8 @@ use longshore_protocol::sources::{Decoder, Manifest, Name, encode_bytes};
 /// The first part of the checksum's input, so that another version's file counts as damaged.
 const FORMAT: &str = "longshore source index 1";
 
-/// More than one person's projects, or one repository's source directories. The least recently written ones go.
+/// How many indexes are kept: enough for one person's projects, or one repository's source directories. The least
+/// recently written indexes are deleted.
 const FILES_MAX: usize = 128;
 
 /// A directory of indexes, for the packs that went to one blob store and tenant.
@@ -40,7 +41,7 @@ pub(super) struct Layer {
     pub(super) manifest: Manifest,
 }
 
-/// Inode, size, and the times of modification and of change. A program can set the first time back, but not the second.
+/// A file's inode, size, mtime and ctime. A program can set the mtime back, but not the ctime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FileStatus([u64; 4]);
 

@@ -2,8 +2,8 @@
 //! modification times kept (build tools compare them). A symbolic link is packed as a link and never followed, so
 //! nothing from outside the directory gets in. `.longshoreignore` leaves files out.
 //!
-//! Others may change the directory meanwhile. What they remove before its turn is left out. Every packed file is
-//! complete.
+//! Other processes may change the directory during packing. A file that is deleted before the walk reaches it is left
+//! out. Every packed file is complete.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek as _};
@@ -20,12 +20,12 @@ use walkdir::{DirEntry, WalkDir};
 
 use super::directory::{Directory, ENTRY_COST};
 use super::docker_ignore::{DockerIgnore, Verdict};
-use super::error::SourceError;
+use super::error::{SourceError, in_scratch};
 use super::ignore_file::IgnoreRules;
-use super::in_scratch;
 use super::tar_file::{BUFFER_BYTES, FileError, TarFile};
 
-/// A larger file that shrinks while it is read is read again. One that shrinks each time is written to all the time.
+/// How often a large file is read if it shrinks during the read. A file that shrinks every time is being rewritten
+/// constantly.
 const READS_MAX: u32 = 5;
 
 /// What comparing one name with one pattern costs, in the terms of [`ENTRY_COST`].
@@ -34,7 +34,7 @@ const COMPARISON_COST: u64 = 32;
 /// A packed directory, a manifest, or rows.
 #[derive(Debug)]
 pub struct Packed {
-    /// The blob, positioned at its start. It has no name, so nothing is left if this process is killed.
+    /// The blob, positioned at its start. The file is anonymous, so nothing is left if this process is killed.
     pub file: File,
     /// Its name as a blob.
     pub hash: BlobHash,
@@ -44,14 +44,14 @@ pub struct Packed {
     pub entries: u64,
     /// Sockets, pipes and devices, which are left out.
     pub special: Vec<PathBuf>,
-    /// What others removed before it was packed.
+    /// Entries that another process deleted before they could be packed.
     pub vanished: Vec<PathBuf>,
     /// In a build context: the name of the Dockerfile.
     pub(super) dockerfile: Option<String>,
 }
 
 impl Packed {
-    /// Lists and hashes the entries of its tar, and rewinds that.
+    /// Lists and hashes the tar's entries, and then rewinds the file.
     pub(super) fn manifest(&self) -> io::Result<Manifest> {
         let manifest = Manifest::of_tar(BufReader::with_capacity(BUFFER_BYTES, &self.file))?;
         (&self.file).rewind().map(|()| manifest)
@@ -185,7 +185,7 @@ impl<'d> Packer<'d> {
         if verdict == Verdict::InWithContent || is_unwanted {
             self.pending.extend(is_dir.then(|| entry.path().to_owned()));
         } else if entry.depth() > 0 {
-            // Not the source directory itself: its target in the container has its own mode.
+            // The source directory itself gets no entry, because its target in the container keeps its own mode.
             for dir in std::mem::take(&mut self.pending) {
                 self.entries += u64::from(matches!(self.add_path(&dir)?, Added::Directory));
             }
@@ -194,7 +194,7 @@ impl<'d> Packer<'d> {
                 Added::Directory => self.entries += 1,
                 Added::FileOrLink => {
                     self.entries += 1;
-                    // It may have replaced a directory.
+                    // The entry may have replaced a directory since the walk listed it.
                     return Ok(skip);
                 }
                 Added::Special => self.special.push(self.name(entry.path()).to_owned()),
@@ -260,10 +260,10 @@ impl<'d> Packer<'d> {
         Err(SourceError::Shrinking { path: path.to_owned(), source_dir: self.dir.to_owned() })
     }
 
-    /// `None` if the file shrank meanwhile, or became another kind of entry: then look again.
+    /// `None` if the file shrank meanwhile, or became another kind of entry. The caller then examines the path again.
     fn add_file(&mut self, path: &Path) -> Result<Option<Added>, SourceError> {
         let opened = match open(path) {
-            // A symbolic link replaced it, and may lead out of the directory.
+            // A symbolic link has replaced the file, and may lead out of the directory.
             Err(error) if error.raw_os_error() == Some(Errno::LOOP.raw_os_error()) => return Ok(None),
             opened => self.unless_vanished(path, opened)?,
         };

@@ -7,8 +7,9 @@ use std::time::{Duration, SystemTime};
 
 use tar::EntryType;
 
-use super::ignore_file::IGNORE_FILE;
-use super::{content, *};
+use super::*;
+use crate::sources::content;
+use crate::sources::ignore_file::IGNORE_FILE;
 
 fn pack(dir: &Path) -> Result<Packed, SourceError> {
     super::pack(&Directory::own(dir.to_owned()), dir, None)
@@ -64,7 +65,7 @@ fn the_same_files_give_the_same_pack() {
     assert_eq!(first.hash, second.hash);
     let found = entries(&mut first);
     assert_eq!(found.keys().collect::<Vec<_>>(), ["a", "b", "sub", "sub/c"]);
-    // Whole seconds: an Engine keeps no fractions.
+    // Whole seconds: a Docker Engine keeps no fractions.
     assert_eq!(found["a"].3, 1_700_000_000);
 
     let changed = make(&["b", "a", "sub/c"]);
@@ -176,7 +177,7 @@ fn vanished_entries_are_left_out_and_listed() {
     assert_eq!(found.keys().collect::<Vec<_>>(), ["a", "e", "f", "z"]);
     assert_eq!(found["f"].1, "file");
 
-    // The walk has listed it already.
+    // The walk has already listed the directory that is deleted here.
     touch(&dir.path().join("c/d"), "");
     let packed = pack_while(dir.path(), "d", || fs::remove_dir_all(dir.path().join("c")).unwrap()).unwrap();
     assert_eq!(packed.vanished, [PathBuf::from("c/d")]);

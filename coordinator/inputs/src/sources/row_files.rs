@@ -11,16 +11,15 @@ use globset::{GlobBuilder, GlobMatcher};
 use longshore_pipeline::{ForEach, Pipeline, RowSource};
 
 use super::directory::{Directory, ENTRY_COST, LFS_POINTER};
-use super::error::SourceError;
-use super::in_scratch;
+use super::error::{SourceError, in_scratch};
 use super::pack::Packed;
 use crate::rows::{self, Room, RowsError, Written};
 
-/// Ends an endless file before it fills the disk. The coordinator has its own limit for a blob.
+/// Stops reading an endless file before it fills the disk. The coordinator has its own limit for a blob.
 const BYTES_MAX: u64 = 64 << 30;
 
 /// Fills in the rows of each step with a file, and returns their blobs. Steps that want the same of a file, as the
-/// instances of a matrix do, share one reading. Blocks on the disk.
+/// instances of a matrix do, share one reading. Does blocking disk I/O.
 pub(super) fn read_all(pipeline: &mut Pipeline, base: &Directory) -> Result<Vec<Packed>, SourceError> {
     let mut known = BTreeMap::new();
     let mut packs = BTreeMap::new();
@@ -105,7 +104,7 @@ fn find_shards(dir: &Path, pattern: Option<&GlobMatcher>, base: &Directory) -> R
 }
 
 fn open(path: &Path, base: &Directory) -> Result<File, RowsError> {
-    // A pipe, such as /dev/stdin, has no path without links.
+    // A pipe, such as /dev/stdin, has no canonical path.
     let real = if base.is_bounded() { base.follow(path) } else { Ok(path.to_owned()) };
     let file = base.spend(ENTRY_COST).and(real).and_then(File::open).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => {

@@ -9,7 +9,9 @@ use std::path::Path;
 use longshore_protocol::BlobHash;
 use tar::{Builder, EntryType, Header};
 
-/// Few large system calls.
+pub(super) const TAR_HEADER_BYTES: u64 = 512;
+
+/// A large buffer keeps the number of system calls low.
 pub(super) const BUFFER_BYTES: usize = 256 * 1024;
 
 pub(super) struct TarFile {
@@ -19,7 +21,7 @@ pub(super) struct TarFile {
 /// Why a file was not added.
 #[derive(Debug)]
 pub(super) enum FileError {
-    /// It is shorter than its metadata says. The tar is as it was before.
+    /// The file is shorter than its metadata says. The tar is unchanged.
     Shrunk,
     Read(io::Error),
     Write(io::Error),
@@ -51,7 +53,7 @@ impl TarFile {
     ) -> Result<(), FileError> {
         let mut header = header(metadata, EntryType::Regular);
         header.set_size(size);
-        // Only the rest can be too short.
+        // Only `rest` can turn out too short, so a rollback mark is needed only if `rest` is read.
         let mark = if size > head.len() as u64 { Some(self.mark().map_err(FileError::Write)?) } else { None };
         let mut content = Exactly { reader: head.chain(rest), left: size, stopped: None };
         let Err(error) = self.tar.append_data(&mut header, name, &mut content) else { return Ok(()) };

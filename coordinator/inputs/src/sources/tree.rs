@@ -8,12 +8,12 @@ use longshore_pipeline::SourceDir;
 use longshore_protocol::BlobHash;
 use longshore_protocol::job::Delta;
 
+use super::content;
 use super::delta::{self, Statuses};
 use super::directory::Directory;
-use super::error::SourceError;
+use super::error::{SourceError, in_scratch};
 use super::index::{Index, Indexes, Layer};
 use super::pack::{self, Packed};
-use super::{content, in_scratch};
 
 /// A smaller directory is always packed whole: the requests for its deltas would cost more than its bytes.
 const INDEXED_BYTES_MIN: u64 = 1 << 20;
@@ -31,7 +31,7 @@ pub(super) struct Options<'a> {
 /// A packed source directory.
 #[derive(Debug)]
 pub(super) struct Tree {
-    /// Without its path and its target.
+    /// The directory's description for the pipeline, with its path and target left empty.
     pub(super) source: SourceDir,
     /// The tar that was written now. `source` does not name it if nothing has changed.
     pub(super) packed: Packed,
@@ -101,7 +101,7 @@ impl Tree {
         tars.map(|(hash, _)| hash).filter(|hash| **hash != self.packed.hash)
     }
 
-    /// The other blobs that its source names.
+    /// Returns the newly written blobs that `source` refers to.
     pub(super) fn into_packs(self) -> impl Iterator<Item = Packed> {
         let is_named = self.source.blobs().any(|(hash, _)| *hash == self.packed.hash);
         is_named.then_some(self.packed).into_iter().chain(self.manifests)

@@ -13,23 +13,23 @@ use longshore_storage::store::results::{RowCursor, RowState, Rows};
 use longshore_wire::results::record::Record;
 use longshore_wire::results::{Change, ChangeList, ChangedRow};
 
-use super::Member;
 use super::list::cut;
+use super::member::Member;
 
-/// The failures of each side that a page looks at. It bounds the cost of a page where nothing has changed.
+/// How many failures of each run one page examines. This bounds the cost of a page when nothing has changed.
 pub(super) const EXAMINED_MAX: u32 = 500;
 
-/// A place in a list of changes.
+/// A position in a list of changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeCursor {
-    /// The part of the list.
+    /// The kind of change that is being listed.
     pub change: Change,
     /// The last failure that was looked at.
     pub after: RowId,
 }
 
 impl ChangeCursor {
-    /// Where a part of the list begins.
+    /// The cursor at the start of the changes of this kind.
     pub fn first(change: Change) -> Self {
         Self { change, after: RowId::default() }
     }
@@ -55,7 +55,7 @@ impl FromStr for ChangeCursor {
     }
 }
 
-/// At most `limit` changes from a place on.
+/// Returns at most `limit` changes, starting at the cursor `from`.
 pub async fn changes(now: &Member, before: &Member, from: ChangeCursor, limit: u32) -> Result<ChangeList, StoreError> {
     let mut list = ChangeList::default();
     let mut next = add_changes(now, before, from, limit, &mut list).await?;
@@ -65,7 +65,7 @@ pub async fn changes(now: &Member, before: &Member, from: ChangeCursor, limit: u
     Ok(ChangeList { next_cursor: next.map(|next| next.to_string()), ..list })
 }
 
-/// The same, but it ends with the part of the list that it begins in.
+/// Like [`changes`], but returns only the kind of change that the cursor points to.
 pub async fn changes_of_one_kind(
     now: &Member,
     before: &Member,
@@ -77,7 +77,7 @@ pub async fn changes_of_one_kind(
     Ok(ChangeList { next_cursor: next.map(|next| next.to_string()), ..list })
 }
 
-/// Adds changes of one kind. Returns the place after which more may follow.
+/// Adds changes of one kind. Returns the position after which more may follow.
 async fn add_changes(
     now: &Member,
     before: &Member,
@@ -110,7 +110,7 @@ async fn add_changes(
     Ok(has_more.then_some(ChangeCursor { change, after }))
 }
 
-/// The rows of the other side with the same key and repeat.
+/// Looks up the rows of `other` that have the same key and repeat as `rows`.
 pub(super) async fn twins(rows: &[RowView], other: &Member) -> Result<BTreeMap<(String, u32), RowView>, StoreError> {
     let mut by_repeat: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
     for row in rows {

@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::changes::{EXAMINED_MAX, twins};
 use super::data::DataReader;
-use super::{Member, ResultsError};
+use super::error::ResultsError;
+use super::member::Member;
 
 /// Call this before the first page of changes. It may read all rows, unless both steps have the same data.
 pub async fn check_comparable(now: &Member, before: &Member, blobs: &Blobs) -> Result<(), ResultsError> {

@@ -7,13 +7,15 @@ use longshore_storage::blobs::Blobs;
 use longshore_wire::results::record::Record;
 use serde_json::json;
 
+use super::error::ResultsError;
+use super::member::Member;
 use super::records::Records;
-use super::{Member, ResultsError};
 
-/// The records that decide the columns. The first line does not wait for a pass over millions.
+/// How many records determine the columns. The limit spares the header from waiting for a pass over millions of rows.
 const SAMPLE: usize = 10_000;
 
-/// Columns of values, and as many of fields. Rows that each invent a name would make a square file.
+/// The limit on value columns, and separately on field columns. Without it, the file would grow quadratically if every
+/// row used a new name.
 const COLUMNS_MAX: usize = 256;
 
 const HEADER: &str = "step,key,repeat,number,name,outcome,verdict,exit,reason,last_line,attempts,seconds,\
@@ -118,8 +120,9 @@ impl Columns {
     }
 }
 
-/// Writes a text and the comma after it. A spreadsheet computes what begins with certain signs, unless it has a `'`
-/// before it. It may also split at `;` or a tab, and then computes what follows.
+/// Writes a cell and the comma after it, guarding against formula injection. A spreadsheet evaluates a cell that begins
+/// with certain characters, unless a `'` precedes them. It may also split a cell at `;` or a tab, and evaluate the
+/// rest.
 fn cell(text: &str, out: &mut String) {
     let needs_quotes = text.contains([',', '"', '\n', '\r', ';', '\t']) || text.trim() != text;
     let is_negative_number = text.starts_with('-') && text.parse::<f64>().is_ok();
@@ -130,7 +133,7 @@ fn cell(text: &str, out: &mut String) {
     for c in text.chars() {
         match c {
             '"' => out.push_str("\"\""),
-            // pandas ends a cell there.
+            // pandas truncates a cell at a NUL character.
             '\0' => out.push(char::REPLACEMENT_CHARACTER),
             c => out.push(c),
         }

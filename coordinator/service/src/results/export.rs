@@ -10,8 +10,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::csv::Columns;
+use super::error::ResultsError;
+use super::junit;
+use super::member::Member;
 use super::records::Records;
-use super::{Member, ResultsError, junit};
 
 /// The form of a file of records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
@@ -29,7 +31,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// As in a query.
+    /// The format's name, as written in a query string.
     pub fn word(self) -> &'static str {
         self.into()
     }
@@ -44,7 +46,7 @@ impl Format {
     }
 }
 
-/// The records of each step in turn. It ends at its first error.
+/// Streams the records of each step in turn. The stream ends at the first error.
 pub fn export(members: Vec<Member>, blobs: Blobs, format: Format) -> impl Stream<Item = Result<String, ResultsError>> {
     let export = Export { format, blobs, members: members.into(), writer: None, step: None };
     stream::try_unfold(export, |mut export| async move { Ok(export.next_piece().await?.map(|piece| (piece, export))) })
@@ -53,11 +55,11 @@ pub fn export(members: Vec<Member>, blobs: Blobs, format: Format) -> impl Stream
 struct Export {
     format: Format,
     blobs: Blobs,
-    /// Those that have not begun.
+    /// The steps whose export has not started.
     members: VecDeque<Member>,
     /// `None` before the first piece.
     writer: Option<Writer>,
-    /// The records of the step that has begun, and its `repeat`.
+    /// The records of the step that is being exported, and its `repeat`.
     step: Option<(Records, u32)>,
 }
 

@@ -5,13 +5,14 @@ use std::fmt::{self, Write as _};
 use longshore_core::view::Verdict;
 use longshore_wire::results::record::Record;
 
-use super::Member;
+use super::member::Member;
 
 pub(super) const BEGIN: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n";
 pub(super) const SUITE_END: &str = "  </testsuite>\n";
 pub(super) const END: &str = "</testsuites>\n";
 
-/// While the step runs it has no counts, because they would not be those of the cases that follow.
+/// Opens a step's test suite. The counts are omitted while the step is running, because they would not match the cases
+/// that follow.
 pub(super) fn suite(member: &Member) -> String {
     let counts = member.outcome.as_ref().map(|_| member.counts()).map(|counts| {
         let tests = counts.total();
@@ -60,7 +61,7 @@ fn write_case(record: &Record, repeat: u32, out: &mut String) -> fmt::Result {
     writeln!(out, "</testcase>")
 }
 
-/// Any text as that of an element or an attribute. XML cannot hold most control characters, not even as references.
+/// Escapes text for an XML element or an attribute. XML cannot hold most control characters, not even as references.
 struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {

@@ -6,9 +6,10 @@ use longshore_storage::store::results::{ResultQuery, RowCursor, RowState, Rows};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Member;
+use super::member::Member;
 
-/// No index has both key and verdict. So a page by both looks at so many rows, and may then be short.
+/// No database index covers both key and verdict. A page that filters by both examines at most this many rows, so it
+/// may be short.
 const EXAMINED_MAX: u32 = 1000;
 
 /// The order of a list of rows.
@@ -16,7 +17,7 @@ const EXAMINED_MAX: u32 = 1000;
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "RowOrder")]
 pub enum Order {
-    /// As in their source.
+    /// In the order of the rows' source.
     #[default]
     Number,
     /// By the bytes of their keys.
@@ -28,21 +29,21 @@ pub enum Order {
 /// Which rows to list. The default is all, by number.
 #[derive(Clone, Debug, Default)]
 pub struct RowFilter {
-    /// Those in this state.
+    /// Only rows in this state.
     pub state: Option<RowState>,
     /// The repeats of the row with this key. They are listed by repeat.
     pub key: Option<String>,
-    /// Without `key`: those whose key begins like this. They are listed by key.
+    /// Without `key`: only rows whose key has this prefix. They are listed by key.
     pub prefix: Option<String>,
-    /// The order of the others.
+    /// The order if neither `key` nor `prefix` is set.
     pub order: Order,
     /// Whether the order is reversed.
     pub descending: bool,
-    /// Those after this place.
+    /// Only rows after this cursor.
     pub after: Option<RowCursor>,
 }
 
-/// At most `limit` rows that have begun, and the place after which more may follow.
+/// Returns at most `limit` rows that have started, and the cursor of the next page.
 pub async fn list(
     member: &Member,
     filter: &RowFilter,
@@ -68,7 +69,7 @@ pub async fn list(
     Ok((found, next))
 }
 
-/// Keeps the first rows. Returns the place of the last one if there were more.
+/// Truncates `rows` to `limit`. If rows were dropped, returns the cursor of the last remaining row.
 pub(super) fn cut(rows: &mut Vec<RowView>, limit: u32) -> Option<RowCursor> {
     let has_more = rows.len() > limit as usize;
     rows.truncate(limit as usize);

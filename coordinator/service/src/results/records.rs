@@ -10,20 +10,21 @@ use longshore_storage::store::results::{RowCursor, Rows};
 use longshore_wire::results::record::{Record, reason};
 
 use super::data::{DataReader, PAGE_BYTES};
-use super::{Member, ResultsError};
+use super::error::ResultsError;
+use super::member::Member;
 
 /// About half a MiB of usual rows. Each page is a read of its own, so a slow client holds no transaction open.
 const PAGE: u32 = 500;
 
-/// The records of a step by number and repeat. While it runs, those of the rows that have a result; if it was settled,
-/// exactly one for each row and repeat.
+/// Reads a step's records, ordered by row number and repeat. A running step yields only the rows that have a result. A
+/// settled step yields exactly one record for each row and repeat.
 #[derive(Debug)]
 pub struct Records {
     member: Member,
     begun: VecDeque<RowView>,
     /// The last row that was read from the store. `None` at its end.
     after: Option<RowId>,
-    /// Read only for whole rows, or if some never began.
+    /// The rows' input data. It is read only if whole rows are wanted, or if some rows never started.
     data: DataReader,
     /// The data's next row, with the id of its next repeat.
     line: Option<(RowId, RowLine)>,
@@ -45,7 +46,7 @@ impl Row {
 }
 
 impl Records {
-    /// From the first row on.
+    /// Creates a reader that starts at the first row.
     pub fn new(member: Member, blobs: Blobs) -> Self {
         let data = DataReader::new(member.rows.data.clone(), blobs);
         Self { member, begun: VecDeque::new(), after: Some(RowId::default()), data, line: None, has_whole_rows: false }
@@ -80,7 +81,8 @@ impl Records {
                 whole_row = self.whole_row();
                 self.next_repeat();
             }
-            // A row of a settled step is open if the run was retried during this read. It must not be missing then.
+            // A row of a settled step is unfinished if the run was retried during this read. The row must still be
+            // listed.
             if row.verdict.is_some() || self.member.outcome.is_some() {
                 rows.push(Row::Begun { view: Box::new(row), whole_row });
             }
@@ -88,7 +90,7 @@ impl Records {
         Ok(Some(rows).filter(|rows| !rows.is_empty()))
     }
 
-    /// Afterwards, a queue is empty only at its end.
+    /// Refills the queues. Afterwards, a queue is empty only if its source is exhausted.
     async fn fill(&mut self) -> Result<(), ResultsError> {
         if let Some(after) = self.after.filter(|_| self.begun.is_empty()) {
             let page = self.member.read(Rows::ByNumber(None), Some(&RowCursor::at_id(after)), PAGE).await?;
@@ -106,7 +108,7 @@ impl Records {
         self.line.as_ref().filter(|_| self.has_whole_rows).map(|(_, line)| line.row.get().to_owned())
     }
 
-    /// The record of the data's next row, which ended with its step.
+    /// The record for the next row of the input data, if the step ended before that row started.
     fn never_began(&self) -> Option<Row> {
         let (id, line) = self.line.as_ref()?;
         let (_, verdict) = self.member.never_began()?;

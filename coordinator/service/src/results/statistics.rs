@@ -23,8 +23,9 @@ impl Clusters {
         self.nc += n * c;
     }
 
-    /// The repeats of a row tend to end alike, so they say less than as many rows would. This is Wilson's interval for
-    /// the number of independent trials that have the variance found between rows (the effective sample size).
+    /// The repeats of a row are correlated, so they carry less information than the same number of distinct rows. This
+    /// is Wilson's interval for the number of independent trials that have the variance found between rows (the
+    /// effective sample size).
     pub(super) fn pass_rate(&self) -> Option<PassRate> {
         if self.n == self.rows {
             return PassRate::of(self.c, self.n);
@@ -42,7 +43,8 @@ impl Clusters {
     }
 }
 
-/// The chance that one of k repeats passes, if c of n did: 1 − C(n − c, k) / C(n, k), as a product that cannot overflow.
+/// The chance that one of k repeats passes, if c of n did: 1 − C(n − c, k) / C(n, k), as a product that cannot
+/// overflow.
 pub(super) fn pass_at_k(n: u32, c: u32, k: u32) -> f64 {
     if n - c < k {
         return 1.0;

@@ -1,4 +1,4 @@
-//! What the results of a step add up to, in one pass over them.
+//! Summarizes a step's results in one pass.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +8,28 @@ use longshore_storage::blobs::Blobs;
 use longshore_wire::results::record::{Record, text_of};
 use longshore_wire::results::summary::{Group, HostRows, PassRate, Summary};
 
+use super::error::ResultsError;
+use super::member::Member;
 use super::records::{Records, Row};
 use super::tally::Tally;
-use super::{Member, ResultsError};
 
-/// The slowest and the flaky rows that are named: what a terminal shows at a glance.
+/// How many slow rows and how many flaky rows a summary names: few enough to take in at a glance.
 const NAMED_MAX: usize = 10;
 
-/// More groups than anybody reads. A field that differs in every row must not fill the memory.
+/// Limits the groups, so that grouping by a field that differs in every row cannot exhaust memory.
 const GROUPS_MAX: usize = 1000;
 
-/// The k that papers report.
+/// The values of k for which papers usually report pass@k.
 const USUAL_K: [u32; 6] = [1, 2, 5, 10, 50, 100];
 
-/// One or two faults happen to any host.
+/// A host needs this many infrastructure failures to be suspect, because one or two can happen to any host.
 const SUSPECT_INFRA_MIN: u64 = 3;
 
-/// Among many attempts even a small difference is certain. This much matters.
+/// A suspect host must fail this many times as often as the others. With many attempts, even an unimportant difference
+/// is statistically significant.
 const SUSPECT_FACTOR: f64 = 3.0;
 
-/// What a summary has beyond the usual.
+/// The optional parts of a summary.
 #[derive(Clone, Debug, Default)]
 pub struct SummaryOptions {
     /// The field by which rows are grouped.

@@ -9,7 +9,7 @@ use longshore_wire::results::summary::{Counts, Mean, PassAtK, Scores};
 
 use super::statistics::{Clusters, pass_at_k};
 
-/// Values that get a mean. Rows that each invent a name must not fill the memory.
+/// How many output values get a mean. The limit bounds memory if every row uses a new name.
 const MEANS_MAX: usize = 256;
 
 pub(super) struct Tally {
@@ -66,7 +66,7 @@ impl Tally {
         for (name, value) in record.values.iter().filter_map(|(name, value)| Some((name, value.as_f64()?))) {
             if let Some(Mean { mean, min, max, count }) = self.means.get_mut(name) {
                 *count += 1;
-                // A sum could overflow.
+                // Update the mean incrementally, because a sum could overflow.
                 *mean += value / *count as f64 - *mean / *count as f64;
                 *min = min.min(value);
                 *max = max.max(value);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum LogEvent {
-    /// One line, or a marked piece of one.
+    /// One line, or a piece of a line that `ending` marks as such.
     Line(LogLine),
     /// Output that is missing at this place.
     Gap {
@@ -20,7 +20,7 @@ pub enum LogEvent {
         attempt: Attempt,
         /// How much is missing.
         gap: Missing,
-        /// The same in words, for people.
+        /// A human-readable description of the gap.
         text: String,
     },
     /// The beginning of a line that has not ended. Only sent with `partial=true`.
@@ -40,17 +40,17 @@ pub struct LogLine {
     pub attempt: Attempt,
     /// The stream.
     pub stream: Stream,
-    /// When the worker read its end, by the worker's clock, in ms since the Unix epoch.
+    /// When the worker read the end of the line, by the worker's clock, in ms since the Unix epoch.
     pub at_ms: u64,
-    /// How it ended.
+    /// How the line ended.
     pub ending: Ending,
     /// Its bytes without the newline: `text`, or `base64` if they are not UTF-8.
     #[serde(flatten)]
     pub data: LineData,
 }
 
-/// The beginning of a line that has not ended. Each event has all of it so far. The next line of the same attempt and
-/// stream is the whole line.
+/// The beginning of a line that has not ended. Each event repeats the line from its start. The next line of the same
+/// attempt and stream is the whole line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartialLine {
     /// The step that writes it.

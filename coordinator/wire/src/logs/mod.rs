@@ -13,38 +13,38 @@ use self::event::LogEvent;
 /// Some lines of one attempt's log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LogLines {
-    /// Lines, and what is missing between or after them. Fewer than were asked for if they are long.
+    /// The lines, and any gaps between or after them. If the lines are long, there are fewer than requested.
     pub events: Vec<LogEvent>,
     /// How many lines the log has now.
     pub total: u64,
-    /// Whether it will not grow any more.
+    /// Whether the log is complete.
     pub closed: bool,
 }
 
-/// A log in short.
+/// A short excerpt of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogExcerpt {
-    /// The number of the line with its first error, if one looks like that.
+    /// The number of the first line that looks like an error, if any.
     pub cause: Option<u64>,
-    /// Whether that is a tool's own error, and not just a line with a word such as `error:`.
+    /// Whether the line at `cause` is a tool's own error, and not just a line with a word such as `error:`.
     pub is_certain: bool,
-    /// The lines around that, then the last ones.
+    /// The lines around `cause`, followed by the log's last lines.
     pub lines: Vec<ExcerptLine>,
 }
 
 /// A line without colours, cut if it is long.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExcerptLine {
-    /// Its number, from 1. A note on lines that are left out or lost has none.
+    /// The line number, from 1. Absent for a note about omitted or lost lines.
     pub n: Option<u64>,
     /// Its text.
     pub text: String,
 }
 
-/// The lines of a log that have a text.
+/// The lines of a log that contain the search text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogMatches {
-    /// Their numbers, from 1.
+    /// The line numbers, from 1.
     pub lines: Vec<u64>,
     /// If the rest of the log was not searched: the `from` of the next request.
     pub next: Option<u64>,
@@ -53,9 +53,9 @@ pub struct LogMatches {
 /// The lines of a log that give it a structure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogOutline {
-    /// In the order of their lines.
+    /// The marks, ordered by line number.
     pub marks: Vec<LogMark>,
-    /// Lines that were drawn over, after the cursor had moved up: the first and the last of each run of them.
+    /// The ranges of lines that were overwritten after the cursor moved up, each as its first and last line number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overwritten: Vec<[u64; 2]>,
     /// The line after the last one that was read.
@@ -80,7 +80,7 @@ pub enum LogMark {
         /// The line's number.
         line: u64,
     },
-    /// The first line of this answer that looks like an error.
+    /// The first line of this response that looks like an error.
     Error {
         /// The line's number.
         line: u64,

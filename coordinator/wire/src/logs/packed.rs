@@ -1,5 +1,5 @@
-//! How rows and chunks store output: for each run, a line of JSON that describes it, then its bytes. So people can read
-//! a chunk with `zstdcat`.
+//! How database rows and chunks store output: for each segment of output, a line of JSON that describes it, then its
+//! bytes. So people can read a chunk with `zstdcat`.
 //!
 //! Long rows are compressed before they are stored, because the database writes everything twice. Several zstd frames
 //! in a row are one stream again, so a chunk is simply the bytes of its rows.
@@ -22,7 +22,7 @@ const FRAME: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 #[error("the store holds a log that cannot be read: {0}")]
 pub struct UnreadableLog(pub String);
 
-/// The description of a run, without its bytes.
+/// The description of a segment, without its bytes.
 #[derive(Serialize, Deserialize)]
 struct Head {
     stream: Stream,
@@ -32,7 +32,7 @@ struct Head {
     bytes: usize,
 }
 
-/// Encodes runs for a row.
+/// Encodes segments of output for a database row.
 pub fn pack(runs: &[Segment]) -> Vec<u8> {
     let mut text = Vec::with_capacity(runs.iter().map(|run| run.bytes.len() + 96).sum());
     for Segment { stream, offset, at_ms, ending, bytes } in runs {
@@ -44,7 +44,7 @@ pub fn pack(runs: &[Segment]) -> Vec<u8> {
     if text.len() < PACKED_BYTES_MIN {
         return text;
     }
-    // It only fails for lack of memory. Then plain text is as good.
+    // Compression fails only for lack of memory, and plain text is just as valid.
     compress(&text).unwrap_or(text)
 }
 
@@ -64,7 +64,7 @@ pub fn count(data: &[u8]) -> Result<u64, UnreadableLog> {
     Ok(lines)
 }
 
-/// Calls `visit` for each run.
+/// Calls `visit` for each segment.
 fn each(data: &[u8], mut visit: impl FnMut(Head, &[u8])) -> Result<(), UnreadableLog> {
     let unpacked;
     let mut rest = if is_compressed(data) {

@@ -1,5 +1,5 @@
-//! Logs in parts: as they are stored, many lines at a time. `GET /v1/runs/{run}/logs` answers with them if the client
-//! accepts [`MEDIA_TYPE`].
+//! A streaming format that sends logs as they are stored, in parts of many lines. `GET /v1/runs/{run}/logs` responds in
+//! this format if the client accepts [`MEDIA_TYPE`].
 //!
 //! A part is a line of JSON with its `type`, its `place` and other fields, followed by as many bytes as `bytes` says:
 //! [packed](crate::logs::packed) lines for `lines`, none for other types. An empty line keeps the connection alive. A
@@ -17,10 +17,10 @@ use super::packed::{UnreadableLog, unpack};
 /// The media type of parts. A coordinator that does not know it uses another type that the client accepts.
 pub const MEDIA_TYPE: &str = "application/vnd.longshore.log";
 
-/// The first line of a part holds a few names and numbers. A longer one is not ours.
+/// The first line of a part holds a few names and numbers. A longer one does not come from a coordinator.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
-/// More than a chunk with the longest lines. A larger part is not ours.
+/// More than a chunk with the longest lines. A larger part does not come from a coordinator.
 const PART_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// One part of a log.
@@ -37,7 +37,7 @@ pub enum LogPart {
         attempt: Attempt,
         /// How much is missing.
         gap: Missing,
-        /// The same in words, for people.
+        /// A human-readable description of the gap.
         text: String,
     },
     /// The beginning of a line that has not ended. Only sent with `partial=true`.
@@ -82,7 +82,7 @@ struct Head<P> {
     part: P,
 }
 
-/// Encodes a part. `place` is where a client continues that has received it.
+/// Encodes a part. `place` is the position from which a client resumes after receiving the part.
 pub fn encode(place: &str, part: &LogPart) -> Bytes {
     let packed = match part {
         LogPart::Idle => return Bytes::from_static(b"\n"),

@@ -15,7 +15,7 @@ use super::event::PartialLine;
 pub struct Text {
     /// How many bytes of each unfinished line were written.
     begun: BTreeMap<Key, usize>,
-    /// The unfinished line that the text ends with, and the byte of the current piece where that is.
+    /// The unfinished line at the end of the text, and the byte offset in the current piece at which that line stops.
     within: Option<(Key, usize)>,
 }
 
@@ -46,7 +46,7 @@ impl Text {
         }
     }
 
-    /// Writes what is new of an unfinished line.
+    /// Writes the bytes of an unfinished line that have not been written yet.
     pub fn partial(&mut self, line: &PartialLine, prefix: Option<&str>, out: &mut Vec<u8>) {
         let key = (line.step.clone(), line.attempt, line.stream);
         let written = self.begun.get(&key).copied().unwrap_or_default();
@@ -130,7 +130,8 @@ mod tests {
         let mut text = Text::default();
         let mut all = String::new();
         for (step, stream, words) in events {
-            let (step, prefix) = (StepName::from(*step), with_names.then(|| format!("{step} | ")));
+            let prefix = with_names.then(|| format!("{step} | "));
+            let step = StepName::from(*step);
             let mut out = Vec::new();
             if let Some(words) = words.strip_suffix('…') {
                 let stream = *stream;

@@ -1,5 +1,5 @@
-//! The labels of a run that an event has started. Only the coordinator sets [`REPOSITORY`], so beside it the others can
-//! be trusted.
+//! The labels of a run that an event has started. Only the coordinator sets [`REPOSITORY`], so the other labels can be
+//! trusted on a run that has this label.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use longshore_pipeline::{EventName, label_value};
 use super::trigger::Trigger;
 use super::{ForgeKind, Repository, id_of};
 
-/// The [label](Repository::label) of its repository: the name under which that was first connected.
+/// The [label](Repository::label) of the run's repository: the name under which the repository was first connected.
 pub const REPOSITORY: &str = "longshore.repository";
-/// The name of its file in `.longshore/`.
+/// The name of the run's pipeline file in `.longshore/`.
 pub const FILE: &str = "longshore.file";
-/// The name of its status, if the forge takes one.
+/// The name of the run's commit status, if the Git host supports statuses.
 pub const STATUS: &str = "longshore.status";
-/// It is there if each step has a status too.
+/// Present if each step also has a commit status.
 pub const STEP_STATUSES: &str = "longshore.step-statuses";
 /// The id of the run's event.
 pub const EVENT_ID: &str = "longshore.event";
@@ -24,13 +24,19 @@ const ORDER: &str = "longshore.order";
 /// Present if the run gets no secrets because its branch is Dependabot's.
 pub const DEPENDABOT: &str = "longshore.dependabot";
 
-/// The run that it repeats. Its commit may be older than those of the runs before it.
+/// The run that this run repeats. A repeated run's commit may be older than the commits of earlier runs.
 pub const REPEATS: &str = "longshore.repeats";
+/// The kind of event that started the run, such as `push`.
 pub const EVENT: &str = "event";
+/// The branch of the event or of its pull request.
 pub const BRANCH: &str = "branch";
+/// The event's Git tag.
 pub const TAG: &str = "tag";
+/// The id of the event's commit.
 pub const COMMIT: &str = "commit";
+/// The pull request's number.
 pub const PULL_REQUEST: &str = "pull_request";
+/// The pull request's target branch.
 pub const BASE: &str = "base";
 
 /// The [`Trigger::order`] of a run's event; 0 for a run from before format 12.
@@ -44,11 +50,12 @@ pub fn repository_of(run: &RunSummary) -> Option<String> {
 }
 
 impl Trigger {
-    /// Its branch, or that of its pull request.
+    /// The event's branch, or its pull request's branch.
     pub fn branch(&self) -> Option<&str> {
         self.pull.as_ref().map(|pull| &*pull.branch).or_else(|| self.reference.strip_prefix("refs/heads/"))
     }
 
+    /// The tag's name, if the event's ref is a tag.
     pub fn tag(&self) -> Option<&str> {
         self.reference.strip_prefix("refs/tags/")
     }
@@ -58,13 +65,15 @@ impl Trigger {
         if self.event == EventName::Push && self.tag().is_some() { "tag" } else { self.event.word() }
     }
 
-    /// The name of a file's status. It does not depend on the file's content, so that a broken file has the same.
+    /// The name of a pipeline file's commit status. The name does not depend on the file's content, so it stays the
+    /// same when the file is invalid.
     pub fn context(&self, file: &str) -> String {
         let event = self.kind();
         let stem: String = file.rsplit_once('.').map_or(file, |(stem, _)| stem).chars().take(50).collect();
         label_value(&format!("longshore/{stem} ({event})"))
     }
 
+    /// The labels of the run that this event starts for a pipeline file.
     pub fn labels(&self, repository: &Repository, file: &str, step_statuses: bool) -> BTreeMap<String, String> {
         let number = self.pull.as_ref().map(|pull| pull.number.to_string());
         let context = self.context(file);

@@ -18,46 +18,48 @@ use serde::{Deserialize, Serialize};
 pub struct Repository {
     /// Its id, which stays when it is renamed.
     pub id: String,
-    /// `HOST/OWNER/NAME`, as its forge calls it now.
+    /// `HOST/OWNER/NAME`, as its Git host calls it now.
     pub name: String,
     /// The names that it has had since it was connected, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_names: Vec<String>,
-    /// The label `longshore.repository` of all its runs, if that is not its name.
+    /// The value of the label `longshore.repository` on the repository's runs, if it differs from `name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
-    /// What its forge knows it by. A plain remote has none; a repository from an older release gets it at first contact.
+    /// How the Git host identifies the repository. A plain Git remote has no identity. A repository that an older
+    /// release added gets one at the first contact with the Git host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Identity>,
-    /// Where git fetches it.
+    /// The repository's clone URL.
     pub url: String,
-    /// Whose its runs are.
+    /// The tenant that owns the repository's runs.
     pub tenant: String,
-    /// What serves it.
+    /// The kind of Git host.
     pub forge: ForgeKind,
-    /// Whether everybody may read its runs, while the forge lets everybody read it.
+    /// Whether anybody may read the repository's runs, as long as the repository is public on the Git host.
     pub public: bool,
-    /// The address to which the forge delivers its events, if it does.
+    /// The URL to which the Git host delivers the repository's events, if it has a webhook.
     pub webhook: Option<String>,
-    /// How often its refs are compared, in milliseconds.
+    /// How often the repository is polled for changed refs, in milliseconds.
     pub poll_ms: Millis,
-    /// What the address of its badge has, so that nobody guesses that.
+    /// The part of the badge's URL that keeps people from guessing the URL.
     pub badge: String,
     /// When it was added, in milliseconds since the Unix epoch.
     pub added_at_ms: Millis,
 }
 
-/// What tells a repository from all others of its forge, whatever they are called.
+/// Identifies a repository on its Git host, regardless of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RepositoryIdentity")]
 pub struct Identity {
-    /// The forge's id for it.
+    /// The Git host's id for the repository.
     pub id: u64,
-    /// When it was created, in milliseconds since the Unix epoch. A forge that is restored gives ids out again.
+    /// When the repository was created, in milliseconds since the Unix epoch. The id alone is not enough, because a Git
+    /// host that is restored from a backup reuses ids.
     pub created_at_ms: Millis,
 }
 
-/// The kinds of servers.
+/// The kind of Git host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::EnumString, strum::Display)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -66,20 +68,20 @@ pub enum ForgeKind {
     Gitea,
     /// GitHub, or its Enterprise Server.
     Github,
-    /// Any remote of git. It has no deliveries, pull requests or statuses.
+    /// A plain Git remote, without webhooks, pull requests or commit statuses.
     Git,
 }
 
-/// What we show a forge.
+/// The credentials with which the coordinator authenticates to the Git host.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Access {
-    /// Nothing.
+    /// No credentials.
     #[default]
     None,
     /// An access token.
     Token(SecretValue),
-    /// That we are this GitHub App.
+    /// The credentials of a GitHub App.
     App {
         /// Its id, or its client id.
         id: String,
@@ -88,14 +90,14 @@ pub enum Access {
     },
 }
 
-/// What the default branch of a repository has.
+/// The repository's default branch and its pipelines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Overview {
-    /// Its name; empty while the repository has none.
+    /// The default branch's name. Empty while the repository has no default branch.
     pub default_branch: String,
-    /// Whether the forge hides the repository from strangers.
+    /// Whether the repository is private on the Git host.
     pub is_private: bool,
-    /// The commit that `pipelines` are those of.
+    /// The commit from which `pipelines` were read.
     pub commit: Option<String>,
     /// Its pipeline files.
     pub pipelines: Vec<PipelineInfo>,
@@ -106,9 +108,9 @@ pub struct Overview {
 pub struct PipelineInfo {
     /// Its name in `.longshore/`.
     pub file: String,
-    /// Why nothing starts it.
+    /// The problem that prevents the pipeline from starting, if any.
     pub problem: Option<String>,
-    /// Its parameters, if people may start it.
+    /// The pipeline's parameters, if it can be started manually.
     pub manual: Option<Vec<Parameter>>,
     /// Its schedules.
     pub timers: Vec<Timer>,
@@ -117,13 +119,13 @@ pub struct PipelineInfo {
 /// A schedule, and when it is due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Timer {
-    /// As in the file.
+    /// The schedule as written in the pipeline file.
     pub schedule: Schedule,
-    /// In milliseconds since the Unix epoch; `None` for never.
+    /// When the schedule is next due, in milliseconds since the Unix epoch; `None` for never.
     pub due_at_ms: Option<Millis>,
 }
 
-/// The `HOST` of `HOST/OWNER/NAME`, with the forge's path if it has one.
+/// The `HOST` of `HOST/OWNER/NAME`, with the Git host's path if it has one.
 pub fn forge_of(name: &str) -> &str {
     name.rsplitn(3, '/').last().unwrap_or_default()
 }
@@ -133,22 +135,24 @@ pub fn id_of(name: &str) -> String {
     blake3::hash(name.to_lowercase().as_bytes()).to_hex()[..16].to_owned()
 }
 
-/// For the tenant of a repository's forks, that of the repository.
+/// Given the tenant of a repository's forks, returns the tenant of the repository itself.
 pub fn tenant_of_repository(tenant: &str) -> Option<&str> {
     Some(tenant.strip_prefix(FORK_TENANTS)?.split_once('/')?.1)
 }
 
 impl Repository {
-    /// What its runs and the rules of secrets know it by. INVARIANT: it never changes, and the id follows from it.
+    /// The name by which runs and secret rules refer to the repository. INVARIANT: the label never changes, and the
+    /// repository's id is derived from it.
     pub fn label(&self) -> &str {
         self.label.as_deref().unwrap_or(&self.name)
     }
 
+    /// Whether this is the repository's current name, ignoring case.
     pub fn is_called(&self, name: &str) -> bool {
         self.name.eq_ignore_ascii_case(name)
     }
 
-    /// Whether it has this name, or has had it.
+    /// Whether this is the repository's current name or one of its former names.
     pub fn was_called(&self, name: &str) -> bool {
         self.is_called(name) || self.former_names.iter().any(|former| former.eq_ignore_ascii_case(name))
     }
@@ -163,17 +167,17 @@ impl Repository {
         }
     }
 
-    /// Our id for its forge, in the address of an App's webhook.
+    /// Longshore's id for the Git host, which is part of a GitHub App's webhook URL.
     pub fn forge_id(&self) -> String {
         id_of(forge_of(&self.name))
     }
 
-    /// Whose the runs of pull requests from forks are.
+    /// The tenant that owns the runs of pull requests from forks.
     pub fn fork_tenant(&self) -> String {
         format!("{FORK_TENANTS}{}/{}", self.id, self.tenant)
     }
 
-    /// What the ids of its other documents begin with.
+    /// The id prefix of the documents that belong to this repository.
     pub fn prefix(&self) -> String {
         format!("{}/", self.id)
     }

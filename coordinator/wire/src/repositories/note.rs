@@ -4,7 +4,7 @@ use longshore_core::journal::Millis;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How long something that has happened is shown.
+/// How long a note about a one-time problem is shown.
 pub const SHOWN_MS: Millis = 24 * 60 * 60 * 1000;
 
 /// One thing that went wrong.
@@ -12,11 +12,12 @@ pub const SHOWN_MS: Millis = 24 * 60 * 60 * 1000;
 pub struct Note {
     /// What it is about.
     pub topic: Topic,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
-    /// When, or since when, in milliseconds since the Unix epoch.
+    /// When the problem happened or began, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
-    /// Whether it holds up runs or statuses until it is over. Then it is removed; the others are after a day.
+    /// Whether the problem blocks runs or commit statuses. Such a note is removed when the problem is resolved. Other
+    /// notes are removed after a day.
     pub lasts: bool,
 }
 
@@ -28,11 +29,11 @@ pub enum Topic {
     Fetch,
     /// The runs of an event cannot start.
     Start,
-    /// The forge takes no statuses.
+    /// The Git host is not accepting commit statuses.
     Statuses,
     /// A delivery had a wrong signature.
     Signature,
-    /// A delivery came again.
+    /// A webhook delivery was received more than once.
     Replay,
     /// A delivery was too large, could not be read or acted on, or did not arrive.
     Delivery,
@@ -42,18 +43,19 @@ pub enum Topic {
     ForcePush,
     /// A commit was gone when it was needed.
     Gone,
-    /// The forge will never take one status.
+    /// The Git host has permanently rejected a commit status.
     Refused,
 }
 
 impl Topic {
+    /// Whether a note on this topic stays until the problem is resolved.
     pub fn lasts(self) -> bool {
         matches!(self, Self::Fetch | Self::Start | Self::Statuses)
     }
 }
 
 impl Note {
-    /// The store removes documents only some time after their end.
+    /// Whether the note should still be shown. The store deletes a document only some time after it expires.
     pub fn is_current(&self, now: Millis) -> bool {
         self.lasts || now < self.at_ms + SHOWN_MS
     }

@@ -1,4 +1,4 @@
-//! The bodies of the routes of repositories.
+//! The request and response bodies of the repository routes.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,15 @@ use super::{Access, ForgeKind, Overview, Repository};
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RepositoryRequest {
-    /// Its address for git.
+    /// The repository's clone URL.
     pub url: String,
-    /// What serves it; without it, the coordinator finds out.
+    /// The kind of Git host. By default, the coordinator detects it.
     pub forge: Option<ForgeKind>,
-    /// What the coordinator shows there.
+    /// The credentials with which the coordinator authenticates to the Git host.
     #[serde(default)]
     pub access: Access,
-    /// Whose its runs are; without it, the caller's, or as before.
+    /// The tenant that owns the repository's runs. The default is the caller's tenant, or the current tenant of a
+    /// repository that is already connected.
     pub tenant: Option<String>,
     /// Whether everybody may read its runs.
     #[serde(default)]
@@ -29,9 +30,10 @@ pub struct RepositoryRequest {
     /// Whether to do without a webhook, although the coordinator has a public address.
     #[serde(default)]
     pub no_webhook: bool,
-    /// How often its refs are compared, in milliseconds; without it every 15 s, or with a webhook every 5 minutes.
+    /// How often to poll for changed refs, in milliseconds. The default is 15 s, or 5 minutes with a webhook.
     pub poll_ms: Option<u64>,
-    /// Whether to add it although another repository was connected under its name. It inherits nothing from that one.
+    /// Whether to add the repository even though a different one was connected under the same name. The new repository
+    /// inherits nothing from the old one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reuse_name: bool,
 }
@@ -39,30 +41,30 @@ pub struct RepositoryRequest {
 /// A repository, and how it is doing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryView {
-    /// As it was added.
+    /// The repository's settings.
     #[serde(flatten)]
     pub repository: Repository,
-    /// What its default branch has.
+    /// The repository's default branch and its pipelines.
     pub overview: Overview,
-    /// The address of its page.
+    /// The address of the repository's page in the web UI.
     pub page: String,
-    /// What went wrong. Only for those who may start its runs.
+    /// Recent problems. Shown only to callers who may start the repository's runs.
     pub notes: Vec<Note>,
     /// The events that wait for an approval, at most 100.
     pub waiting: Vec<Trigger>,
 }
 
-/// The answer to `GET /v1/repositories`.
+/// The response to `GET /v1/repositories`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryList {
-    /// By name.
+    /// Sorted by name.
     pub repositories: Vec<RepositoryView>,
 }
 
-/// The answer to `DELETE /v1/repositories/{id}`.
+/// The response to `DELETE /v1/repositories/{id}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RemovedRepository {
-    /// What is left at the forge.
+    /// What could not be removed from the Git host.
     pub warnings: Vec<String>,
 }
 
@@ -87,7 +89,7 @@ pub struct StartRequest {
     /// The values of the file's parameters.
     #[serde(default)]
     pub parameters: BTreeMap<String, String>,
-    /// A UUID v7 that the client chooses, so that a repeat starts nothing.
+    /// A UUID v7 that the client chooses, so that retrying the request starts no second run.
     pub id: Option<uuid::Uuid>,
 }
 
@@ -99,7 +101,7 @@ pub struct Approval {
     pub commit: String,
 }
 
-/// The body of `PUT /v1/repositories/{id}/sign-in`: an OAuth 2 application at the repository's forge.
+/// The body of `PUT /v1/repositories/{id}/sign-in`: an OAuth 2 application at the repository's Git host.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SignInRequest {
@@ -109,11 +111,11 @@ pub struct SignInRequest {
     pub client_secret: SecretValue,
 }
 
-/// The answer to that.
+/// The response to `PUT /v1/repositories/{id}/sign-in`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SignInSet {
-    /// The address of the forge.
+    /// The address of the Git host.
     pub forge: String,
-    /// What the application must have as the address to which it sends people back.
+    /// The redirect URI to configure in the OAuth application.
     pub redirect_uri: String,
 }

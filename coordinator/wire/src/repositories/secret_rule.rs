@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::labels::{BRANCH, EVENT, REPOSITORY, TAG};
 
-/// The writer compiles them whenever a step wants the secret.
+/// The number of patterns is limited because the journal's writer compiles them whenever a step requests the secret.
 const PATTERNS_MAX: usize = 20;
 
 /// Which runs get a secret: those that a push, a schedule or a person has started on one of these branches or tags.
@@ -19,16 +19,18 @@ pub struct SecretRule {
     pub branches: Vec<String>,
     /// Patterns of tags.
     pub tags: Vec<String>,
-    /// The only repository, as the label `longshore.repository` names it; by default any of the tenant's.
+    /// Limits the secret to one repository, named as in the label `longshore.repository`. By default, all of the
+    /// tenant's repositories qualify.
     pub repository: Option<String>,
 }
 
 impl SecretRule {
-    /// The id of its document.
+    /// The id of the document that stores a secret's rule.
     pub fn id(tenant: &str, name: &str) -> String {
         blake3::keyed_hash(blake3::hash(tenant.as_bytes()).as_bytes(), name.as_bytes()).to_string()
     }
 
+    /// Checks the number and the syntax of the patterns. The error is a message for the user.
     pub fn check(&self) -> Result<(), String> {
         if !(1..=PATTERNS_MAX).contains(&(self.branches.len() + self.tags.len())) {
             return Err(format!("a secret is limited to 1 to {PATTERNS_MAX} patterns of branches and tags"));

@@ -11,11 +11,12 @@ use uuid::Uuid;
 /// Something that has happened in a repository, and what came of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trigger {
-    /// Its id. Those of its runs follow from it, so a repeat starts none twice.
+    /// The event's id. The ids of its runs are derived from it, so processing the event again starts no run twice.
     pub id: Uuid,
-    /// When we learned of it, in milliseconds since the Unix epoch.
+    /// When the coordinator learned of the event, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
-    /// Higher for a later event of its repository, whatever the clock did. 0 while a manual start is queued.
+    /// A number that increases with each event of the repository, even if the clock jumps. 0 while a manual start is
+    /// queued.
     #[serde(default)]
     pub order: u64,
     /// Its kind.
@@ -23,9 +24,9 @@ pub struct Trigger {
     /// `refs/heads/BRANCH`, `refs/tags/TAG` or `refs/pull/NUMBER/head`.
     #[serde(rename = "ref")]
     pub reference: String,
-    /// Its commit. While it is queued, that may be the id of a tag, or empty.
+    /// The event's commit. While the event is queued, this may be the id of a tag, or empty.
     pub commit: String,
-    /// Of a push: where the branch was before.
+    /// For a push: the commit to which the branch pointed before.
     pub before: Option<String>,
     /// Who wrote the commit, opened the pull request or started the run.
     pub author: String,
@@ -33,39 +34,40 @@ pub struct Trigger {
     pub title: String,
     /// Its pull request.
     pub pull: Option<Pull>,
-    /// The only file that it is for.
+    /// The pipeline file to which the event is limited, if any.
     pub file: Option<String>,
-    /// The values of that file's parameters.
+    /// The values of the parameters of `file`.
     pub parameters: Vec<(String, String)>,
-    /// How far it is.
+    /// How far the event has been processed.
     pub state: TriggerState,
-    /// What came of it, for each file that it was for.
+    /// The result for each pipeline file that the event matched.
     pub started: Vec<Started>,
-    /// Why it was for none.
+    /// Why the event matched no pipeline file.
     pub reason: Option<String>,
-    /// Whether the policy has refused a file of this stranger's pull request. An approval tries that file again.
+    /// Whether the policy has refused a pipeline file of this untrusted pull request. An approval tries that file
+    /// again.
     #[serde(default)]
     pub refused: bool,
 }
 
-/// A pull request, as the forge has described it.
+/// A pull request, as the Git host has described it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Pull {
     /// Its number.
     pub number: u64,
-    /// Its branch; for a fork `AUTHOR:BRANCH`, which no branch can be called.
+    /// The source branch. For a fork this is `AUTHOR:BRANCH`, which cannot be the name of a real branch.
     pub branch: String,
-    /// The branch that it is for.
+    /// The target branch.
     pub base: String,
     /// Whether its commit is on no branch of the repository, or its author may not write there.
     pub fork: bool,
-    /// Whether it must not run yet.
+    /// Whether the pull request must be approved before it runs.
     pub needs_approval: bool,
     /// Who has approved this commit.
     pub approved_by: Option<String>,
 }
 
-/// How far an event is.
+/// How far the event has been processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TriggerState {
@@ -77,18 +79,19 @@ pub enum TriggerState {
     Done,
 }
 
-/// What came of one pipeline file.
+/// The result of an event for one pipeline file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Started {
     /// Its name in `.longshore/`.
     pub file: String,
     /// Its run.
     pub run: Option<RunId>,
-    /// Why it has none, a line for each error; else its warnings.
+    /// If no run started, one line for each error. Otherwise, the file's warnings.
     pub messages: String,
 }
 
 impl Trigger {
+    /// Creates a queued event with a new id and the current time.
     pub fn new(event: EventName, reference: String, commit: String) -> Self {
         Self {
             id: ordered_id(),
@@ -110,41 +113,42 @@ impl Trigger {
         }
     }
 
-    /// Whether its code is a stranger's.
+    /// Whether the event is a pull request with untrusted code.
     pub fn is_fork(&self) -> bool {
         self.pull.as_ref().is_some_and(|pull| pull.fork)
     }
 
-    /// Whether it runs a branch of Dependabot without anybody having asked. Its code is that of a dependency's authors.
+    /// Whether the event automatically runs a Dependabot branch. Such a branch runs code by a dependency's authors.
     pub fn is_dependabots(&self) -> bool {
         matches!(self.event, EventName::Push | EventName::PullRequest)
             && self.branch().is_some_and(is_dependabots_branch)
     }
 
-    /// The run of one of its files: ordered by the event's time.
+    /// Derives the run id for one of the event's pipeline files. The ids sort by the event's time.
     pub fn run_of(&self, repository: &str, file: &str) -> RunId {
         let hash = blake3::hash(format!("{repository} {} {file}", self.id).as_bytes());
         let random = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         RunId(uuid::Builder::from_unix_timestamp_millis(self.at_ms, random).into_uuid())
     }
 
-    /// The log has the newest first.
+    /// The event's document id in the repository's event log. Newer events sort first.
     pub fn id_in_log(repository: &str, id: Uuid) -> String {
         format!("{repository}/{:032x}", !id.as_u128())
     }
 
-    /// Where the events of a commit wait for their approval.
+    /// The id prefix of a commit's events that are waiting for approval.
     pub fn waiting_prefix(repository: &str, commit: &str) -> String {
         format!("{repository}/{commit}")
     }
 
-    /// It has started nothing.
+    /// Marks the event as done without starting a run.
+    #[must_use]
     pub fn dismissed(self, reason: impl Into<String>) -> Self {
         Self { state: TriggerState::Done, reason: Some(reason.into()), refused: false, ..self }
     }
 }
 
-/// Dependabot's settings choose the separator.
+/// Whether a branch name is Dependabot's. The separator after `dependabot` depends on Dependabot's settings.
 pub fn is_dependabots_branch(branch: &str) -> bool {
     branch.strip_prefix("dependabot").is_some_and(|rest| rest.starts_with(['/', '-', '_']))
 }

@@ -8,16 +8,17 @@ use serde::{Deserialize, Serialize};
 
 use self::record::Record;
 
-/// The answer to `GET /v1/runs/{run}/steps/{step}/rows`.
+/// The response to `GET /v1/runs/{run}/steps/{step}/rows`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RowList {
-    /// Rows that have begun. A page by both key and verdict may be short or empty though more follow.
+    /// Rows that have begun. A page that is filtered by both key and verdict may be short or empty even though more
+    /// rows follow.
     pub rows: Vec<Record>,
     /// If more may follow: the `cursor` of the next page.
     pub next_cursor: Option<String>,
 }
 
-/// How a row has changed. A row that is not scored on both sides has not.
+/// How a row's result has changed. A row counts as changed only if both runs scored it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::EnumString, strum::Display)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -32,7 +33,7 @@ pub enum Change {
 /// A row that has changed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangedRow {
-    /// How.
+    /// How the result has changed.
     pub change: Change,
     /// Its result in this run.
     pub now: Record,
@@ -40,7 +41,7 @@ pub struct ChangedRow {
     pub before: Record,
 }
 
-/// The answer to `GET /v1/runs/{run}/steps/{step}/changes`. Its counts are those of this page: add them up.
+/// The response to `GET /v1/runs/{run}/steps/{step}/changes`. Its counts are those of this page: add them up.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeList {
     /// First all that newly fail, then all that newly pass. A page may be short or empty though more follow.

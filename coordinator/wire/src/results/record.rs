@@ -18,42 +18,43 @@ const EXACT_INTEGER_MAX: u64 = 1 << 53;
 #[schemars(rename = "RowRecord")]
 #[expect(clippy::struct_excessive_bools, reason = "independent fields of the API")]
 pub struct Record {
-    /// The step that stands for the rows.
+    /// The step to which the row belongs.
     pub step: StepName,
     /// The row's key.
     pub key: String,
-    /// From 1.
+    /// Which repeat of the row this is, from 1.
     pub repeat: u32,
     /// The row's place in its source, from 1.
     pub number: u64,
     /// The name by which logs, outputs and explanations are asked for, such as `solve#17`.
     pub name: StepName,
-    /// The `kind` of its outcome, such as `timed_out`. `None` while it is open.
+    /// The `kind` of its outcome, such as `timed_out`. `None` while the row is unfinished.
     pub outcome: Option<String>,
-    /// How it counts. `None` while it is open.
+    /// How the result counts in the score. `None` while the row is unfinished.
     pub verdict: Option<Verdict>,
     /// Its command's exit code, if that is its outcome.
     pub exit: Option<u8>,
-    /// For people: what the outcome's kind and the exit code do not say.
+    /// Human-readable details beyond the outcome's kind and the exit code.
     pub reason: Option<String>,
     /// If it did not pass: the last line that it printed.
     pub last_line: Option<String>,
-    /// What it wrote to `$LONGSHORE_OUTPUT`: numbers and texts. `007`, `1e400` and integers beyond 2^53 are texts.
+    /// What the row wrote to `$LONGSHORE_OUTPUT`: numbers and strings. `007`, `1e400` and integers beyond 2^53 are
+    /// strings.
     pub values: BTreeMap<String, Value>,
-    /// The text of those numbers that were written otherwise than JSON has them, such as `3.10`.
+    /// The original text of numbers that JSON would write differently, such as `3.10`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub as_written: BTreeMap<String, String>,
-    /// Its attempts, with those before a retry of the run.
+    /// The number of attempts, including those before a retry of the run.
     pub attempts: u32,
-    /// How long its command ran in the last one.
+    /// How long the command ran in the last attempt.
     pub seconds: Option<f64>,
-    /// The most memory that it used; without a memory cgroup, that of its largest process.
+    /// The row's peak memory use. Without a memory cgroup, this is the peak of its largest process.
     pub peak_memory_bytes: Option<u64>,
-    /// The processor time that it used.
+    /// The CPU time that the row used.
     pub cpu_seconds: Option<f64>,
     /// The host of its last attempt.
     pub host: Option<String>,
-    /// Whether it took the result of an equal row.
+    /// Whether the row reused the cached result of an identical row.
     pub cached: bool,
     /// Whether it passed after it had failed.
     pub flaky: bool,
@@ -63,7 +64,7 @@ pub struct Record {
     /// Whether the kernel killed one of its processes for lack of memory, also if the command went on.
     #[serde(default)]
     pub out_of_memory: bool,
-    /// In an export, the whole row. Elsewhere, its short fields that are no lists or objects.
+    /// In an export, the whole row. Elsewhere, its short fields that are not lists or objects.
     pub fields: BTreeMap<String, Value>,
     /// The JSON that an export writes in place of `fields`. It is never parsed, which would round long numbers.
     #[serde(skip)]
@@ -167,7 +168,7 @@ pub fn text_of(value: &Value) -> Cow<'_, str> {
     value.as_str().map_or_else(|| value.to_string().into(), Cow::Borrowed)
 }
 
-/// The number that a value is, if it is written as in JSON or as `bc` writes fractions (`.5`), and a double can hold it.
+/// Parses a value as a number if it is written as in JSON or as `bc` writes fractions (`.5`), and a double can hold it.
 pub(super) fn number(text: &str) -> Option<Number> {
     let (sign, unsigned) = text.split_at(usize::from(text.starts_with('-')));
     let is_json =
@@ -198,6 +199,7 @@ fn exit(outcome: &Outcome) -> Option<u8> {
     }
 }
 
+/// Describes an outcome for people. `None` if its kind and exit code already say everything.
 pub fn reason(outcome: &Outcome) -> Option<String> {
     match outcome {
         Outcome::Passed | Outcome::Failed { .. } | Outcome::TimedOut | Outcome::OomKilled => None,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::Record;
 
-/// The answer to `GET /v1/runs/{run}/results/summary`.
+/// The response to `GET /v1/runs/{run}/results/summary`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "ResultSummaries")]
 pub struct Summaries {
@@ -19,7 +19,7 @@ pub struct Summaries {
     pub steps: Vec<Summary>,
 }
 
-/// What the results of one step add up to.
+/// The summary of one step's results.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "ResultSummary")]
 pub struct Summary {
@@ -37,31 +37,31 @@ pub struct Summary {
     /// What was assumed about the data file, such as which line is its header.
     #[serde(default)]
     pub assumptions: Vec<String>,
-    /// Those of `total` that have no result yet.
+    /// How many of the `total` results are still missing.
     pub pending: u64,
-    /// Of all its rows.
+    /// The scores over all rows.
     pub scores: Scores,
-    /// With `by`: of the rows with each value of that field, in the order in which the values come; up to 1,000.
+    /// With `by`: the scores for each value of that field, in order of first appearance. At most 1,000 groups.
     pub groups: Vec<Group>,
-    /// The results that are in none of those groups, because there are more.
+    /// How many results are in no group because the limit on groups was reached.
     pub ungrouped: u64,
-    /// Up to ten, the slowest first.
+    /// Up to ten of the slowest rows, slowest first.
     pub slowest: Vec<Record>,
-    /// The first ten that passed after they had failed.
+    /// The first ten rows that passed after they had failed.
     pub flaky: Vec<Record>,
-    /// How many did.
+    /// How many rows passed after they had failed.
     pub flaky_count: u64,
-    /// How many got another try after a failure, however that ended.
+    /// How many rows were retried after a failure, whatever the result.
     #[serde(default)]
     pub tried_again: u64,
-    /// In how many the kernel killed a process for lack of memory.
+    /// In how many rows the kernel killed a process for lack of memory.
     #[serde(default)]
     pub out_of_memory: u64,
-    /// How many took the result of an equal row.
+    /// How many rows reused the cached result of an identical row.
     pub cached: u64,
     /// Results by where their container came from.
     pub containers: BTreeMap<ContainerUse, u64>,
-    /// By name.
+    /// The hosts that ran rows, sorted by name.
     pub hosts: Vec<HostRows>,
 }
 
@@ -69,9 +69,9 @@ pub struct Summary {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "ResultGroup")]
 pub struct Group {
-    /// That value as a text. `None`: they lack the field, or it is long, a list or an object.
+    /// The field's value as a string. `None` if the rows lack the field, or if its value is long, a list or an object.
     pub value: Option<String>,
-    /// What they add up to.
+    /// The group's scores.
     pub scores: Scores,
 }
 
@@ -80,29 +80,29 @@ pub struct Group {
 pub struct HostRows {
     /// Its name.
     pub host: String,
-    /// The results that it made, and its attempts that ended as `infra`.
+    /// The number of results that the host produced, plus its attempts that ended as `infra`.
     pub attempts: u64,
-    /// The latter, also those that were retried with success.
+    /// How many attempts ended as `infra`, including those that were retried successfully.
     pub infra: u64,
-    /// Whether that is far more often than on the other hosts.
+    /// Whether attempts end as `infra` far more often on this host than on the others.
     pub suspect: bool,
 }
 
-/// Results by how they count. Each repeat is one.
+/// The number of results with each verdict. Each repeat of a row is one result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VerdictCounts")]
 pub struct Counts {
-    /// They passed.
+    /// Rows that passed.
     pub passed: u64,
-    /// They failed by the user's fault.
+    /// Rows that failed by the user's fault.
     pub failed: u64,
-    /// The fleet could not run them.
+    /// Rows that the fleet could not run.
     pub infra: u64,
-    /// They declared themselves unscored.
+    /// Rows that declared themselves unscored.
     pub unscored: u64,
-    /// They were skipped.
+    /// Rows that were skipped.
     pub skipped: u64,
-    /// They were cancelled.
+    /// Rows that were cancelled.
     pub cancelled: u64,
 }
 
@@ -112,11 +112,12 @@ impl Counts {
         self.passed + self.failed
     }
 
-    /// All of them.
+    /// The number of results with any verdict.
     pub fn total(&self) -> u64 {
         self.scored() + self.infra + self.unscored + self.skipped + self.cancelled
     }
 
+    /// Counts `count` more results with this verdict.
     pub fn add(&mut self, verdict: Verdict, count: u64) {
         *match verdict {
             Verdict::Passed => &mut self.passed,
@@ -129,17 +130,17 @@ impl Counts {
     }
 }
 
-/// What some rows add up to. Only scored results, those that passed or failed, are in rates and means.
+/// The scores of a set of rows. Only scored results, those that passed or failed, are in rates and means.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Scores {
-    /// Their results.
+    /// The number of results with each verdict. Each repeat of a row is one result.
     pub counts: Counts,
-    /// `None` if none is scored. The interval does not take the repeats of a row, or the samples of a task, for
-    /// independent.
+    /// The pass rate, or `None` if no row is scored. Its confidence interval does not assume that a row's repeats, or a
+    /// task's samples, are independent.
     pub pass_rate: Option<PassRate>,
-    /// By k. Empty without `repeat` or `samples`.
+    /// The pass@k estimate for each k. Empty without `repeat` or `samples`.
     pub pass_at_k: Vec<PassAtK>,
-    /// The values that are numbers, by name; up to 256.
+    /// Statistics for each numeric output value, by name. At most 256 values.
     pub means: BTreeMap<String, Mean>,
 }
 
@@ -154,26 +155,26 @@ pub struct PassAtK {
     pub rows: u64,
 }
 
-/// One value over the scored results in which it is a number.
+/// Statistics for one output value, over the scored results in which it is a number.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Mean {
-    /// Its mean.
+    /// The mean.
     pub mean: f64,
-    /// Its least.
+    /// The minimum.
     pub min: f64,
-    /// Its greatest.
+    /// The maximum.
     pub max: f64,
-    /// How many results have it.
+    /// How many results have the value.
     pub count: u64,
 }
 
-/// 95 % of a normal distribution lie within so many standard deviations.
+/// 95 % of a normal distribution lie within this many standard deviations.
 const Z: f64 = 1.959_963_984_540_054;
 
 /// The share of the scored rows that passed, with its 95 % interval. All from 0 to 1.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PassRate {
-    /// Passed, of passed and failed.
+    /// Passed results divided by the sum of passed and failed results.
     pub rate: f64,
     /// The interval's lower end.
     pub low: f64,
@@ -182,11 +183,12 @@ pub struct PassRate {
 }
 
 impl PassRate {
-    /// Wilson's interval for independent trials. `None` without any.
+    /// Wilson's interval for independent trials. `None` if `scored` is 0.
     pub fn of(passed: u64, scored: u64) -> Option<Self> {
         (scored > 0).then(|| Self::wilson(passed as f64 / scored as f64, scored as f64))
     }
 
+    /// The Wilson score interval around `rate`. `trials` may be a fractional effective sample size.
     pub fn wilson(rate: f64, trials: f64) -> Self {
         let shrink = Z * Z / trials;
         let middle = (rate + shrink / 2.0) / (1.0 + shrink);

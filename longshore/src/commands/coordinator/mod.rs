@@ -31,7 +31,7 @@ use crate::render::screen;
 use crate::secrets;
 use crate::state_dir::{StateDir, create_private_dir, unusable};
 
-/// In RabbitMQ's list of connections, and before each line on stderr.
+/// The name that appears in RabbitMQ's list of connections, and before each line on stderr.
 const NAME: &str = "longshore coordinator";
 
 /// A coordinator becomes leader at once if there is none. After a leader was killed this takes 3 s (P21).
@@ -47,7 +47,7 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<u8, Failure> {
     let config = config(&args, metrics)?;
     let scheme = if config.tls.is_some() { "https" } else { "http" };
     let broker = daemon::broker(&args.fleet, NAME)?;
-    // Fails at once if something here is wrong. The broker may come back by itself.
+    // Fail at once if the local setup is wrong. An unreachable broker is not an error, because it may come back.
     let coordinator =
         Coordinator::open(config, Arc::new(broker.clone())).await.map_err(|error| coordinator_failure(&error))?;
     let address = coordinator.local_addr().unwrap_or(args.listen);
@@ -60,11 +60,13 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<u8, Failure> {
     let done = coordinator.run(shutdown.clone()).await;
     shutdown.cancel();
     broker.close().await;
-    let _ = announced.await;
+    if let Err(error) = announced.await {
+        tracing::debug!(%error, "the task that announces readiness failed");
+    }
     done.map(|()| 0).map_err(|error| coordinator_failure(&error))
 }
 
-/// Creates the state directory once all arguments are good.
+/// Builds the configuration. Creates the state directory only after all arguments have been checked.
 fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, Failure> {
     let (tokens, weights) = tokens::read(args.token.as_deref(), args.tokens.as_deref())?;
     let mut limits = TenantLimits::default();
@@ -137,7 +139,8 @@ async fn when_ready(
     if timeout(LEAD_SOON, leading.wait_for(|leading| *leading)).await.is_err() {
         screen::note(&format!("{NAME}: standby: another coordinator leads, or led a moment ago"));
     }
-    // Anybody may declare the queues, any number of times. The coordinator's consumers report refused queues and retry.
+    // Declaring the queues is idempotent, and any process may do it. The coordinator's consumers report refused queues
+    // and retry.
     while leading.wait_for(|leading| *leading).await.is_ok() {
         if broker.declare(&topology.of_coordinator(Shard(0))).await.is_ok() {
             return details;
@@ -147,7 +150,7 @@ async fn when_ready(
     pending().await
 }
 
-/// The URL at which other coordinators of the database reach this one. `0.0.0.0` and `[::]` are not an address of it.
+/// The URL at which other coordinators of the database reach this one. `0.0.0.0` and `[::]` cannot be advertised.
 fn advertised_url(
     given: Option<String>,
     listen: SocketAddr,

@@ -10,7 +10,7 @@ use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 
 use crate::failure::Failure;
 
-/// By tenant. One that is not listed has weight 1.
+/// The weight of each tenant. A tenant that is not listed has weight 1.
 type Weights = BTreeMap<String, u32>;
 
 /// The tokens of `--token` and `--tokens`.
@@ -20,7 +20,7 @@ pub(super) fn read(token: Option<&str>, file: Option<&Path>) -> Result<(Tokens, 
     let Some(file) = file else { return Ok((Tokens::default().with_admin(admin), weights)) };
     let unreadable = |why: String| Failure::input(format!("the tokens in {} cannot be read: {why}", file.display()));
     let bytes = fs::read(file).map_err(|error| unreadable(error.to_string()))?;
-    // Not the decoder's own words: they have a byte of the file.
+    // Hide the decoder's message, because it quotes a byte of this secret file.
     let text = decode_lines(bytes).map_err(|_| unreadable("it is not UTF-8 text".to_owned()).hint(SAVE_AS_UTF8))?;
     let tokens = Tokens::new(parse(file, &text, &mut weights)?).with_admin(admin);
     if tokens.is_empty() {

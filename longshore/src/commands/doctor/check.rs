@@ -7,16 +7,16 @@ use crate::failure::Failure;
 #[derive(Debug, Serialize)]
 pub(super) struct Check {
     pub(super) name: &'static str,
-    pub(super) state: State,
+    pub(super) state: CheckState,
     pub(super) found: String,
-    /// What to do about it.
+    /// How the user can fix the problem.
     #[serde(rename = "mend")]
     pub(super) hint: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum State {
+pub(super) enum CheckState {
     Ok,
     /// Longshore works, but not as well as it could.
     Warning,
@@ -27,13 +27,13 @@ pub(super) enum State {
 }
 
 impl Check {
-    pub(super) fn new(name: &'static str, state: State, found: impl Into<String>) -> Self {
+    pub(super) fn new(name: &'static str, state: CheckState, found: impl Into<String>) -> Self {
         Self { name, state, found: found.into(), hint: None }
     }
 
     pub(super) fn problem(name: &'static str, failure: Failure) -> Self {
         let (found, hint) = failure.into_text_and_hint();
-        Self { name, state: State::Problem, found, hint }
+        Self { name, state: CheckState::Problem, found, hint }
     }
 
     #[must_use]

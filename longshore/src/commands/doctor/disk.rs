@@ -3,11 +3,11 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use super::check::{Check, State};
+use super::check::{Check, CheckState};
 use crate::render::format::bytes;
 use crate::state_dir::StateDir;
 
-/// The images of the smallest real build.
+/// Enough space for the images of the smallest realistic build.
 const FREE_BYTES_MIN: u64 = 1_000_000_000;
 
 pub(super) fn check() -> Vec<Check> {
@@ -19,9 +19,11 @@ pub(super) fn check() -> Vec<Check> {
     let existing = nearest_existing(&dir);
     let written = tempfile::tempfile_in(&existing).and_then(|mut file| file.write_all(b"longshore"));
     let check = match written {
-        Ok(()) => Check::new(name, State::Ok, dir.display().to_string()),
-        Err(error) => Check::new(name, State::Problem, format!("{} cannot be written: {error}", existing.display()))
-            .hint("fix its permissions, or name another one in LONGSHORE_STATE"),
+        Ok(()) => Check::new(name, CheckState::Ok, dir.display().to_string()),
+        Err(error) => {
+            Check::new(name, CheckState::Problem, format!("{} cannot be written: {error}", existing.display()))
+                .hint("fix its permissions, or name another one in LONGSHORE_STATE")
+        }
     };
     vec![check, free_space(&existing)]
 }
@@ -32,14 +34,14 @@ fn free_space(dir: &Path) -> Check {
         Ok(disk) => disk.f_bavail.saturating_mul(disk.f_frsize),
         Err(error) => {
             let found = format!("cannot measure the free space at {}: {error}", dir.display());
-            return Check::new(name, State::Warning, found);
+            return Check::new(name, CheckState::Warning, found);
         }
     };
     let found = format!("{} free at {}", bytes(free), dir.display());
     if free >= FREE_BYTES_MIN {
-        return Check::new(name, State::Ok, found);
+        return Check::new(name, CheckState::Ok, found);
     }
-    Check::new(name, State::Warning, found).hint("free some space: logs and sources are stored there")
+    Check::new(name, CheckState::Warning, found).hint("free some space: logs and sources are stored there")
 }
 
 /// The directory, or its nearest parent that exists: the first run creates it.

@@ -8,7 +8,7 @@ mod services;
 
 use std::fmt::Write as _;
 
-use self::check::{Check, State};
+use self::check::{Check, CheckState};
 use crate::cli::{DoctorArgs, Output};
 use crate::failure::{EXIT_INFRA, Failure};
 use crate::render::style::{Colour, Style};
@@ -31,7 +31,7 @@ pub(super) async fn run(args: &DoctorArgs, output: Output) -> Result<u8, Failure
         Output::Text => page(&checks, Style::detect()),
     };
     screen::print(text.as_bytes())?;
-    let has_problem = checks.iter().any(|check| check.state == State::Problem);
+    let has_problem = checks.iter().any(|check| check.state == CheckState::Problem);
     Ok(if has_problem { EXIT_INFRA } else { 0 })
 }
 
@@ -40,10 +40,10 @@ fn page(checks: &[Check], style: Style) -> String {
     let mut text = String::new();
     for Check { name, state, found, hint } in checks {
         let mark = match state {
-            State::Ok => style.paint(Colour::Green, "✓"),
-            State::Warning => style.paint(Colour::Yellow, "!"),
-            State::Problem => style.paint(Colour::Red, "✗"),
-            State::NotChecked => style.paint(Colour::Dim, "-"),
+            CheckState::Ok => style.paint(Colour::Green, "✓"),
+            CheckState::Warning => style.paint(Colour::Yellow, "!"),
+            CheckState::Problem => style.paint(Colour::Red, "✗"),
+            CheckState::NotChecked => style.paint(Colour::Dim, "-"),
         };
         let _ = writeln!(text, "{mark} {name:width$}  {found}");
         if let Some(hint) = hint {

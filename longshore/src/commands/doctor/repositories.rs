@@ -1,6 +1,6 @@
 //! The repositories of the fleet, or of `longshore up`.
 
-use super::check::{Check, State};
+use super::check::{Check, CheckState};
 use crate::cli::Remote;
 use crate::render::format::local_time;
 use crate::render::sanitize::printable;
@@ -8,7 +8,8 @@ use crate::runs;
 
 const NAME: &str = "repositories";
 
-/// One for each note. None without repositories; the coordinator's own check says if it cannot be asked.
+/// Returns a check for each repository note, and nothing if there are no repositories. An unreachable coordinator is
+/// reported by the coordinator's own check.
 pub(super) async fn check(remote: &Remote) -> Vec<Check> {
     let Ok(Some(client)) = runs::fleet_if_any(remote) else { return Vec::new() };
     let all = client.repositories().await.unwrap_or_default();
@@ -18,20 +19,20 @@ pub(super) async fn check(remote: &Remote) -> Vec<Check> {
         for note in &view.notes {
             checks.push(if note.lasts {
                 let hint = "it is tried again by itself; `longshore repo add` gives a repository a new token";
-                Check::new(NAME, State::Problem, found(&note.message)).hint(hint)
+                Check::new(NAME, CheckState::Problem, found(&note.message)).hint(hint)
             } else {
-                Check::new(NAME, State::Warning, format!("{} ({})", found(&note.message), local_time(note.at_ms)))
+                Check::new(NAME, CheckState::Warning, format!("{} ({})", found(&note.message), local_time(note.at_ms)))
             });
         }
         let problems =
             view.overview.pipelines.iter().filter_map(|it| Some((&it.file, it.problem.as_ref()?.lines().next()?)));
         for (file, problem) in problems {
             let message = if problem.contains(&**file) { problem.to_owned() } else { format!("{file}: {problem}") };
-            checks.push(Check::new(NAME, State::Warning, found(&message)));
+            checks.push(Check::new(NAME, CheckState::Warning, found(&message)));
         }
     }
     if checks.is_empty() && !all.is_empty() {
-        checks.push(Check::new(NAME, State::Ok, format!("{} connected, none with a problem", all.len())));
+        checks.push(Check::new(NAME, CheckState::Ok, format!("{} connected, none with a problem", all.len())));
     }
     checks
 }

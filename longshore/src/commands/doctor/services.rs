@@ -6,23 +6,23 @@ use longshore_protocol::capabilities::Capability;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::postgres::{PostgresAddress, probe};
 
-use super::check::{Check, State};
+use super::check::{Check, CheckState};
 use crate::cli::Remote;
 use crate::failure::Failure;
 use crate::runs;
 
-/// `longshore workers` has all.
+/// How many workers a message names. `longshore workers` lists them all.
 const NAMED_MAX: usize = 3;
 
 pub(super) async fn rabbitmq(uri: Option<&str>) -> Check {
     let name = "RabbitMQ";
     let Some(uri) = uri.filter(|uri| !uri.is_empty()) else {
-        return Check::new(name, State::NotChecked, "no address given with --amqp or LONGSHORE_AMQP");
+        return Check::new(name, CheckState::NotChecked, "no address given with --amqp or LONGSHORE_AMQP");
     };
     let at = shown_address(uri).map_or_else(String::new, |address| format!(" at {address}"));
     match AmqpBroker::probe(uri).await {
-        Ok(server) => Check::new(name, State::Ok, format!("{} {}{at}", server.product, server.version)),
-        Err(error) => Check::new(name, State::Problem, format!("cannot use RabbitMQ{at}: {}", error.reason()))
+        Ok(server) => Check::new(name, CheckState::Ok, format!("{} {}{at}", server.product, server.version)),
+        Err(error) => Check::new(name, CheckState::Problem, format!("cannot use RabbitMQ{at}: {}", error.reason()))
             .hint("start RabbitMQ, or fix the address, user and password in --amqp or LONGSHORE_AMQP"),
     }
 }
@@ -30,14 +30,16 @@ pub(super) async fn rabbitmq(uri: Option<&str>) -> Check {
 pub(super) async fn postgres(uri: Option<&str>) -> Check {
     let name = "Postgres";
     let Some(uri) = uri.filter(|uri| !uri.is_empty()) else {
-        return Check::new(name, State::NotChecked, "no address given with --database or LONGSHORE_DATABASE");
+        return Check::new(name, CheckState::NotChecked, "no address given with --database or LONGSHORE_DATABASE");
     };
     let address: PostgresAddress = match uri.parse() {
         Ok(address) => address,
-        Err(reason) => return Check::new(name, State::Problem, reason).hint("fix --database or LONGSHORE_DATABASE"),
+        Err(reason) => {
+            return Check::new(name, CheckState::Problem, reason).hint("fix --database or LONGSHORE_DATABASE");
+        }
     };
     match probe(&address).await {
-        Ok(version) => Check::new(name, State::Ok, format!("{version} at {address}")),
+        Ok(version) => Check::new(name, CheckState::Ok, format!("{version} at {address}")),
         Err(error) => {
             let hint = match error {
                 StoreError::SharedSession => "use session pooling for this database, or the address of Postgres itself",
@@ -46,7 +48,7 @@ pub(super) async fn postgres(uri: Option<&str>) -> Check {
                       LONGSHORE_DATABASE"
                 }
             };
-            Check::new(name, State::Problem, format!("cannot use {address}: {error}")).hint(hint)
+            Check::new(name, CheckState::Problem, format!("cannot use {address}: {error}")).hint(hint)
         }
     }
 }
@@ -54,7 +56,11 @@ pub(super) async fn postgres(uri: Option<&str>) -> Check {
 pub(super) async fn coordinator(remote: &Remote) -> Check {
     let name = "coordinator";
     if remote.coordinator.as_deref().is_none_or(str::is_empty) {
-        return Check::new(name, State::NotChecked, "no address given with --coordinator or LONGSHORE_COORDINATOR");
+        return Check::new(
+            name,
+            CheckState::NotChecked,
+            "no address given with --coordinator or LONGSHORE_COORDINATOR",
+        );
     }
     let workers = async {
         let client = runs::fleet(remote)?;
@@ -69,7 +75,7 @@ pub(super) async fn coordinator(remote: &Remote) -> Check {
     let alive = workers.iter().filter(|worker| worker.alive).count();
     let found = format!("ready, {alive} of {} workers alive", workers.len());
     if alive == 0 {
-        return Check::new(name, State::Warning, found).hint("start a `longshore worker`");
+        return Check::new(name, CheckState::Warning, found).hint("start a `longshore worker`");
     }
     let those = |has: fn(&WorkerView) -> bool| {
         let names: Vec<_> = workers.iter().filter(|it| it.alive && has(it)).map(|it| it.worker.as_str()).collect();
@@ -77,11 +83,11 @@ pub(super) async fn coordinator(remote: &Remote) -> Check {
         (!names.is_empty()).then(|| names[..names.len().min(NAMED_MAX)].join(", ") + more)
     };
     if let Some(names) = those(|worker| worker.token_refused) {
-        return Check::new(name, State::Problem, format!("{found}; it refuses the token of {names}"))
+        return Check::new(name, CheckState::Problem, format!("{found}; it refuses the token of {names}"))
             .hint("these take no steps: restart them with one of `longshore token add NAME --scopes worker`");
     }
     if let Some(names) = those(|worker| worker.disk_full) {
-        return Check::new(name, State::Warning, format!("{found}; the disk of {names} is nearly full"))
+        return Check::new(name, CheckState::Warning, format!("{found}; the disk of {names} is nearly full"))
             .hint("these take no steps until they have room");
     }
     if trusts_any_worker {
@@ -94,7 +100,7 @@ pub(super) async fn coordinator(remote: &Remote) -> Check {
                     .to_owned()
             }
         };
-        return Check::new(name, State::Warning, found).hint(hint);
+        return Check::new(name, CheckState::Warning, found).hint(hint);
     }
-    Check::new(name, State::Ok, found)
+    Check::new(name, CheckState::Ok, found)
 }

@@ -5,6 +5,7 @@ mod text;
 use std::path::Path;
 use std::time::Duration;
 
+use longshore_client::Client;
 use longshore_protocol::RunId;
 use longshore_protocol::secret::SecretValue;
 use longshore_wire::repositories::requests::{RepositoryRequest, RepositoryView, SignInRequest, StartRequest};
@@ -13,7 +14,6 @@ use longshore_wire::repositories::{Access, ForgeKind, Repository};
 use serde_json::json;
 
 use crate::cli::{AddArgs, Output, RepoArgs, RepoCommand};
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::follow::{Host, follow};
 use crate::render::sanitize::printable;
@@ -22,10 +22,11 @@ use crate::secrets::input;
 use crate::signals::Interrupts;
 use crate::{pipeline_file, runs};
 
-/// Those that `show` lists.
+/// How many events `repo show` lists.
 const EVENTS: u32 = 10;
 
-/// An event takes a fetch and a checkout. It is asked for this often, and after so many times we say that we wait.
+/// How often a started event is polled while the coordinator fetches and checks out its commit, and after how many
+/// polls the user is told about the wait.
 const EVENT_INTERVAL: Duration = Duration::from_millis(200);
 const QUIET_LOOKS: u32 = 50;
 
@@ -79,7 +80,7 @@ pub(super) async fn run(args: RepoArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Finds a repository by its id, its address, or whole parts at the end of its name or else of a former name.
+/// Finds a repository by its id, its address, or the last path segments of its current name, or else of a former name.
 pub(super) async fn find(client: &Client, typed: &str) -> Result<RepositoryView, Failure> {
     let typed = absolute(typed);
     let end = typed.rsplit("://").next().unwrap_or_default().trim_matches('/').trim_end_matches(".git").to_lowercase();
@@ -123,7 +124,7 @@ fn request(args: AddArgs) -> Result<RepositoryRequest, Failure> {
     Ok(RepositoryRequest { url: absolute(&url), forge, access, tenant, public, no_webhook, poll_ms: poll, reuse_name })
 }
 
-/// The coordinator does not know our working directory.
+/// Makes a local path absolute, because the coordinator does not know this process's working directory.
 fn absolute(address: &str) -> String {
     let path = Path::new(address).canonicalize().ok().filter(|_| address.starts_with('.'));
     path.map_or_else(|| address.to_owned(), |path| path.display().to_string())

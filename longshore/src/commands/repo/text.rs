@@ -1,4 +1,4 @@
-//! Repositories and their events, for people. Strangers have chosen many of these texts.
+//! Formats repositories and their events. Many of these strings come from untrusted users.
 
 use std::fmt::Write as _;
 
@@ -79,7 +79,7 @@ pub(super) fn whole(view: &RepositoryView, events: &[Trigger]) -> String {
     text
 }
 
-/// A text of several lines that can do nothing to a terminal.
+/// Sanitizes multi-line text so that it cannot control a terminal.
 pub(super) fn lines(text: &str) -> String {
     text.lines().map(|line| printable(line.trim_end())).collect::<Vec<_>>().join("\n")
 }

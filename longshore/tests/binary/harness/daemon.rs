@@ -10,12 +10,12 @@ pub struct Daemon {
     child: Child,
     /// The text after `: ready`.
     pub ready: String,
-    /// The lines before that.
+    /// The lines that the daemon printed before it was ready.
     pub said: String,
 }
 
 impl Daemon {
-    /// Waits until it is ready.
+    /// Starts the daemon, and waits until it is ready.
     pub fn start(mut command: Command) -> Self {
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
@@ -28,7 +28,7 @@ impl Daemon {
             said.push_str(&line);
             said.push('\n');
         };
-        // A full pipe would block it.
+        // Keep reading, because a full pipe would block the daemon.
         std::thread::spawn(move || lines.for_each(drop));
         Self { child, ready, said }
     }

@@ -1,4 +1,4 @@
-//! A proxy to an Engine that can be made to hang: it then accepts everything and answers nothing.
+//! A proxy to a Docker Engine that can be made to hang: it then accepts everything and answers nothing.
 
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -11,7 +11,7 @@ pub struct EngineProxy {
 }
 
 impl EngineProxy {
-    /// Forwards connections to the Engine at `unix://…`. Its threads end with the test.
+    /// Forwards connections to the Docker Engine at `unix://…`. Its threads end with the test.
     pub fn start(socket: &Path, engine: &str) -> Self {
         let listener = UnixListener::bind(socket).unwrap();
         let engine = engine.strip_prefix("unix://").unwrap().to_owned();
@@ -39,7 +39,7 @@ fn forward(mut from: UnixStream, mut to: UnixStream, hangs: Arc<AtomicBool>) {
         loop {
             let read = from.read(&mut buffer).unwrap_or(0);
             if hangs.load(Ordering::SeqCst) {
-                // Neither forwarded nor closed.
+                // Leak the connections, so that they are neither forwarded nor closed.
                 std::mem::forget((from, to));
                 return;
             }

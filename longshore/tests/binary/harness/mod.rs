@@ -53,7 +53,7 @@ impl Sandbox {
         path
     }
 
-    /// The binary without an Engine, a fleet or the developer's own settings.
+    /// The binary without a Docker Engine, a fleet or the developer's own settings.
     pub fn longshore(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_longshore"));
         for (name, _) in std::env::vars() {

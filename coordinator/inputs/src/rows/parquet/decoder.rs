@@ -13,8 +13,8 @@ use super::range_index::RangeIndex;
 use super::shape::Node;
 use super::values::Decoded;
 
-/// A page of each column is in memory. Writers aim at 1 MiB for a page, but a page of large rows can be most of its file.
-/// So the decoder may use this much, and a multiple of the file's size.
+/// A page of each column is in memory. Writers aim at 1 MiB for a page, but a page of large rows can be most of its
+/// file. So the decoder may use this much, and a multiple of the file's size.
 const MEMORY_BYTES_BASE: u64 = 1 << 30;
 const MEMORY_PER_FILE_BYTE: u64 = 8;
 
@@ -70,7 +70,8 @@ fn limit_resources(file_bytes: u64) -> io::Result<()> {
         let inherited = getrlimit(resource);
         setrlimit(resource, Rlimit { current: Some(wanted.min(inherited.current.unwrap_or(u64::MAX))), ..inherited })?;
     }
-    // If memory runs out below that limit, the kernel should choose this process. Not every sandbox has the file.
+    // If memory runs out before the decoder reaches its limit, the kernel should kill this process. Not every sandbox
+    // has the file.
     drop(std::fs::write("/proc/self/oom_score_adj", "1000"));
     Ok(())
 }

@@ -25,10 +25,12 @@ const DECODER_ARGUMENT: &str = "--decode-parquet";
 /// Enough for the decoder's own message. It may quote the file.
 const MESSAGE_CHARS_MAX: usize = 300;
 
-/// Whether this program's `main` calls [`decode_parquet_if_asked`]. Another program must not be started as the decoder.
+/// Whether this program's `main` calls [`decode_parquet_if_asked`]. A program that does not must not be started as the
+/// decoder.
 static HAS_DECODER: AtomicBool = AtomicBool::new(false);
 
-/// Call this first in `main`. If this process was started to decode a Parquet file, does that and returns its exit code.
+/// Call this first in `main`. If this process was started to decode a Parquet file, does that and returns its exit
+/// code.
 pub fn decode_parquet_if_asked() -> Option<ExitCode> {
     HAS_DECODER.store(true, Ordering::Relaxed);
     std::env::args_os().nth(1).is_some_and(|argument| argument == DECODER_ARGUMENT).then(decoder::run)
@@ -54,8 +56,10 @@ pub(super) fn read(file: impl Read, room: Room<'_>, writer: &mut Writer<'_>) -> 
         command.stderr(messages.try_clone().map_err(RowsError::Write)?).spawn().map_err(RowsError::Read)?;
     let added = add_rows(decoder.stdout.take().expect("its output is a pipe"), room, writer);
     if added.is_err() {
-        // It may have ended already.
-        drop(decoder.kill());
+        // The decoder may have exited already.
+        if let Err(error) = decoder.kill() {
+            tracing::debug!(%error, "cannot kill the Parquet decoder");
+        }
     }
     let status = decoder.wait();
     added.map_err(|error| error.counted_in("row"))?;

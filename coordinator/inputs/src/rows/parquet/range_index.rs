@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// A named index, such as `task_id` after `set_index("task_id")`. One without a name has only positions.
 pub(super) struct RangeIndex {
-    /// As JSON.
+    /// The index's name, as a JSON string.
     name: String,
     start: i128,
     step: i128,
@@ -20,7 +20,7 @@ impl RangeIndex {
         let number = |field: &str| index[field].as_i64().map(i128::from);
         let start = number("start")?;
         let step = number("step")?;
-        // A part of a table keeps the metadata of the whole. pandas ignores the index then.
+        // A slice of a table keeps the whole table's metadata. In that case pandas ignores the index.
         let length = (number("stop")? - start + step - step.signum()).checked_div(step)?;
         let is_column = file.schema().get_fields().iter().any(|field| field.name() == name);
         (length == i128::from(file.num_rows()) && !is_column).then(|| Self {

@@ -10,10 +10,10 @@ use super::column::{Column, ENDS_EARLY, Levels};
 use super::values::Decoded;
 use crate::rows::error::{DEPTH_MAX, WHOLE_ROW_BYTES_MAX, too_large};
 
-/// A part of each row.
+/// A field of the schema, with the fields nested in it.
 pub(super) struct Node {
     shape: Shape,
-    /// The columns within it. INVARIANT: there is at least one.
+    /// The columns that belong to this node. INVARIANT: there is at least one.
     columns: Range<usize>,
 }
 

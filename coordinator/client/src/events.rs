@@ -2,18 +2,19 @@
 
 use serde::de::DeserializeOwned;
 
-use super::error::ClientError;
-use super::stream::{Format, Next, ResumingStream};
+use crate::error::ClientError;
+use crate::stream::{Format, Next, ResumingStream};
 
 /// An event holds at most a whole run or one line of 64 KiB: a longer line does not come from a coordinator.
 const LINE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-pub(crate) type EventStream = ResumingStream<SseParser>;
+/// The stream of a run's events.
+pub type EventStream = ResumingStream<SseParser>;
 
 impl EventStream {
     /// The next event, decoded from JSON. Reconnects when the server closes the stream: the run's `end` event is the
     /// last.
-    pub(crate) async fn next_event<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
+    pub async fn next_event<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
         loop {
             if let Next::Item(event) = self.next().await? {
                 return event.json();
@@ -22,8 +23,9 @@ impl EventStream {
     }
 }
 
+/// One server-sent event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SseEvent {
+pub struct SseEvent {
     pub(crate) id: Option<String>,
     /// `message` where the server gave no name.
     name: String,
@@ -41,7 +43,7 @@ impl SseEvent {
 
 /// Splits bytes into events, wherever the network cut them.
 #[derive(Debug, Default)]
-pub(crate) struct SseParser {
+pub struct SseParser {
     line: Vec<u8>,
     after_return: bool,
     event: SseEvent,
@@ -67,7 +69,7 @@ impl Format for SseParser {
 }
 
 impl SseParser {
-    pub(super) fn parse(&mut self, bytes: &[u8]) -> Vec<SseEvent> {
+    pub(crate) fn parse(&mut self, bytes: &[u8]) -> Vec<SseEvent> {
         let mut events = Vec::new();
         for &byte in bytes {
             // A line ends in \n, \r or \r\n.
@@ -126,7 +128,7 @@ mod tests {
     use futures_util::stream;
 
     use super::*;
-    use crate::client::Transport;
+    use crate::Transport;
 
     const STREAM: &[u8] =
         b": hello\n\nid: 7\nevent: step\ndata: {\"a\":1}\n\ndata: one\r\ndata:two\r\n\r\nid: 9\n\nevent: run\rdata\r\r";
@@ -168,7 +170,7 @@ mod tests {
         let last_ids = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&last_ids);
         let router = Router::new().route("/events", get(async move |headers: HeaderMap| serve(&headers, &seen)));
-        let mut events = EventStream::new(Transport::Local(router), "/events".to_owned());
+        let mut events = EventStream::new(Transport::in_process(router), "/events".to_owned());
         let mut data = Vec::new();
         while let Next::Item(event) = events.next().await.unwrap() {
             data.push(event.data);

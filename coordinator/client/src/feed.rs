@@ -6,17 +6,21 @@ use longshore_wire::runs::RunEvent;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::api::{Client, LogQuery};
-use super::error::ClientError;
-use super::logs::LogItem;
-use super::stream::Next;
+use crate::api::{Client, LogQuery};
+use crate::error::ClientError;
+use crate::logs::LogItem;
+use crate::stream::Next;
 
-/// An update may hold a megabyte of output. A slow terminal thus delays the coordinator's streams, and nothing else.
+/// The channel is small because an update may hold a megabyte of output. A slow terminal puts backpressure on the
+/// coordinator's streams, and delays nothing else.
 const UPDATES_MAX: usize = 32;
 
+/// One item of a [`Feed`].
 #[derive(Debug)]
-pub(crate) enum Update {
+pub enum Update {
+    /// The run or one of its steps has changed.
     Run(Box<RunEvent>),
+    /// The next item of the run's log.
     Log(LogItem),
 }
 
@@ -31,7 +35,7 @@ impl Update {
 }
 
 /// Follows one run until both streams have ended.
-pub(crate) struct Feed {
+pub struct Feed {
     updates: mpsc::Receiver<Result<Update, ClientError>>,
     open_streams: u8,
     /// Aborted when the feed is dropped.
@@ -39,8 +43,8 @@ pub(crate) struct Feed {
 }
 
 impl Feed {
-    /// Skips the log up to [`Baseline::log_id`], if given.
-    pub(crate) fn open(client: &Client, run: RunId, log_after: Option<String>) -> Self {
+    /// Starts following a run. Skips the log up to [`Baseline::log_id`], if given.
+    pub fn open(client: &Client, run: RunId, log_after: Option<String>) -> Self {
         let (sender, updates) = mpsc::channel(UPDATES_MAX);
         let mut tasks = JoinSet::new();
         let mut events = client.events(run);
@@ -53,7 +57,7 @@ impl Feed {
     }
 
     /// Waits for the next updates, in order. Returns none once both streams have ended. Cancel-safe.
-    pub(crate) async fn next(&mut self) -> Result<Vec<Update>, ClientError> {
+    pub async fn next(&mut self) -> Result<Vec<Update>, ClientError> {
         if self.open_streams == 0 {
             return Ok(Vec::new());
         }
@@ -72,17 +76,18 @@ async fn send(update: Result<Update, ClientError>, to: &mpsc::Sender<Result<Upda
     to.send(update).await.is_ok() && has_next
 }
 
-/// The state of a run before it was retried or resumed: no news to whoever follows it from there.
+/// The state of a run before it was retried or resumed. A follower does not report this state again.
 #[derive(Clone, Debug)]
-pub(crate) struct Baseline {
-    pub(crate) run: RunView,
+pub struct Baseline {
+    /// The run with its steps.
+    pub run: RunView,
     /// Where its log ended.
-    pub(crate) log_id: String,
+    pub log_id: String,
 }
 
 impl Baseline {
     /// The run as it is now.
-    pub(crate) async fn now(client: &Client, run: RunId) -> Result<Self, ClientError> {
+    pub async fn now(client: &Client, run: RunId) -> Result<Self, ClientError> {
         let mut events = client.events(run);
         loop {
             let Next::Item(event) = events.next().await? else { continue };
@@ -95,8 +100,9 @@ impl Baseline {
         }
     }
 
-    /// Forgets the outcomes of steps that run again, so that their next outcomes are news.
-    pub(crate) fn without_retried(mut self, now: &RunView) -> Self {
+    /// Forgets the outcomes of steps that run again, so that their next outcomes are reported.
+    #[must_use]
+    pub fn without_retried(mut self, now: &RunView) -> Self {
         for (known, now) in self.run.steps.iter_mut().zip(&now.steps) {
             // The rebuild of a step that passed (P20) changes none of these.
             if (&known.outcome, known.attempts.len(), &known.rows) != (&now.outcome, now.attempts.len(), &now.rows) {

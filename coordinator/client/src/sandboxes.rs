@@ -19,11 +19,11 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::mpsc;
 use tokio_util::io::StreamReader;
 
-use super::api::{Client, read};
-use super::error::ClientError;
-use super::transport::{Payload, Request};
+use crate::api::{Client, read};
+use crate::error::ClientError;
+use crate::transport::{Payload, Request};
 
-/// As many as a coordinator lists at once.
+/// The largest page of sandboxes that a coordinator returns.
 const PAGE: usize = 100;
 
 /// A coordinator's frames are a tenth of this.
@@ -33,38 +33,49 @@ const SIGINT: u8 = 2;
 const SIGHUP: u8 = 1;
 const SIGKILL: u8 = 9;
 
+/// A sandbox, as the coordinator describes it.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Sandbox {
+pub struct Sandbox {
+    /// The sandbox's id.
     #[serde(rename(deserialize = "sandboxID", serialize = "sandbox"))]
-    pub(crate) id: String,
+    pub id: String,
+    /// The template from which the sandbox was created.
     #[serde(rename(deserialize = "templateID"))]
-    pub(crate) template: String,
-    pub(crate) state: String,
+    pub template: String,
+    /// `running` or `paused`.
+    pub state: String,
+    /// When the sandbox started.
     #[serde(rename(deserialize = "startedAt"))]
-    pub(crate) started_at: Timestamp,
+    pub started_at: Timestamp,
+    /// When the sandbox times out.
     #[serde(rename(deserialize = "endAt"))]
-    pub(crate) ends_at: Timestamp,
+    pub ends_at: Timestamp,
     metadata: Value,
-    /// A list has none.
+    /// The sandbox's access token. Empty for a sandbox that comes from a list.
     #[serde(rename(deserialize = "envdAccessToken"), default, skip_serializing)]
     token: String,
 }
 
 /// A command in a sandbox.
-pub(crate) struct Exec {
-    pub(crate) argv: Vec<String>,
-    pub(crate) user: Option<String>,
-    pub(crate) workdir: Option<String>,
-    pub(crate) terminal: Option<Terminal>,
+pub struct Exec {
+    /// The program and its arguments.
+    pub argv: Vec<String>,
+    /// The user who runs the command, if not the default user.
+    pub user: Option<String>,
+    /// The working directory, if not the default directory.
+    pub workdir: Option<String>,
+    /// The terminal's type and size, if the command gets a terminal.
+    pub terminal: Option<Terminal>,
 }
 
 impl Client {
-    pub(crate) async fn create_sandbox(&self, wanted: &Value) -> Result<Sandbox, ClientError> {
+    /// Creates a sandbox. `wanted` is the request body that E2B's API defines.
+    pub async fn create_sandbox(&self, wanted: &Value) -> Result<Sandbox, ClientError> {
         read(self.send(post(format!("{E2B_API_PATH}/sandboxes"), wanted)).await?).await
     }
 
-    /// Newest first.
-    pub(crate) async fn sandboxes(&self) -> Result<Vec<Sandbox>, ClientError> {
+    /// Lists the sandboxes, newest first.
+    pub async fn sandboxes(&self) -> Result<Vec<Sandbox>, ClientError> {
         let mut all: Vec<Sandbox> = Vec::new();
         loop {
             let after = all.last().map(|last| format!("&nextToken={}", last.id)).unwrap_or_default();
@@ -78,8 +89,8 @@ impl Client {
         }
     }
 
-    /// With its token. One that is paused goes on for an hour.
-    pub(crate) async fn open_sandbox(&self, id: &str) -> Result<Sandbox, ClientError> {
+    /// Returns a sandbox with its access token. A paused sandbox is resumed with a timeout of one hour.
+    pub async fn open_sandbox(&self, id: &str) -> Result<Sandbox, ClientError> {
         let path = format!("{E2B_API_PATH}/sandboxes/{id}");
         match self.get::<Sandbox>(path.clone()).await? {
             sandbox if sandbox.state == "running" => Ok(sandbox),
@@ -87,8 +98,8 @@ impl Client {
         }
     }
 
-    /// Each fork, or why it did not start.
-    pub(crate) async fn fork_sandbox(
+    /// Forks a sandbox `count` times. Returns each fork, or the reason why it did not start.
+    pub async fn fork_sandbox(
         &self,
         id: &str,
         count: u32,
@@ -101,11 +112,13 @@ impl Client {
         Ok(forks.into_iter().map(fork).collect())
     }
 
-    pub(crate) async fn kill_sandbox(&self, id: &str) -> Result<(), ClientError> {
+    /// Kills a sandbox.
+    pub async fn kill_sandbox(&self, id: &str) -> Result<(), ClientError> {
         self.send(Request::new(Method::DELETE, format!("{E2B_API_PATH}/sandboxes/{id}"))).await.map(drop)
     }
 
-    pub(crate) async fn write_file(
+    /// Uploads `file`, whose size is `bytes`, to `path` in a sandbox.
+    pub async fn write_file(
         &self,
         sandbox: &Sandbox,
         path: &str,
@@ -116,7 +129,8 @@ impl Client {
         self.send(sandbox.inside(request)).await.map(drop)
     }
 
-    pub(crate) async fn read_file(
+    /// Streams the content of a file in a sandbox.
+    pub async fn read_file(
         &self,
         sandbox: &Sandbox,
         path: &str,
@@ -124,8 +138,8 @@ impl Client {
         Ok(self.send(sandbox.inside(Request::get(files(path)))).await?.body)
     }
 
-    /// Returns after the command's last output. If `outputs` is closed before, the command is hung up on.
-    pub(crate) async fn exec(
+    /// Runs a command, and returns after its last output. If `outputs` is closed earlier, the command gets SIGHUP.
+    pub async fn exec(
         &self,
         sandbox: &Sandbox,
         exec: &Exec,
@@ -139,16 +153,23 @@ impl Client {
         tokio::select! {
             received = receive(frames, &outputs) => received,
             error = self.send_inputs_to(sandbox, &pid, inputs) => {
-                // It must not go on with a hole in its input.
-                drop(self.tell(sandbox, "SendSignal", &pid, json!({ "signal": SIGKILL })).await);
+                // The command must not continue with part of its input missing.
+                if let Err(error) = self.tell(sandbox, "SendSignal", &pid, json!({ "signal": SIGKILL })).await {
+                    tracing::debug!(%error, "cannot kill the command in the sandbox");
+                }
                 Err(ClientError::InSandbox { reason: format!("a part of the input may be lost: {error}"), is_users: false })
             }
-            () = outputs.closed() => self.tell(sandbox, "SendSignal", &pid, json!({ "signal": SIGHUP })).await.or(Ok(())),
+            () = outputs.closed() => {
+                if let Err(error) = self.tell(sandbox, "SendSignal", &pid, json!({ "signal": SIGHUP })).await {
+                    tracing::debug!(%error, "cannot send SIGHUP to the command in the sandbox");
+                }
+                Ok(())
+            }
         }
     }
 
-    /// Returns only if bytes of the input may be lost. An input is refused when the command has ended or has closed its input, and the output
-    /// shows that.
+    /// Returns only if bytes of the input may be lost. An input is refused when the command has ended or has closed its
+    /// input, and the output shows that.
     async fn send_inputs_to(
         &self,
         sandbox: &Sandbox,
@@ -196,7 +217,7 @@ fn start(exec: &Exec) -> Request {
     let request = Request::new(Method::POST, format!("{E2B_SANDBOX_PATH}/process.Process/Start"))
         .header(CONTENT_TYPE, HeaderValue::from_static("application/connect+json"))
         .payload(Payload::Bytes([&[0], &length[..], message.as_bytes()].concat()));
-    // It comes before the token, which the inside of a sandbox does not read.
+    // This `Authorization` header precedes the one with the API token, which the routes inside a sandbox ignore.
     let user =
         exec.user.as_ref().and_then(|user| format!("Basic {}", STANDARD.encode(format!("{user}:"))).parse().ok());
     user.into_iter().fold(request, |request, user| request.header(AUTHORIZATION, user))
@@ -218,7 +239,7 @@ async fn receive(mut frames: impl AsyncRead + Unpin, outputs: &mpsc::Sender<Debu
     }
 }
 
-/// The end of the stream is an error too.
+/// Reads the next event of a command. The end of the stream counts as an error.
 async fn next_event(frames: &mut (impl AsyncRead + Unpin)) -> Result<Value, ClientError> {
     let frame = async {
         frames.read_u8().await?;

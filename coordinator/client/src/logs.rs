@@ -7,15 +7,16 @@ use longshore_wire::logs::event::{LogEvent, LogLine, PartialLine};
 use longshore_wire::logs::parts::{self, Decoder, LogPart};
 use serde::Serialize;
 
-use super::error::ClientError;
-use super::events::SseParser;
-use super::stream::{Format, Next, ResumingStream};
+use crate::error::ClientError;
+use crate::events::SseParser;
+use crate::stream::{Format, Next, ResumingStream};
 
-pub(crate) type LogStream = ResumingStream<LogDecoder>;
+/// The stream of a run's log.
+pub type LogStream = ResumingStream<LogDecoder>;
 
 impl LogStream {
     /// The next item. Reconnects when the server closes the stream: [`LogItem::End`] is the last.
-    pub(crate) async fn next_item(&mut self) -> Result<LogItem, ClientError> {
+    pub async fn next_item(&mut self) -> Result<LogItem, ClientError> {
         loop {
             if let Next::Item((_, item)) = self.next().await? {
                 return Ok(item);
@@ -24,9 +25,12 @@ impl LogStream {
     }
 }
 
+/// One item of a [`LogStream`].
 #[derive(Debug)]
-pub(crate) enum LogItem {
+pub enum LogItem {
+    /// Complete lines of output.
     Lines(LogLines),
+    /// Output is missing at this position.
     Gap(LogGap),
     /// The beginning of a line that has not ended.
     Partial(PartialLine),
@@ -36,28 +40,31 @@ pub(crate) enum LogItem {
 
 /// Consecutive lines of one attempt.
 #[derive(Debug)]
-pub(crate) struct LogLines {
-    pub(crate) step: StepName,
-    pub(crate) attempt: Attempt,
+pub struct LogLines {
+    /// The step that wrote the lines.
+    pub step: StepName,
+    /// The attempt that wrote the lines.
+    pub attempt: Attempt,
     /// The number of the first line, from 1.
-    pub(crate) first: u64,
+    pub first: u64,
     /// The step's own bytes. Older coordinators do not send their offsets.
-    pub(crate) runs: Vec<Segment>,
+    pub runs: Vec<Segment>,
 }
 
 /// Output that was lost.
 #[derive(Debug, Serialize)]
-pub(crate) struct LogGap {
-    pub(crate) step: StepName,
+pub struct LogGap {
+    /// The step whose log has the gap.
+    pub step: StepName,
     attempt: Attempt,
     gap: Missing,
     /// The gap in words.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 impl LogLines {
     /// Splits them into single lines.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = LogLine> {
+    pub fn lines(&self) -> impl Iterator<Item = LogLine> {
         let line = |(n, Line { stream, at_ms, ending, data, .. })| LogLine {
             n,
             step: self.step.clone(),
@@ -71,12 +78,12 @@ impl LogLines {
     }
 
     /// How many bytes the step wrote, newlines included.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.runs.iter().map(|run| run.bytes.len() as u64).sum()
     }
 
     /// The last lines, `count` at most, without their newlines.
-    pub(crate) fn tail(&self, count: usize) -> Vec<&[u8]> {
+    pub fn tail(&self, count: usize) -> Vec<&[u8]> {
         let lines = self.runs.iter().rev().flat_map(|run| {
             let bytes = run.bytes.strip_suffix(b"\n").unwrap_or(&run.bytes);
             bytes.rsplit(|byte| *byte == b'\n')
@@ -89,14 +96,15 @@ impl LogLines {
 
 /// Decodes either form of a log.
 #[derive(Debug)]
-pub(crate) enum LogDecoder {
+pub enum LogDecoder {
+    /// The coordinator sends many lines at a time, as [`parts`].
     Parts(Decoder),
-    /// From a coordinator that does not know parts.
+    /// An older coordinator sends one server-sent event for each line.
     Events(SseParser),
 }
 
 impl Format for LogDecoder {
-    /// With the id of the part or event.
+    /// Each item comes with the id of its part or event.
     type Item = (Option<String>, LogItem);
 
     const ACCEPT: &'static str = "application/vnd.longshore.log, text/event-stream";
@@ -168,7 +176,7 @@ mod tests {
     use longshore_wire::logs::parts::PackedLines;
 
     use super::*;
-    use crate::client::{Client, LogQuery, Transport};
+    use crate::{Client, LogQuery, Transport};
 
     fn lines(runs: &[(&str, Ending)]) -> LogLines {
         let run = |(text, ending): &(&str, Ending)| Segment {
@@ -189,7 +197,7 @@ mod tests {
             ([("content-type", content_type)], body)
         };
         let router = Router::new().route("/v1/runs/{run}/logs", get(answer));
-        let client = Client::new(Transport::Local(router));
+        let client = Client::new(Transport::in_process(router));
         let mut log = client.logs(RunId::new(), &LogQuery::default());
         let mut lines = Vec::new();
         while let LogItem::Lines(some) = log.next_item().await.unwrap() {

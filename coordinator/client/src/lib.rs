@@ -1,4 +1,5 @@
-//! Talks to a coordinator: over HTTP, or to its router in this process.
+//! A client for the coordinator's API, over HTTP or within this process. It depends on the wire types, not on the
+//! server.
 //!
 //! [`Client`] has a method for each request and sends it through a [`Transport`]; [`ClientError`] says why one failed.
 //! A run's [`events`] and its [`logs`] are [streams](stream) that resume where they broke off. [`feed`] merges the two
@@ -7,15 +8,15 @@
 mod api;
 mod debug;
 mod error;
-pub(crate) mod events;
-pub(crate) mod feed;
-pub(crate) mod logs;
+pub mod events;
+pub mod feed;
+pub mod logs;
 mod repositories;
 mod results;
-pub(crate) mod sandboxes;
-pub(crate) mod stream;
+pub mod sandboxes;
+pub mod stream;
 mod transport;
 
-pub(crate) use api::{Client, LogQuery};
-pub(crate) use error::ClientError;
-pub(crate) use transport::Transport;
+pub use api::{Client, LogQuery};
+pub use error::ClientError;
+pub use transport::{Transport, TransportError};

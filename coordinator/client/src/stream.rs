@@ -9,18 +9,19 @@ use futures_util::stream::{BoxStream, StreamExt};
 use reqwest::header::{ACCEPT, HeaderName, HeaderValue};
 use tokio::time::timeout;
 
-use super::error::{ClientError, expect_success};
-use super::transport::{Request, Response, Transport};
+use crate::error::{ClientError, expect_success};
+use crate::transport::{Request, Response, Transport};
 
 /// The wait before the first reconnect. It doubles with each failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(100);
-/// A person watches the screen: this is the longest wait for a coordinator that is back.
+/// The longest wait between reconnects. It is short because a person is watching the screen.
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// The server sends something every 15 s: a stream that is silent for longer is dead, whatever TCP says.
 const SILENCE_MAX: Duration = Duration::from_mins(1);
 
 /// How the bytes of a stream become items.
-pub(crate) trait Format: Debug + Send {
+pub trait Format: Debug + Send {
+    /// What the bytes are decoded into.
     type Item: Debug + Send;
 
     /// The `Accept` header of the request.
@@ -36,15 +37,17 @@ pub(crate) trait Format: Debug + Send {
     fn id(item: &Self::Item) -> Option<&str>;
 }
 
+/// The result of reading from a [`ResumingStream`].
 #[derive(Debug)]
-pub(crate) enum Next<T> {
+pub enum Next<T> {
+    /// The next decoded item.
     Item(T),
     /// The server closed the stream. A coordinator that stops does so too, hence the next call reconnects and resumes.
     Closed,
 }
 
-/// Reconnects for ever once the first connection succeeded.
-pub(crate) struct ResumingStream<F: Format> {
+/// A stream that reconnects indefinitely once its first connection has succeeded.
+pub struct ResumingStream<F: Format> {
     transport: Transport,
     path: String,
     last_id: Option<String>,
@@ -52,7 +55,7 @@ pub(crate) struct ResumingStream<F: Format> {
     format: F,
     decoded: VecDeque<F::Item>,
     was_connected: bool,
-    /// In a row.
+    /// The number of consecutive failures.
     failures: u32,
 }
 
@@ -78,7 +81,7 @@ impl<F: Format> ResumingStream<F> {
     }
 
     /// The next item. An error is final: the first connection failed, or the server refuses.
-    pub(crate) async fn next(&mut self) -> Result<Next<F::Item>, ClientError> {
+    pub async fn next(&mut self) -> Result<Next<F::Item>, ClientError> {
         loop {
             if let Some(item) = self.decoded.pop_front() {
                 self.last_id = F::id(&item).map(str::to_owned).or(self.last_id.take());
@@ -110,7 +113,7 @@ impl<F: Format> ResumingStream<F> {
     }
 
     /// Whether the next item is here already: then a caller may delay printing this one.
-    pub(crate) fn has_next(&self) -> bool {
+    pub fn has_next(&self) -> bool {
         !self.decoded.is_empty()
     }
 

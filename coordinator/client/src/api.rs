@@ -29,12 +29,12 @@ use serde::de::DeserializeOwned;
 use tokio::fs::File;
 use tokio::time::Instant;
 
-use super::error::{ClientError, expect_success};
-use super::events::EventStream;
-use super::logs::LogStream;
-use super::transport::{Payload, Request, Response, Transport};
+use crate::error::{ClientError, expect_success};
+use crate::events::EventStream;
+use crate::logs::LogStream;
+use crate::transport::{Payload, Request, Response, Transport};
 
-/// A coordinator that restarts is back within this time. Submitting again is harmless: the same id is the same run.
+/// How long a submit is retried: long enough for a coordinator to restart. Submitting the same run id is idempotent.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The wait before the first retry of a submit. It doubles each time.
 const SUBMIT_BACKOFF_FIRST: Duration = Duration::from_millis(200);
@@ -42,34 +42,36 @@ const SUBMIT_BACKOFF_MAX: Duration = Duration::from_secs(3);
 
 /// Sends requests to a coordinator, or to the store of a past run.
 #[derive(Clone, Debug)]
-pub(crate) struct Client {
+pub struct Client {
     transport: Transport,
 }
 
-/// Which lines of a run's logs.
+/// Selects lines from a run's logs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LogQuery {
-    pub(crate) step: Option<String>,
-    pub(crate) attempt: Option<Attempt>,
-    pub(crate) tail: Option<u64>,
-    pub(crate) follow: bool,
+pub struct LogQuery {
+    /// Only the steps that match this name.
+    pub step: Option<String>,
+    /// Only this attempt.
+    pub attempt: Option<Attempt>,
+    /// Only this many lines from the end.
+    pub tail: Option<u64>,
+    /// Whether to keep streaming new output, including unfinished lines.
+    pub follow: bool,
 }
 
 impl Client {
-    pub(crate) fn new(transport: Transport) -> Self {
+    /// Creates a client that sends its requests through `transport`.
+    pub fn new(transport: Transport) -> Self {
         Self { transport }
     }
 
-    /// The address of a path, for other programs.
-    pub(crate) fn url_of(&self, path: &str) -> String {
-        match &self.transport {
-            Transport::Http { base, .. } => format!("{}{path}", base.as_str().trim_end_matches('/')),
-            Transport::Local(_) => path.to_owned(),
-        }
+    /// The full URL of a path on the coordinator, to pass to other programs.
+    pub fn url_of(&self, path: &str) -> String {
+        self.transport.url_of(path)
     }
 
     /// Submits a resolved pipeline whose blobs are uploaded. Retries under the same id until the coordinator answers.
-    pub(crate) async fn submit(&self, run: RunId, pipeline: &Pipeline) -> Result<(), ClientError> {
+    pub async fn submit(&self, run: RunId, pipeline: &Pipeline) -> Result<(), ClientError> {
         let request = SubmitRequest { run: Some(run), pipeline: pipeline.clone() };
         let body = serde_json::to_vec(&request).expect("a pipeline has string keys and no failing serializers");
         let path = request.path();
@@ -90,65 +92,66 @@ impl Client {
         }
     }
 
-    /// The newest runs first.
-    pub(crate) async fn runs(&self, limit: u32) -> Result<Vec<RunSummary>, ClientError> {
+    /// Lists runs, newest first.
+    pub async fn runs(&self, limit: u32) -> Result<Vec<RunSummary>, ClientError> {
         let RunList { runs, .. } = self.get(format!("/v1/runs?limit={limit}")).await?;
         Ok(runs)
     }
 
     /// A run with its steps.
-    pub(crate) async fn run(&self, run: RunId) -> Result<RunView, ClientError> {
+    pub async fn run(&self, run: RunId) -> Result<RunView, ClientError> {
         self.get(format!("/v1/runs/{run}")).await
     }
 
     /// One step of a run, or one of its rows.
-    pub(crate) async fn step(&self, run: RunId, step: &StepName) -> Result<StepView, ClientError> {
+    pub async fn step(&self, run: RunId, step: &StepName) -> Result<StepView, ClientError> {
         self.get(format!("/v1/runs/{run}/steps/{}", path_segment(step.as_str())?)).await
     }
 
     /// The first error and the last lines of a step's log.
-    pub(crate) async fn excerpt(&self, run: RunId, step: &StepName) -> Result<LogExcerpt, ClientError> {
+    pub async fn excerpt(&self, run: RunId, step: &StepName) -> Result<LogExcerpt, ClientError> {
         self.get(format!("/v1/runs/{run}/steps/{}/log/excerpt", path_segment(step.as_str())?)).await
     }
 
     /// Cancels a run. Does nothing to a settled one.
-    pub(crate) async fn cancel(&self, run: RunId) -> Result<(), ClientError> {
+    pub async fn cancel(&self, run: RunId) -> Result<(), ClientError> {
         self.send(Request::new(Method::POST, format!("/v1/runs/{run}/cancel"))).await.map(drop)
     }
 
     /// Cancels the steps that match a name or a pattern, and returns them as they are now.
-    pub(crate) async fn cancel_steps(&self, run: RunId, steps: &str) -> Result<Vec<StepView>, ClientError> {
+    pub async fn cancel_steps(&self, run: RunId, steps: &str) -> Result<Vec<StepView>, ClientError> {
         let path = format!("/v1/runs/{run}/steps/{}/cancel", path_segment(steps)?);
         let StepList { steps } = read(self.send(Request::new(Method::POST, path)).await?).await?;
         Ok(steps)
     }
 
-    /// Approves such steps, and returns those that have waited for it.
-    pub(crate) async fn approve_steps(&self, run: RunId, steps: &str) -> Result<Vec<StepView>, ClientError> {
+    /// Approves the steps that match a name or a pattern, and returns those that were waiting for approval.
+    pub async fn approve_steps(&self, run: RunId, steps: &str) -> Result<Vec<StepView>, ClientError> {
         let path = format!("/v1/runs/{run}/steps/{}/approve", path_segment(steps)?);
         let StepList { steps } = read(self.send(Request::new(Method::POST, path)).await?).await?;
         Ok(steps)
     }
 
     /// Submits the pipeline of a settled run again.
-    pub(crate) async fn repeat(&self, old: RunId, new: RunId, no_cache: bool) -> Result<(), ClientError> {
+    pub async fn repeat(&self, old: RunId, new: RunId, no_cache: bool) -> Result<(), ClientError> {
         let body = serde_json::to_vec(&RepeatRequest { run: Some(new), no_cache }).expect("an id is JSON");
         let request = Request::new(Method::POST, format!("/v1/runs/{old}/repeat")).payload(Payload::Json(body));
         self.send(request).await.map(drop)
     }
 
     /// The tests that a run's steps have reported.
-    pub(crate) async fn tests(&self, run: RunId) -> Result<RunTests, ClientError> {
+    pub async fn tests(&self, run: RunId) -> Result<RunTests, ClientError> {
         self.get(format!("/v1/runs/{run}/tests")).await
     }
 
     /// Explains the state of a step.
-    pub(crate) async fn why(&self, run: RunId, step: &StepName) -> Result<Why, ClientError> {
+    pub async fn why(&self, run: RunId, step: &StepName) -> Result<Why, ClientError> {
         self.get(format!("/v1/runs/{run}/steps/{}/why", path_segment(step.as_str())?)).await
     }
 
-    /// Retries all or some steps of a settled run that did not pass; with `only`, those that ended in one of these ways.
-    pub(crate) async fn retry(
+    /// Retries all or some steps of a settled run that did not pass; with `only`, those that ended in one of these
+    /// ways.
+    pub async fn retry(
         &self,
         run: RunId,
         steps: Option<&str>,
@@ -161,7 +164,7 @@ impl Client {
     }
 
     /// The tar of a step's outputs, piece by piece.
-    pub(crate) async fn outputs(
+    pub async fn outputs(
         &self,
         run: RunId,
         step: &StepName,
@@ -171,13 +174,13 @@ impl Client {
     }
 
     /// The names of the secrets of the token's tenant.
-    pub(crate) async fn secrets(&self) -> Result<Vec<SecretInfo>, ClientError> {
+    pub async fn secrets(&self) -> Result<Vec<SecretInfo>, ClientError> {
         let listed = self.get("/v1/secrets".to_owned()).await;
         listed.map(|SecretList { secrets }| secrets).map_err(|error| error.or_too_old("secrets"))
     }
 
     /// Stores a secret, or replaces it. The name must be a valid one. `limits` are parameters of the query.
-    pub(crate) async fn set_secret(
+    pub async fn set_secret(
         &self,
         name: &str,
         value: SecretValue,
@@ -193,77 +196,82 @@ impl Client {
     }
 
     /// Removes a secret. The name must be a valid one.
-    pub(crate) async fn remove_secret(&self, name: &str) -> Result<(), ClientError> {
+    pub async fn remove_secret(&self, name: &str) -> Result<(), ClientError> {
         self.send(Request::new(Method::DELETE, format!("/v1/secrets/{name}"))).await.map(drop)
     }
 
     /// Every worker that the coordinator knows.
-    pub(crate) async fn workers(&self) -> Result<Vec<WorkerView>, ClientError> {
+    pub async fn workers(&self) -> Result<Vec<WorkerView>, ClientError> {
         Ok(self.worker_list().await?.workers)
     }
 
-    /// The same, with what it says about all of them.
-    pub(crate) async fn worker_list(&self) -> Result<WorkerList, ClientError> {
+    /// Like [`workers`](Self::workers), but includes the fields that describe the whole fleet.
+    pub async fn worker_list(&self) -> Result<WorkerList, ClientError> {
         self.get("/v1/workers".to_owned()).await
     }
 
-    /// Drains a worker, or no longer. Returns it as it is a moment later.
-    pub(crate) async fn drain(&self, worker: &WorkerId, draining: bool) -> Result<WorkerView, ClientError> {
+    /// Starts or stops draining a worker. Returns the worker's state a moment later.
+    pub async fn drain(&self, worker: &WorkerId, draining: bool) -> Result<WorkerView, ClientError> {
         let verb = if draining { "drain" } else { "undrain" };
         read(self.send(Request::new(Method::POST, format!("/v1/workers/{worker}/{verb}"))).await?).await
     }
 
-    pub(crate) async fn add_token(&self, token: &TokenRequest) -> Result<NewToken, ClientError> {
+    /// Creates an API token.
+    pub async fn add_token(&self, token: &TokenRequest) -> Result<NewToken, ClientError> {
         let body = serde_json::to_vec(token).expect("words have no failing serializers");
         let added = self.send(Request::new(Method::POST, "/v1/tokens").payload(Payload::Json(body))).await;
         read(added.map_err(|error| error.or_too_old("stored tokens"))?).await
     }
 
-    pub(crate) async fn tokens(&self) -> Result<Vec<TokenInfo>, ClientError> {
+    /// Lists the stored API tokens.
+    pub async fn tokens(&self) -> Result<Vec<TokenInfo>, ClientError> {
         let listed = self.get("/v1/tokens".to_owned()).await;
         listed.map(|TokenList { tokens }| tokens).map_err(|error| error.or_too_old("stored tokens"))
     }
 
-    pub(crate) async fn set_policy(&self, policy: &Policy) -> Result<Policy, ClientError> {
+    /// Replaces the fleet's policy, and returns the new policy.
+    pub async fn set_policy(&self, policy: &Policy) -> Result<Policy, ClientError> {
         let body = serde_json::to_vec(policy).expect("rules have no failing serializers");
         let set = self.send(Request::new(Method::PUT, "/v1/policy").payload(Payload::Json(body))).await;
         read(set.map_err(|error| error.or_too_old("policies"))?).await
     }
 
-    pub(crate) async fn policy(&self) -> Result<Policy, ClientError> {
+    /// Returns the fleet's policy.
+    pub async fn policy(&self) -> Result<Policy, ClientError> {
         self.get("/v1/policy".to_owned()).await.map_err(|error| error.or_too_old("policies"))
     }
 
-    /// A page of at most so many entries after a cursor.
-    pub(crate) async fn audit(&self, after: &str, limit: usize) -> Result<AuditList, ClientError> {
+    /// Returns at most `limit` audit log entries after a cursor.
+    pub async fn audit(&self, after: &str, limit: usize) -> Result<AuditList, ClientError> {
         let path =
             format!("/v1/audit?limit={}&cursor={}", u32::try_from(limit).unwrap_or(u32::MAX), percent_encoded(after));
         self.get(path).await.map_err(|error| error.or_too_old("the audit log"))
     }
 
-    /// The id must be hex digits.
-    pub(crate) async fn revoke_token(&self, id: &str) -> Result<(), ClientError> {
+    /// Revokes a token. The id must consist of hex digits.
+    pub async fn revoke_token(&self, id: &str) -> Result<(), ClientError> {
         self.send(Request::new(Method::DELETE, format!("/v1/tokens/{id}"))).await.map(drop)
     }
 
     /// The snapshots on the fleet's hosts.
-    pub(crate) async fn snapshots(&self) -> Result<Vec<ListedSnapshot>, ClientError> {
+    pub async fn snapshots(&self) -> Result<Vec<ListedSnapshot>, ClientError> {
         let SnapshotList { snapshots } = self.get("/v1/snapshots".to_owned()).await?;
         Ok(snapshots)
     }
 
-    /// Cleans up, or only asks what that would delete.
-    pub(crate) async fn gc(&self, dry_run: bool) -> Result<Garbage, ClientError> {
+    /// Runs a cleanup. With `dry_run`, only reports what the cleanup would delete.
+    pub async fn gc(&self, dry_run: bool) -> Result<Garbage, ClientError> {
         read(self.send(Request::new(Method::POST, format!("/v1/gc?dry_run={dry_run}"))).await?).await
     }
 
-    pub(crate) async fn pin(&self, run: RunId, pinned: bool) -> Result<(), ClientError> {
+    /// Pins a run so that cleanups keep it, or unpins it.
+    pub async fn pin(&self, run: RunId, pinned: bool) -> Result<(), ClientError> {
         let verb = if pinned { "pin" } else { "unpin" };
         self.send(Request::new(Method::POST, format!("/v1/runs/{run}/{verb}"))).await.map(drop)
     }
 
     /// Fails with [`ClientError::NotReady`] if the coordinator cannot take runs.
-    pub(crate) async fn ready(&self) -> Result<(), ClientError> {
+    pub async fn ready(&self) -> Result<(), ClientError> {
         let response = self.transport.send(Request::get("/readyz")).await?;
         if response.status != StatusCode::SERVICE_UNAVAILABLE {
             return expect_success(response).await.map(drop);
@@ -275,7 +283,8 @@ impl Client {
         Err(ClientError::NotReady { missing: missing.collect::<Vec<_>>().join(", no ") })
     }
 
-    pub(crate) async fn has_blob(&self, hash: &BlobHash) -> Result<bool, ClientError> {
+    /// Whether the coordinator already stores this blob.
+    pub async fn has_blob(&self, hash: &BlobHash) -> Result<bool, ClientError> {
         match self.send(Request::new(Method::HEAD, format!("/v1/blobs/{hash}"))).await {
             Ok(_) => Ok(true),
             Err(ClientError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(false),
@@ -283,8 +292,8 @@ impl Client {
         }
     }
 
-    /// What all workers can do. Nothing, if the coordinator is too old to say.
-    pub(crate) async fn capabilities(&self) -> Result<Capabilities, ClientError> {
+    /// The capabilities that all workers share. Empty if the coordinator is too old to report them.
+    pub async fn capabilities(&self) -> Result<Capabilities, ClientError> {
         match self.get("/v1/capabilities".to_owned()).await {
             Ok(FleetCapabilities { capabilities }) => Ok(capabilities),
             Err(ClientError::Refused { status, .. }) if status.is_client_error() => Ok(Capabilities::NONE),
@@ -293,18 +302,18 @@ impl Client {
     }
 
     /// Uploads a file of this many bytes from its current position.
-    pub(crate) async fn put_blob(&self, hash: &BlobHash, file: File, bytes: u64) -> Result<(), ClientError> {
+    pub async fn put_blob(&self, hash: &BlobHash, file: File, bytes: u64) -> Result<(), ClientError> {
         let request = Request::new(Method::PUT, format!("/v1/blobs/{hash}")).payload(Payload::File(file, bytes));
         self.send(request).await.map(drop)
     }
 
     /// A run's changes, beginning with the whole run.
-    pub(crate) fn events(&self, run: RunId) -> EventStream {
+    pub fn events(&self, run: RunId) -> EventStream {
         EventStream::new(self.transport.clone(), format!("/v1/runs/{run}/events"))
     }
 
     /// The output of a run's steps.
-    pub(crate) fn logs(&self, run: RunId, query: &LogQuery) -> LogStream {
+    pub fn logs(&self, run: RunId, query: &LogQuery) -> LogStream {
         let mut parameters = vec![format!("follow={0}&partial={0}", query.follow)];
         parameters.extend(query.step.as_deref().map(|step| format!("step={}", percent_encoded(step))));
         parameters.extend(query.attempt.map(|attempt| format!("attempt={attempt}")));
@@ -312,26 +321,26 @@ impl Client {
         LogStream::new(self.transport.clone(), format!("/v1/runs/{run}/logs?{}", parameters.join("&")))
     }
 
-    pub(super) async fn send(&self, request: Request) -> Result<Response, ClientError> {
+    pub(crate) async fn send(&self, request: Request) -> Result<Response, ClientError> {
         expect_success(self.transport.send(request).await?).await
     }
 
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: String) -> Result<T, ClientError> {
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: String) -> Result<T, ClientError> {
         read(self.send(Request::get(path)).await?).await
     }
 }
 
-pub(super) async fn read<T: DeserializeOwned>(response: Response) -> Result<T, ClientError> {
+pub(crate) async fn read<T: DeserializeOwned>(response: Response) -> Result<T, ClientError> {
     let body = response.bytes().await.map_err(|reason| ClientError::BadResponse { reason })?;
     serde_json::from_slice(&body).map_err(|error| ClientError::BadResponse { reason: error.to_string() })
 }
 
 /// Encodes what a user typed as one segment of a path. `.` and `..` alone are resolved even when encoded:
 /// cancelling the step `..` would cancel the run.
-pub(super) fn path_segment(text: &str) -> Result<String, ClientError> {
+pub(crate) fn path_segment(text: &str) -> Result<String, ClientError> {
     match text {
         "" => Err(ClientError::StepName { name: text.to_owned() }),
-        // A step is found with a space after its name too.
+        // A trailing space prevents path resolution, and the coordinator still finds the step.
         "." | ".." => Ok(format!("{text}%20")),
         _ => Ok(percent_encoded(text)),
     }

@@ -9,18 +9,19 @@ use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::api::{Client, read};
-use super::error::ClientError;
-use super::transport::{Payload, Request};
+use crate::api::{Client, read};
+use crate::error::ClientError;
+use crate::transport::{Payload, Request};
 
 impl Client {
-    pub(crate) async fn add_repository(&self, request: &RepositoryRequest) -> Result<RepositoryView, ClientError> {
+    /// Connects a repository.
+    pub async fn add_repository(&self, request: &RepositoryRequest) -> Result<RepositoryView, ClientError> {
         let added = self.exchange(Method::POST, "/v1/repositories".to_owned(), request).await;
         added.map_err(|error| error.or_too_old("repositories"))
     }
 
-    /// For an admin, those of all tenants.
-    pub(crate) async fn repositories(&self) -> Result<Vec<RepositoryView>, ClientError> {
+    /// Lists the connected repositories. An admin gets the repositories of all tenants.
+    pub async fn repositories(&self) -> Result<Vec<RepositoryView>, ClientError> {
         let listed = match self.get("/v1/repositories?tenant=*".to_owned()).await {
             Err(error) if error.is_users_fault() => self.get("/v1/repositories".to_owned()).await,
             listed => listed,
@@ -28,33 +29,33 @@ impl Client {
         listed.map(|RepositoryList { repositories }| repositories).map_err(|error| error.or_too_old("repositories"))
     }
 
-    pub(crate) async fn remove_repository(&self, of: &RepositoryView) -> Result<RemovedRepository, ClientError> {
+    /// Disconnects a repository.
+    pub async fn remove_repository(&self, of: &RepositoryView) -> Result<RemovedRepository, ClientError> {
         read(self.send(Request::new(Method::DELETE, path(of, ""))).await?).await
     }
 
-    pub(crate) async fn set_sign_in(&self, of: &RepositoryView, app: &SignInRequest) -> Result<SignInSet, ClientError> {
+    /// Sets the OAuth application with which users sign in through the repository's Git host.
+    pub async fn set_sign_in(&self, of: &RepositoryView, app: &SignInRequest) -> Result<SignInSet, ClientError> {
         self.exchange(Method::PUT, path(of, "/sign-in"), app).await
     }
 
-    /// The newest first.
-    pub(crate) async fn last_events(&self, of: &RepositoryView, limit: u32) -> Result<Vec<Trigger>, ClientError> {
+    /// Lists a repository's latest events, newest first.
+    pub async fn last_events(&self, of: &RepositoryView, limit: u32) -> Result<Vec<Trigger>, ClientError> {
         self.get(format!("{}&limit={limit}", path(of, "/events"))).await.map(|TriggerList { events, .. }| events)
     }
 
     /// The event as it is now.
-    pub(crate) async fn event(&self, of: &RepositoryView, event: &Trigger) -> Result<Trigger, ClientError> {
+    pub async fn event(&self, of: &RepositoryView, event: &Trigger) -> Result<Trigger, ClientError> {
         self.get(path(of, &format!("/events/{}", event.id))).await
     }
 
-    pub(crate) async fn start_event(
-        &self,
-        of: &RepositoryView,
-        request: &StartRequest,
-    ) -> Result<Trigger, ClientError> {
+    /// Starts one of a repository's pipelines manually.
+    pub async fn start_event(&self, of: &RepositoryView, request: &StartRequest) -> Result<Trigger, ClientError> {
         self.exchange(Method::POST, path(of, "/events"), request).await
     }
 
-    pub(crate) async fn approve(&self, of: &RepositoryView, commit: String) -> Result<Vec<Trigger>, ClientError> {
+    /// Approves a pull request's commit, and returns the events that were waiting for the approval.
+    pub async fn approve(&self, of: &RepositoryView, commit: String) -> Result<Vec<Trigger>, ClientError> {
         let approved = self.exchange(Method::POST, path(of, "/approvals"), &Approval { commit }).await;
         approved.map(|TriggerList { events, .. }| events)
     }
@@ -70,7 +71,7 @@ impl Client {
     }
 }
 
-/// It names the tenant, so that an admin reaches the repositories of all.
+/// The API path of a repository. It names the tenant, so that an admin can reach any tenant's repositories.
 fn path(RepositoryView { repository, .. }: &RepositoryView, rest: &str) -> String {
     let tenant = longshore_protocol::http::percent_encoded(&repository.tenant);
     format!("/v1/repositories/{}{rest}?tenant={tenant}", repository.id)

@@ -3,11 +3,12 @@
 use longshore_wire::problem::ErrorBody;
 use reqwest::StatusCode;
 
-use super::transport::{Response, TransportError};
+use crate::transport::{Response, TransportError};
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ClientError {
+#[expect(missing_docs, reason = "each variant's message describes its fields")]
+pub enum ClientError {
     #[error(transparent)]
     Transport(#[from] TransportError),
     /// The coordinator refused the request, with this message.
@@ -16,7 +17,7 @@ pub(crate) enum ClientError {
     /// The policy does not allow the pipeline.
     #[error("{message}")]
     Breaches { message: String, breaches: Vec<longshore_pipeline::StepBreach> },
-    /// As part of a path it would lead to another route.
+    /// The step name cannot be used in a URL, because the path would match a different route.
     #[error("{name:?} is not a step name or pattern")]
     StepName { name: String },
     /// The coordinator is of a version that does not have the route.
@@ -37,13 +38,14 @@ pub(crate) enum ClientError {
 }
 
 impl ClientError {
-    /// For a request whose route needs nothing to exist: "not found" can only mean the route itself.
-    pub(crate) fn or_too_old(self, what: &'static str) -> Self {
+    /// Turns a 404 into [`TooOld`](Self::TooOld). Use it only where a 404 can mean nothing but an unknown route.
+    #[must_use]
+    pub fn or_too_old(self, what: &'static str) -> Self {
         if matches!(self, Self::Refused { status: StatusCode::NOT_FOUND, .. }) { Self::TooOld { what } } else { self }
     }
 
     /// Whether the same request may succeed in a moment.
-    pub(crate) fn is_transient(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Transport(error) => matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS,
@@ -57,7 +59,7 @@ impl ClientError {
     }
 
     /// Whether the request itself is wrong, and not the fleet.
-    pub(crate) fn is_users_fault(&self) -> bool {
+    pub fn is_users_fault(&self) -> bool {
         match self {
             Self::Transport(error) => !matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_client_error() && *status != StatusCode::TOO_MANY_REQUESTS,
@@ -67,8 +69,8 @@ impl ClientError {
         }
     }
 
-    /// What to do about it.
-    pub(crate) fn hint(&self) -> Option<String> {
+    /// Advice on how the user can fix the error.
+    pub fn hint(&self) -> Option<String> {
         match self {
             Self::Transport(TransportError::Unreachable { reason, .. }) if reason.contains("UnknownIssuer") => {
                 Some("name the certificate of its authority in SSL_CERT_FILE".to_owned())
@@ -93,7 +95,7 @@ impl ClientError {
 }
 
 /// Turns every response but a success into an error with the coordinator's message.
-pub(super) async fn expect_success(response: Response) -> Result<Response, ClientError> {
+pub(crate) async fn expect_success(response: Response) -> Result<Response, ClientError> {
     let status = response.status;
     if status.is_success() {
         return Ok(response);
@@ -110,7 +112,7 @@ pub(super) async fn expect_success(response: Response) -> Result<Response, Clien
             hint: Some("raise its limit; in nginx: `client_max_body_size 0;`".to_owned()),
         },
         Err(_) => {
-            // Else from a proxy, or the response to HEAD, which has no body.
+            // If the body is not a sandbox error either, it comes from a proxy or is the empty response to HEAD.
             let said = serde_json::from_slice(&body).map(|SandboxErrorBody { message }| message);
             let message = said.unwrap_or_else(|_| format!("the coordinator answers {status}"));
             ClientError::Refused { status, message, hint: None }

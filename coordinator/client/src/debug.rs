@@ -8,15 +8,16 @@ use longshore_protocol::{ExecutionId, RunId, StepName};
 use reqwest::{Method, StatusCode};
 use tokio::sync::mpsc;
 
-use super::api::{Client, path_segment};
-use super::error::ClientError;
-use super::transport::{Payload, Request};
+use crate::api::{Client, path_segment};
+use crate::error::ClientError;
+use crate::transport::{Payload, Request};
 
 impl Client {
-    /// Returns after the session's last output, or when `outputs` is closed.
-    pub(crate) async fn debug(
+    /// Runs a debug session. Returns after the session's last output, or when `outputs` is closed.
+    pub async fn debug(
         &self,
-        (run, step): (RunId, &StepName),
+        run: RunId,
+        step: &StepName,
         request: &DebugRequest,
         inputs: mpsc::Receiver<DebugInput>,
         outputs: mpsc::Sender<DebugOutput>,
@@ -46,7 +47,7 @@ impl Client {
         while !batch.is_empty() || inputs.recv_many(&mut batch, BATCH_MAX).await > 0 {
             match self.send(post(format!("/v1/debug/{session}/input"), &batch)).await {
                 Ok(_) => batch.clear(),
-                // The coordinator has waited for the command to read already.
+                // Retry at once: the coordinator has already waited for the command to read its input.
                 Err(ClientError::Refused { status: StatusCode::TOO_MANY_REQUESTS, .. }) => {}
                 // The session has ended, and the stream says how.
                 Err(ClientError::Refused { status: StatusCode::NOT_FOUND, .. }) => break,

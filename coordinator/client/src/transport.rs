@@ -1,42 +1,50 @@
-//! Sends requests to the API: over HTTP, or to a router in this process.
+//! Sends requests to the API: over HTTP, or to a service in this process.
 
+use std::convert::Infallible;
+use std::fmt::Display;
 use std::time::Duration;
 
-use axum::Router;
-use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt};
+use http_body_util::BodyExt;
 use longshore_protocol::http::{first_cause, is_loopback};
 use longshore_protocol::secret::SecretValue;
 use longshore_wire::transport::answer_timeout;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Method, StatusCode, Url};
+use reqwest::{Body, Method, StatusCode, Url};
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
-use tower::ServiceExt;
+use tower::util::BoxCloneSyncService;
+use tower::{Service, ServiceExt};
 
-/// A TCP connection on a working network is there at once or not at all.
+/// On a working network, a TCP connection is established almost immediately.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A coordinator answers at once, or after saving a submit. While nobody leads it waits up to 5 s for a leader.
 const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// A run of 10,000 steps with all its attempts is smaller.
+/// Large enough for a run of 10,000 steps with all its attempts.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Where requests go.
+/// Carries a client's requests to a coordinator.
 #[derive(Clone, Debug)]
-pub(crate) enum Transport {
+pub struct Transport(Destination);
+
+#[derive(Clone, Debug)]
+enum Destination {
     /// A coordinator's HTTP server.
     Http { client: reqwest::Client, base: Url, token: Option<HeaderValue> },
-    /// The router of a coordinator or of a past run: opens no port.
-    Local(Router),
+    /// The API of an embedded coordinator or of a past run. No port is opened.
+    InProcess(ApiService),
 }
+
+/// The API as a type-erased service, so that this crate does not depend on the server's framework.
+type ApiService = BoxCloneSyncService<http::Request<Body>, Response, Infallible>;
 
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) method: Method,
-    /// From `/v1` on, with the query.
+    /// The path, such as `/v1/runs`, including the query string.
     pub(crate) path: String,
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     pub(crate) payload: Payload,
@@ -47,7 +55,7 @@ pub(crate) struct Request {
 pub(crate) enum Payload {
     Empty,
     Json(Vec<u8>),
-    /// Its type is among the headers.
+    /// Raw bytes. The caller sets the `Content-Type` header.
     Bytes(Vec<u8>),
     /// The bytes of the value.
     Secret(SecretValue),
@@ -64,7 +72,8 @@ pub(crate) struct Response {
 
 /// Why no coordinator answered.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum TransportError {
+#[expect(missing_docs, reason = "each variant's message describes it")]
+pub enum TransportError {
     #[error("{url:?} is not a coordinator's address: {reason}")]
     Address { url: String, reason: String },
     #[error("the token has characters that an HTTP header cannot hold")]
@@ -96,8 +105,8 @@ impl Request {
 }
 
 impl Transport {
-    /// To a coordinator over HTTP. Sends nothing yet.
-    pub(crate) fn http(address: &str, token: Option<&str>) -> Result<Self, TransportError> {
+    /// Creates a transport to a coordinator's HTTP server, without connecting yet.
+    pub fn http(address: &str, token: Option<&str>) -> Result<Self, TransportError> {
         let wrong = |reason: String| TransportError::Address { url: without_userinfo(address), reason };
         let base = Url::parse(address).map_err(|error| wrong(error.to_string()))?;
         if !base.username().is_empty() || base.password().is_some() {
@@ -114,14 +123,38 @@ impl Transport {
             builder = builder.no_proxy();
         }
         let client = builder.build().map_err(|error| wrong(error.to_string()))?;
-        Ok(Self::Http { client, base, token })
+        Ok(Self(Destination::Http { client, base, token }))
+    }
+
+    /// Creates a transport that calls `service`, such as a coordinator's router, in this process.
+    pub fn in_process<S, B>(service: S) -> Self
+    where
+        S: Service<http::Request<Body>, Response = http::Response<B>, Error = Infallible>,
+        S: Clone + Send + Sync + 'static,
+        S::Future: Send + 'static,
+        B: hyper::body::Body<Data = Bytes> + Send + 'static,
+        B::Error: Display,
+    {
+        let service = service.map_response(|response: http::Response<B>| {
+            let (parts, body) = response.into_parts();
+            let body = body.into_data_stream().map(|piece| piece.map_err(|error| error.to_string())).boxed();
+            Response { status: parts.status, content_type: content_type(&parts.headers), body }
+        });
+        Self(Destination::InProcess(BoxCloneSyncService::new(service)))
+    }
+
+    pub(crate) fn url_of(&self, path: &str) -> String {
+        match &self.0 {
+            Destination::Http { base, .. } => format!("{}{path}", base.as_str().trim_end_matches('/')),
+            Destination::InProcess(_) => path.to_owned(),
+        }
     }
 
     /// Sends a request. Returns the response whatever its status.
     pub(crate) async fn send(&self, request: Request) -> Result<Response, TransportError> {
-        match self {
-            Self::Http { client, base, token } => send_http(client, base, token.as_ref(), request).await,
-            Self::Local(router) => Ok(send_local(router.clone(), request).await),
+        match &self.0 {
+            Destination::Http { client, base, token } => send_http(client, base, token.as_ref(), request).await,
+            Destination::InProcess(service) => Ok(send_in_process(service.clone(), request).await),
         }
     }
 }
@@ -146,7 +179,7 @@ fn bearer(token: &str) -> Result<HeaderValue, TransportError> {
     Ok(value)
 }
 
-/// Cuts what precedes an `@`: it may be a password, even in text that is no URL.
+/// Cuts what precedes an `@`: it may be a password, even in text that is not a URL.
 fn without_userinfo(address: &str) -> String {
     match (address.find("://"), address.rfind('@')) {
         (Some(scheme), Some(at)) if scheme < at => format!("{}…{}", &address[..scheme + 3], &address[at..]),
@@ -177,7 +210,7 @@ async fn send_http(
         Payload::Bytes(bytes) => builder.body(bytes),
         Payload::Secret(value) => builder.body(value.0),
         Payload::File(file, bytes) => {
-            builder.header(CONTENT_LENGTH, bytes).body(reqwest::Body::wrap_stream(ReaderStream::new(file)))
+            builder.header(CONTENT_LENGTH, bytes).body(Body::wrap_stream(ReaderStream::new(file)))
         }
     };
     // An upload has no time limit.
@@ -195,28 +228,23 @@ async fn send_http(
     Ok(Response { status, content_type, body })
 }
 
-async fn send_local(router: Router, request: Request) -> Response {
-    let mut message = axum::http::Request::builder().method(request.method).uri(request.path);
+async fn send_in_process(service: ApiService, request: Request) -> Response {
+    let mut message = http::Request::builder().method(request.method).uri(request.path);
     for (name, value) in request.headers {
         message = message.header(name, value);
     }
     let message = match request.payload {
-        Payload::Empty => message.body(Body::empty()),
+        Payload::Empty => message.body(Body::default()),
         Payload::Json(json) => message.header(CONTENT_TYPE, "application/json").body(Body::from(json)),
         Payload::Bytes(bytes) => message.body(Body::from(bytes)),
         Payload::Secret(value) => message.body(Body::from(value.0)),
         Payload::File(file, bytes) => {
-            message.header(CONTENT_LENGTH, bytes).body(Body::from_stream(ReaderStream::new(file)))
+            message.header(CONTENT_LENGTH, bytes).body(Body::wrap_stream(ReaderStream::new(file)))
         }
     };
     let message = message.expect("our own paths and headers are well formed");
-    let response = match router.oneshot(message).await {
-        Ok(response) => response,
-        Err(never) => match never {},
-    };
-    let (parts, body) = response.into_parts();
-    let body = body.into_data_stream().map(|piece| piece.map_err(|error| error.to_string())).boxed();
-    Response { status: parts.status, content_type: content_type(&parts.headers), body }
+    let Ok(response) = service.oneshot(message).await;
+    response
 }
 
 fn content_type(headers: &HeaderMap) -> Option<String> {

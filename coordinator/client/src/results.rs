@@ -9,16 +9,16 @@ use longshore_wire::results::record::Record;
 use longshore_wire::results::summary::{Summaries, Summary};
 use longshore_wire::results::{ChangeList, RowList};
 
-use super::api::{Client, path_segment};
-use super::error::ClientError;
-use super::transport::Request;
+use crate::api::{Client, path_segment};
+use crate::error::ClientError;
+use crate::transport::Request;
 
-/// The most that the API has on a page. All repeats of a row fit.
+/// The API's largest page size. All repeats of a row fit on one page.
 const PAGE: u32 = 1_000;
 
 impl Client {
     /// The summaries of the steps that a name or a pattern selects; without one, of all steps with rows.
-    pub(crate) async fn summaries(
+    pub async fn summaries(
         &self,
         run: RunId,
         step: Option<&str>,
@@ -29,8 +29,8 @@ impl Client {
         Ok(steps)
     }
 
-    /// The records of the same steps in this format, piece by piece.
-    pub(crate) async fn records(
+    /// Streams the records of the selected steps in this format.
+    pub async fn records(
         &self,
         run: RunId,
         step: Option<&str>,
@@ -41,23 +41,23 @@ impl Client {
     }
 
     /// The repeats of the row with this key that have begun.
-    pub(crate) async fn repeats(&self, run: RunId, step: &StepName, key: &str) -> Result<Vec<Record>, ClientError> {
-        self.rows(run, step, ("key", key), PAGE).await
+    pub async fn repeats(&self, run: RunId, step: &StepName, key: &str) -> Result<Vec<Record>, ClientError> {
+        self.rows(run, step, "key", key, PAGE).await
     }
 
     /// The first rows with this verdict.
-    pub(crate) async fn first_rows(
+    pub async fn first_rows(
         &self,
         run: RunId,
         step: &StepName,
         verdict: Verdict,
         limit: u32,
     ) -> Result<Vec<Record>, ClientError> {
-        self.rows(run, step, ("verdict", verdict.word()), limit).await
+        self.rows(run, step, "verdict", verdict.word(), limit).await
     }
 
     /// One page of what has changed in a step since another run.
-    pub(crate) async fn changes(
+    pub async fn changes(
         &self,
         run: RunId,
         step: &StepName,
@@ -74,11 +74,12 @@ impl Client {
         &self,
         run: RunId,
         step: &StepName,
-        (name, value): (&str, &str),
+        filter: &str,
+        value: &str,
         limit: u32,
     ) -> Result<Vec<Record>, ClientError> {
         let step = path_segment(step.as_str())?;
-        let query = query(&[(name, Some(value))]);
+        let query = query(&[(filter, Some(value))]);
         let RowList { rows, .. } = self.get(format!("/v1/runs/{run}/steps/{step}/rows?limit={limit}&{query}")).await?;
         Ok(rows)
     }

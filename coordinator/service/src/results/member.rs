@@ -1,0 +1,72 @@
+//! A step with rows, and access to its stored results.
+
+use std::sync::Arc;
+
+use longshore_core::view::{RowView, RowsView, StepView, Verdict};
+use longshore_pipeline::{RowId, SampleCounts};
+use longshore_protocol::{Outcome, RunId, StepName};
+use longshore_storage::store::results::{ResultQuery, RowCursor, Rows};
+use longshore_storage::store::{Store, StoreError};
+use longshore_wire::results::summary::Counts;
+
+/// A step with rows as of one moment, together with the store from which its rows are read.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// The store of its run.
+    pub store: Arc<dyn Store>,
+    /// Its run.
+    pub run: RunId,
+    /// Its name.
+    pub step: StepName,
+    /// How it ended, once it is settled.
+    pub outcome: Option<Outcome>,
+    /// Its rows.
+    pub rows: RowsView,
+}
+
+impl Member {
+    /// `None` if the step has no rows.
+    pub fn of(store: &Arc<dyn Store>, run: RunId, view: &StepView) -> Option<Self> {
+        let rows = view.rows.as_deref()?.clone();
+        Some(Self { store: Arc::clone(store), run, step: view.step.clone(), outcome: view.outcome.clone(), rows })
+    }
+
+    /// Set if its rows are samples of tasks.
+    pub fn samples(&self) -> Option<SampleCounts> {
+        self.rows.data.as_ref()?.samples
+    }
+
+    /// The number of rows that never started, and their verdict. `None` until the step is settled, and if there are
+    /// none.
+    pub fn never_began(&self) -> Option<(u64, Verdict)> {
+        let is_skipped = matches!(self.outcome.as_ref()?, Outcome::Skipped { .. });
+        let count = self.rows.total?.saturating_sub(self.rows.counts.results());
+        (count > 0).then_some((count, if is_skipped { Verdict::Skipped } else { Verdict::Cancelled }))
+    }
+
+    /// Counts the step's rows by verdict, without reading them.
+    pub fn counts(&self) -> Counts {
+        let mut counts = Counts::default();
+        let begun = self.rows.counts.verdicts.iter().map(|(verdict, count)| (*count, *verdict));
+        for (count, verdict) in begun.chain(self.never_began()) {
+            counts.add(verdict, count);
+        }
+        counts
+    }
+
+    /// Reads at most `limit` rows after a cursor, in ascending order.
+    pub async fn read(
+        &self,
+        rows: Rows<'_>,
+        after: Option<&RowCursor>,
+        limit: u32,
+    ) -> Result<Vec<RowView>, StoreError> {
+        self.store.results(self.run, ResultQuery { after, ..ResultQuery::first(&self.step, rows, limit) }).await
+    }
+
+    /// One row, if it has begun.
+    pub async fn row(&self, id: RowId) -> Result<Option<RowView>, StoreError> {
+        let before = RowCursor::at_id(RowId { repeat: id.repeat.saturating_sub(1), ..id });
+        Ok(self.read(Rows::ByNumber(None), Some(&before), 1).await?.pop().filter(|row| row.id == id))
+    }
+}
