@@ -25,7 +25,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use crate::error::CoordinatorError;
 use crate::shared_dir;
 
-/// The largest packed source directory or layer. Larger ones belong into a registry.
+/// The largest packed source directory or layer. Larger ones belong in a registry.
 pub const BLOB_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
 /// With a tick a second, a lease is exact to the second (P8).
@@ -40,41 +40,41 @@ pub struct Config {
     pub state: StateLocation,
     /// Directory of blobs and log chunks.
     pub blob_dir: PathBuf,
-    /// Where they are kept instead.
+    /// The S3 bucket that holds blobs and log chunks instead of `blob_dir`.
     pub bucket: Option<Bucket>,
-    /// What is deleted, and when. `None`: nothing.
+    /// What is deleted, and when. With `None`, nothing is deleted.
     pub retention: Option<Retention>,
     /// Disk space that is set aside for the cleanup of a full disk. It needs a `retention`.
     pub reserve: Option<Reserve>,
-    /// The runs of the machine, if this store is one of theirs. Then they share blobs, cache records and pins, and the
-    /// API shows them all.
+    /// The machine's run history, if this store is part of it. All its runs then share blobs, cache records and pins,
+    /// and the API shows them all.
     pub history: Option<History>,
-    /// With a history: the machine's cleanup, which replaces that of a fleet.
+    /// The machine's cleanup, which replaces the fleet's cleanup if there is a `history`.
     pub shared_cleanup: Option<SharedCleanup>,
     /// Largest blob that the API accepts.
     pub blob_bytes_max: u64,
-    /// Address of the HTTP API. `None`: it is only called in process.
+    /// Address of the HTTP API. With `None`, the API is only called in process.
     pub listen: Option<SocketAddr>,
-    /// URL of this API for the fleet's other coordinators, with `http://` or `https://`. Standbys forward requests to it that
-    /// only the leader can serve. `None`: they do not.
+    /// URL of this API for the fleet's other coordinators, with `http://` or `https://`. Standbys forward requests to
+    /// it that only the leader can serve. With `None`, nothing is forwarded.
     pub advertise: Option<String>,
-    /// With it, the API speaks TLS.
+    /// The TLS certificate. Without one, the API uses plain HTTP.
     pub tls: Option<Arc<Certificate>>,
     /// P33: whether only workers with a pass get secrets and blobs, and only those of their own attempts.
     pub strict_workers: bool,
     /// Who may use the API.
     pub tokens: Tokens,
-    /// How much each tenant may have open.
+    /// The limits on each tenant's open work.
     pub limits: TenantLimits,
     /// Whether the deliveries of webhooks are sent. If not, they stay in their queues.
     pub deliver_webhooks: bool,
     /// Where the secrets of steps are.
     pub secrets: SecretSource,
-    /// `None`: this coordinator serves no sandboxes.
+    /// The settings for sandboxes. With `None`, this coordinator serves no sandboxes.
     pub sandboxes: Option<SandboxConfig>,
-    /// `None`: it serves no repositories.
+    /// The settings for repositories. With `None`, this coordinator serves no repositories.
     pub repositories: Option<RepositoryConfig>,
-    /// Replaces git and the forge for every repository. Only the simulator has one.
+    /// Replaces Git and the Git host for every repository. Only the simulator has one.
     pub upstream: Option<Arc<dyn Upstream>>,
     /// Limits of the core.
     pub core: CoreConfig,
@@ -85,7 +85,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Defaults, without a port.
+    /// The default configuration, which listens on no port.
     pub fn new(prefix: impl Into<String>, state: StateLocation, blob_dir: PathBuf) -> Self {
         Self {
             prefix: prefix.into(),
@@ -114,7 +114,7 @@ impl Config {
         }
     }
 
-    /// The same for a store among a machine's runs.
+    /// The default configuration for a store that is part of a machine's run history.
     pub fn in_history(prefix: impl Into<String>, history: &History, store: PathBuf) -> Self {
         let history = history.clone().beside(&store);
         Self { history: Some(history.clone()), ..Self::new(prefix, StateLocation::Sqlite(store), history.blobs()) }
@@ -129,17 +129,17 @@ impl Config {
 /// Where the journal is.
 #[derive(Clone, Debug)]
 pub enum StateLocation {
-    /// In this file, which is created if it is missing.
+    /// A SQLite file, which is created if it is missing.
     Sqlite(PathBuf),
-    /// In this database. Its coordinators also share a directory for blobs and sealed logs.
+    /// A Postgres database. Its coordinators also share a directory for blobs and sealed logs.
     Postgres(PostgresAddress),
-    /// In this store, which is open already.
+    /// A store that is already open.
     Open(Arc<dyn Store>),
 }
 
 impl StateLocation {
-    /// Opens the store and migrates its tables. `blob_dir` or `bucket` is where blobs and sealed logs are. Returns the id of
-    /// its database too.
+    /// Opens the store and migrates its tables. `blob_dir` or `bucket` is where blobs and sealed logs are. Returns the
+    /// id of its database too.
     pub(crate) async fn open(
         &self,
         blob_dir: &Path,

@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::Config;
 use crate::error::CoordinatorError;
 
-/// How often a standby tries to take the epoch: six times while it lapses.
+/// How often a standby tries to take the epoch: six times within the epoch's expiry time.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often the recorder's histograms are drained: without a scrape they keep every sample.
@@ -68,7 +68,8 @@ pub struct Coordinator {
 impl Coordinator {
     /// Binds the port and opens the store. The broker may still be away.
     ///
-    /// This future and that of [`run`](Self::run) are boxed, so that this crate compiles their code, and not each program.
+    /// This future and that of [`run`](Self::run) are boxed, so that this crate compiles their code, and not each
+    /// program.
     pub fn open(config: Config, broker: Arc<dyn Broker>) -> BoxFuture<'static, Result<Self, CoordinatorError>> {
         Self::bind_and_open(config, broker).boxed()
     }
@@ -161,7 +162,7 @@ impl Coordinator {
         })
     }
 
-    /// The HTTP API and the page, which can also be called in process. Requests that change something wait until this
+    /// The HTTP API and the web UI, which can also be called in process. Requests that change something wait until this
     /// coordinator [runs](Self::run) and leads.
     pub fn router(&self) -> Router {
         let api = longshore_api::router(
@@ -183,12 +184,12 @@ impl Coordinator {
         }
     }
 
-    /// The address it listens on, if it has a port.
+    /// The address that the coordinator listens on, if it has a port.
     pub fn local_addr(&self) -> Option<SocketAddr> {
         self.listener.as_ref().and_then(|listener| listener.local_addr().ok())
     }
 
-    /// Whether it leads, as that changes.
+    /// Watches whether this coordinator is the leader.
     pub fn leading(&self) -> watch::Receiver<bool> {
         self.leading.subscribe()
     }
@@ -223,9 +224,9 @@ impl Coordinator {
         if let Some(server) = server {
             stop_server(server).await;
         }
-        drop(upkeep.await);
+        log_failure(upkeep.await);
         for task in cleanup.into_iter().chain(sandboxes).chain([triggers]) {
-            drop(task.await);
+            log_failure(task.await);
         }
         self.driver.store.close().await;
         ended
@@ -259,7 +260,8 @@ impl Coordinator {
         let led = longshore_driver::lead(self.driver.clone(), epoch, &mut self.commands, shutdown).await;
         self.leading.send_replace(false);
         self.driver.feed.hide_all();
-        // Their senders got an error when `leading` became false, so a later term must not execute them.
+        // Discard the waiting requests. Their senders got an error when `leading` became false, so a later term must
+        // not execute them.
         while self.commands.try_recv().is_ok() {}
         self.disk.set_leader_gauge(false);
         match led {
@@ -281,6 +283,12 @@ impl Coordinator {
     }
 }
 
+fn log_failure<T>(joined: Result<T, tokio::task::JoinError>) {
+    if let Err(error) = joined {
+        tracing::warn!(%error, "a background task of the coordinator failed");
+    }
+}
+
 /// Binds the configured port, if there is one. Only loopback may be open to requests without a token.
 async fn bind(config: &Config) -> Result<Option<TcpListener>, CoordinatorError> {
     let Some(address) = config.listen else { return Ok(None) };
@@ -291,7 +299,7 @@ async fn bind(config: &Config) -> Result<Option<TcpListener>, CoordinatorError> 
     listener.map(Some).map_err(|error| CoordinatorError::Listen { address, error })
 }
 
-/// For links to the page, where no public address is known.
+/// The base URL for links to the web UI, if no public address is configured.
 fn own_url(listener: Option<&TcpListener>, advertised: Option<&str>, has_tls: bool) -> String {
     let scheme = if has_tls { "https" } else { "http" };
     match (listener.and_then(|listener| listener.local_addr().ok()), advertised) {

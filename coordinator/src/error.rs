@@ -50,7 +50,7 @@ pub enum CoordinatorError {
         /// The directory that was given.
         dir: PathBuf,
     },
-    /// The same for a bucket.
+    /// The bucket is not the one in which this database's other coordinators store blobs and logs.
     #[error(
         "the coordinators of this database keep blobs and sealed logs elsewhere than in {url}; to move them, stop all \
          coordinators, copy the files there and run `DELETE FROM directory` in the database"

@@ -1,26 +1,37 @@
-//! The coordinator: takes pipelines, dispatches jobs to workers, and settles steps.
+//! The coordinator accepts pipelines, dispatches jobs to workers, and records the results of their steps.
 //!
-//! The way of a step:
+//! This crate only assembles the process: a [`Coordinator`] opens the store that its [`Config`] names, serves HTTP, and
+//! runs the driver while it is the leader. Everything else is in the crates below `coordinator/`.
 //!
-//! 1. [`api`] takes a run over HTTP, [`longshore_pipeline`] defines what a pipeline is, and [`sources`] packs its directories
-//!    and its [`rows`];
-//! 2. [`longshore_core`] decides what to dispatch, retry and settle. It is pure: inputs in, journal entries and effects out;
-//! 3. [`driver`] is the one writer: a batch of inputs → core → one transaction → effects → acks;
-//! 4. [`store`] keeps the journal, the read tables, the outbox and the epoch (P3, P21); [`logs`] every output line
-//!    (P14); [`blobs`] source directories, outputs and layers; [`secrets`] seals secrets for the store;
-//!    [`retention`] deletes what is old, and [`backup`] copies all of it. Without a fleet, several stores share a
-//!    [`history`].
+//! # The crates
 //!
-//! [`coordinator`] is the process that runs the API, the [`page`] and the driver. [`accounts`] says who may do what,
-//! and [`webhooks`] tell others what has settled. [`results`] exports and adds up those of rows, [`reports`] those of
-//! tests, and [`output_files`] finds one file among outputs. [`sandboxes`] are runs that take calls, and [`e2b`] is the protocol of their clients.
-//! [`triggers`] starts runs for the events of [`repositories`], with an [`upstream`]: [`git`] and their [`forges`].
-//! [`replay`] checks the read tables against the journal.
+//! A crate imports only crates that are further down in this table. The API, the web UI, sandboxes (with `e2b`) and CI
+//! do not import each other, and nothing below `http` handles HTTP requests.
 //!
-//! Modules form layers, from `coordinator` down to `store`: lower ones do not import higher ones. Time is a value
-//! that the core never reads from a clock.
-
-#![allow(rustdoc::private_intra_doc_links, reason = "this page is the map for readers of the source")]
+//! | Layer | Crate | Purpose |
+//! |---|---|---|
+//! | Front ends | `api` | The JSON API and its OpenAPI document. |
+//! | | `web` | The web UI. |
+//! | | `e2b` | E2B's protocol for sandboxes. Another sandbox protocol would be a crate beside this one. |
+//! | | `http` | What front ends share: the server, TLS, authentication and forwarding to the leader. |
+//! | Products | `sandboxes` | The life cycle of sandboxes and their templates. |
+//! | | `ci` | Turns repository events into runs, and the outcomes of runs into commit statuses. |
+//! | Services | `repositories` | Connected repositories, Git mirrors, and the clients for Git hosts. |
+//! | | `service` | The operations that front ends call, such as submit and cancel, with their permission checks. |
+//! | Writer | `driver` | The leader's single writer, its background tasks, and the cleanup of old data. |
+//! | Data | `documents` | The typed state outside the journal: accounts, repositories, sandboxes and webhooks. |
+//! | | `inputs` | Packs source directories and data files into blobs. |
+//! | | `storage` | The database (P3, P21), logs (P14), blobs and backups. |
+//! | Model | `wire` | The API's request and response types, which the client shares. |
+//! | | `core` | Decides what to dispatch, retry and settle. It does no I/O and reads no clock. |
+//! | | `pipeline` | Parses and checks pipeline files. |
+//!
+//! # The path of a run
+//!
+//! 1. A front end receives a pipeline and submits it to `service`, which checks it and sends it to `driver`.
+//! 2. `driver` passes a batch of inputs to `core`, which returns journal entries and effects.
+//! 3. `driver` saves both to `storage` in one transaction. Only then does it publish jobs and acknowledge the inputs.
+//! 4. The workers' reports arrive as further inputs. Front ends read the results from `storage`, through `service`.
 
 mod config;
 mod coordinator;

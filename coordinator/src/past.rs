@@ -23,13 +23,13 @@ use longshore_storage::store::{Store, StoreError};
 pub struct PastRun {
     /// The pipeline as it was submitted.
     pub pipeline: Pipeline,
-    /// The highest start number that its worker used (P10).
+    /// The highest start number that the run's worker used (P10).
     pub last_start: u64,
-    /// The executions whose snapshots outlive it (`snapshot: always`), with computed instances and rebuilds.
+    /// The executions whose snapshots outlive the run (`snapshot: always`), with computed instances and rebuilds.
     pub lasting: BTreeSet<ExecutionId>,
 }
 
-/// Reads a past run from its own store. `None`: its process ended before it saved the run.
+/// Reads a past run from its own store. Returns `None` if the run's process ended before it saved the run.
 pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Option<PastRun>, StoreError> {
     let store = SqliteStore::open_to_read(store_file)?;
     let read = tokio::try_join!(store.entries_of(run), store.journal_of_workers());
@@ -49,7 +49,8 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
     Ok(pipeline.map(|pipeline| PastRun { pipeline, last_start, lasting }))
 }
 
-/// A step of a past run and its ancestors, for a debug session without a coordinator. The error is for people.
+/// A step of a past run and its ancestors, for a debug session without a coordinator. The error is a message for the
+/// user.
 pub async fn past_lineage(store_file: &Path, run: RunId, step: &StepView) -> Result<Lineage, String> {
     let store = SqliteStore::open_to_read(store_file).map_err(|error| error.to_string())?;
     let entries = (&store as &dyn Store).entries_of_step(run, &step.step).await;

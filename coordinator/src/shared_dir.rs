@@ -34,7 +34,8 @@ async fn marker(dir: &Path) -> std::io::Result<String> {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         found => return found,
     }
-    // Written under another name, then linked: a crash leaves no half-written marker, and of two processes one wins.
+    // Write the marker under a temporary name, then link it: a crash leaves no half-written marker, and of two
+    // processes one wins.
     let new = Uuid::from_u64_pair(random(), random()).to_string();
     let draft = dir.join(format!("{SHARED_BY}.{new}"));
     let mut open = OpenOptions::new().write(true).create_new(true).open(&draft).await?;

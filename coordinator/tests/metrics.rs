@@ -1,5 +1,5 @@
-//! The documented metrics are exactly the exported ones. A program of its own: a process has one recorder, which would
-//! count what other tests do.
+//! The documented metrics are exactly the exported ones. This test is a separate program, because a process has one
+//! recorder, which would count what other tests do.
 
 #![allow(clippy::unwrap_used)] // a test's helper that fails has failed its test
 

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 /// A smaller difference between the two clocks may be a thread that was preempted between reading them.
 pub(crate) const JUMP_MS_MIN: u64 = 1000;
 
-/// One moment on both clocks.
+/// A simultaneous reading of the wall clock and the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReading {
     wall_ms: Millis,
@@ -15,6 +15,7 @@ pub struct ClockReading {
 }
 
 impl ClockReading {
+    /// Reads both clocks.
     pub fn now() -> Self {
         Self { wall_ms: wall_ms(), monotonic: Instant::now() }
     }

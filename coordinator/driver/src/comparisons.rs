@@ -1,11 +1,12 @@
-//! Compares the sources of cached snapshots with those of waiting steps (P36). That reads blobs, so the writer leaves it to tasks.
+//! Compares the sources of cached snapshots with those of waiting steps (P36). That reads blobs, so the writer leaves
+//! it to tasks.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_core::journal::Comparison;
+use longshore_protocol::BlobHash;
 use longshore_protocol::sources::Update;
-use longshore_protocol::{Blob, BlobHash};
 use longshore_storage::blobs::Blobs;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 use crate::inputs::TaskResult;
 use crate::tasks::TaskHandles;
 
-/// Each comparison has two manifests in memory.
+/// How many comparisons run concurrently. Each holds two manifests in memory.
 const AT_ONCE_MAX: usize = 2;
 
 /// If the blob store is slower than this, running the step is the better choice.
@@ -32,7 +33,8 @@ impl Comparisons {
         let writer = tasks.reports.clone();
         tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
             let _turn = turns.acquire().await;
-            let update = Update::load(&comparison.survey, &comparison.sources, |blob| read(&blobs, blob));
+            let update =
+                Update::load(&comparison.survey, &comparison.sources, |(hash, bytes)| read(&blobs, hash, bytes));
             let obstacle = match timeout(TIME_MAX, Box::pin(update)).await {
                 Ok(update) => update.err(),
                 Err(_) => Some("the manifests could not be read in time".to_owned()),
@@ -43,7 +45,7 @@ impl Comparisons {
     }
 }
 
-async fn read(blobs: &Blobs, (hash, bytes): Blob) -> Result<Vec<u8>, String> {
+async fn read(blobs: &Blobs, hash: BlobHash, bytes: u64) -> Result<Vec<u8>, String> {
     let content = blobs.read_range(&hash, 0, usize::try_from(bytes).unwrap_or(0)).await;
     let content = content.inspect_err(|error| tracing::warn!(%hash, %error, "cannot read a manifest")).ok().flatten();
     content

@@ -1,4 +1,4 @@
-//! What workers send: the coordinator's three queues.
+//! Consumes the three queues through which workers send events, heartbeats and output.
 
 use std::time::Duration;
 
@@ -9,20 +9,20 @@ use tokio::sync::mpsc;
 
 use crate::SHARD;
 
-/// Unacknowledged event messages. A worker has one in flight, with at most 32 events: 2,000 events take a transaction
-/// of about 300 ms, a tenth of the time in which an epoch lapses (P21).
+/// The limit of unacknowledged event messages. A worker has one in flight, with at most 32 events: 2,000 events take a
+/// transaction of about 300 ms, a tenth of the time in which an epoch lapses (P21).
 const PREFETCH_EVENTS: u16 = 64;
 
-/// Unacknowledged heartbeats: as many as a fleet of a thousand workers sends while an fsync takes 100 ms. They are
-/// small.
+/// The limit of unacknowledged heartbeats: as many as a fleet of a thousand workers sends while an fsync takes 100 ms.
+/// They are small.
 const PREFETCH_HEARTBEATS: u16 = 256;
 
-/// Unacknowledged output messages of 256 KiB each: 3 MiB. A transaction of that size takes about 30 ms. Meanwhile the
-/// output is in memory as runs, as rows and inside the database, and as much again has arrived: with 8 MiB, a
-/// coordinator on a busy disk used 88 MiB.
+/// The limit of unacknowledged output messages of 256 KiB each: 3 MiB. A transaction of that size takes about 30 ms.
+/// Meanwhile the output is in memory as segments, as rows and inside the database, and as much again has arrived: with
+/// 8 MiB, a coordinator on a busy disk used 88 MiB.
 const PREFETCH_OUTPUT: u16 = 12;
 
-/// The queue that a message came from, which says what it should hold.
+/// The queue that a message came from, which determines how the message is decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InboundQueue {
     Events,
@@ -30,14 +30,15 @@ pub(crate) enum InboundQueue {
     Output,
 }
 
-/// Reads the three queues, once the broker is there.
+/// Reads the three queues, once the broker is connected.
 pub(crate) struct Deliveries {
     connecting: mpsc::Receiver<[Consumer; 3]>,
     consumers: Option<[Consumer; 3]>,
 }
 
 impl Deliveries {
-    /// The consumers come once the broker is there. Until then, runs can be submitted and shown.
+    /// The consumers arrive through `connecting` once the broker is connected. Until then, runs can be submitted and
+    /// shown.
     pub(crate) fn new(connecting: mpsc::Receiver<[Consumer; 3]>) -> Self {
         Self { connecting, consumers: None }
     }
@@ -54,12 +55,13 @@ impl Deliveries {
             Some(delivery) = events.next() => (InboundQueue::Events, delivery),
             Some(delivery) = heartbeats.next() => (InboundQueue::Heartbeats, delivery),
             Some(delivery) = output.next() => (InboundQueue::Output, delivery),
-            // All three ended: the broker was closed, and this process is about to end.
+            // All three consumers ended: the broker was closed, and this process is about to end.
             else => std::future::pending().await,
         }
     }
 
-    /// The messages that are there already. Takes at most a prefetch from each queue, so that none starves another.
+    /// The messages that have already arrived. Takes at most the prefetch limit from each queue, so that none starves
+    /// another.
     pub(crate) fn ready(&mut self) -> Vec<(InboundQueue, Delivery)> {
         let Some([events, heartbeats, output]) = &mut self.consumers else { return Vec::new() };
         let mut ready = Vec::new();

@@ -1,7 +1,8 @@
 //! Lets a coordinator clean up when its disk is full (`docs/internals/decisions/host-faults.md`).
 //!
-//! The coordinator releases its [`Reserve`] and *pauses*: it reads nothing from the broker and refuses uploads and new runs,
-//! so that the released room is left for the cleanup. It resumes when runs were deleted or the disk has gained room.
+//! The coordinator releases its [`Reserve`] and *pauses*: it reads nothing from the broker and refuses uploads and new
+//! runs, so that the released space is left for the cleanup. It resumes when runs were deleted or the disk has more
+//! free space.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,29 +13,32 @@ use parking_lot::Mutex;
 
 use crate::retention::Collector;
 
-/// The time between two looks at the disk, and so the longest that a pause outlasts its cause.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often free disk space is checked. A pause ends at most this long after its cause is gone.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The message for clients and for the log when the coordinator is paused.
 pub const PAUSED: &str = "the coordinator's disk is full, so runs wait and new ones are refused; free some space, or start \
                       the coordinator with a lower --keep or --keep-bytes";
 
+/// Pauses the coordinator while its disk is full, and manages the reserved space.
 pub struct FullDisk {
     reserve: Option<Reserve>,
     paused: watch::Sender<bool>,
-    /// A pause ends when the disk has so many free bytes.
+    /// A pause ends when the disk has this many free bytes.
     resume_at: Mutex<u64>,
 }
 
 impl FullDisk {
-    /// Makes room for opening the store if the disk is full, and otherwise sets the reserve aside. Without a reserve, the
-    /// coordinator never pauses.
+    /// Makes room for opening the store if the disk is full, and otherwise sets the reserve aside. Without a reserve,
+    /// the coordinator never pauses.
     pub async fn before_start(reserve: Option<Reserve>) -> Arc<Self> {
         let disk = Arc::new(Self { reserve, paused: watch::Sender::new(false), resume_at: Mutex::new(0) });
         disk.with_reserve(|disk, reserve| {
             if reserve.lacks_bytes() {
                 disk.pause(reserve, Reserve::release_for_start);
             } else if reserve.room().is_some_and(Room::is_low) {
-                // The cleanup comes before what waits in the broker. This pause ends with it.
+                // Clean up before reading the messages that are waiting in the broker. This pause ends after that
+                // cleanup.
                 reserve.release_for_start();
                 disk.paused.send_replace(true);
             } else {
@@ -56,11 +60,12 @@ impl FullDisk {
         .await;
     }
 
+    /// Watches whether the coordinator is paused.
     pub fn paused(&self) -> watch::Receiver<bool> {
         self.paused.subscribe()
     }
 
-    /// Cleans up as soon as the disk runs low, ends pauses, and takes the reserve back. Runs until it is dropped.
+    /// Cleans up as soon as the disk runs low, ends pauses, and refills the reserve. Runs until it is dropped.
     pub async fn watch(self: Arc<Self>, collector: Arc<Collector>, leading: watch::Receiver<bool>) {
         let mut paused = self.paused();
         let mut has_cleaned = false;
@@ -70,10 +75,10 @@ impl FullDisk {
             has_cleaned &= is_low && !is_new_pause;
             if is_low && !has_cleaned && *leading.borrow() {
                 collector.collect_and_log().await;
-                // A cleanup that has ended with its term is repeated in the next one.
+                // A cleanup that was cut short by the end of its term is repeated in the next one.
                 has_cleaned = *leading.borrow();
             }
-            // A deleted run may free only pages of the store, which the disk does not show.
+            // Deleting a run may only free pages inside the database file, which does not show as free disk space.
             let has_room = collector.take_has_deleted() || room.is_some_and(|room| room.free >= *self.resume_at.lock());
             let resumes = *paused.borrow() && has_room && (has_cleaned || !is_low);
             if resumes || (!*paused.borrow() && (has_cleaned || !is_low)) {
@@ -84,7 +89,7 @@ impl FullDisk {
                 self.paused.send_replace(false);
                 self.set_leader_gauge(*leading.borrow());
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -93,7 +98,7 @@ impl FullDisk {
         metrics::gauge!("longshore_leader").set(f64::from(u8::from(is_leading && !*self.paused.borrow())));
     }
 
-    /// Blocks.
+    /// Releases reserved space and starts a pause. Blocks on the disk.
     fn pause(&self, reserve: &Reserve, release: fn(&Reserve) -> u64) {
         let Some(before) = reserve.room() else { return };
         let released = release(reserve);

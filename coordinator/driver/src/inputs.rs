@@ -18,17 +18,17 @@ use tokio_util::sync::CancellationToken;
 use crate::deliveries::{Deliveries, InboundQueue};
 use crate::request::Request;
 
-/// Reports that wait for the writer. A published batch of the outbox is reported at once.
+/// How many task results may wait for the writer. All messages of a published outbox batch are reported at once.
 pub(crate) const REPORTS_MAX: usize = 256;
 
 /// One input of the writer.
 #[derive(Debug)]
 pub(crate) enum Arrival {
-    /// From the API.
+    /// A request from the API.
     Request(Request),
-    /// From a task around the writer.
+    /// The result of a background task.
     TaskResult(TaskResult),
-    /// From a worker.
+    /// A message from a worker.
     Delivery(InboundQueue, Delivery),
     /// A timer of the core has expired.
     Timer,
@@ -36,19 +36,19 @@ pub(crate) enum Arrival {
     Renew,
 }
 
-/// What the tasks around the writer report.
+/// What the background tasks report to the writer.
 #[derive(Debug)]
 pub(crate) enum TaskResult {
     /// The broker confirmed a message of the outbox.
     Confirmed { id: i64, about: OutboxAbout },
     /// The broker returned a message of the outbox: its queue does not exist.
     Returned { id: i64, about: OutboxAbout },
-    /// How many messages a job queue held. `dispatched`: how many jobs had been dispatched to it when the look was
-    /// ordered.
+    /// How many messages a job queue held. `dispatched` is how many jobs had been dispatched to it when its length was
+    /// requested.
     QueueLength { queue: JobQueue, dispatched: u64, messages: u32 },
     /// The open end of a log was sealed, or that failed.
     Sealed { claim: AttemptId, chunks: Result<Vec<(ChunkRow, Sealed)>, ChunkError> },
-    /// Some of a log was read for a follower.
+    /// Part of a log was read, to be copied into the log of a step that reuses the result.
     Copied(LogPiece),
     /// Sources were compared for the core.
     Compared { comparison: Box<Comparison>, obstacle: Option<String> },
@@ -63,7 +63,7 @@ pub(crate) enum TaskResult {
 pub(crate) struct LogPiece {
     pub(crate) follower: AttemptId,
     pub(crate) segments: Vec<Segment>,
-    /// Only in the last piece: whether nothing was missing.
+    /// Whether the copy is complete, without gaps. Set only in the last piece.
     pub(crate) whole: Option<bool>,
     /// Bounds the pieces in memory.
     pub(crate) _permit: OwnedSemaphorePermit,
@@ -88,8 +88,8 @@ impl<'a> Inputs<'a> {
         Self { commands, reports, deliveries, renew }
     }
 
-    /// Waits for an input and adds those that are there already. `timer` is how long until the core wants to be woken.
-    /// `None` once `stop` is cancelled.
+    /// Waits for an input and adds all others that have already arrived. `timer` is how long until the core wants to be
+    /// woken. `None` once `stop` is cancelled.
     pub(crate) async fn next_batch(
         &mut self,
         timer: Option<Duration>,
@@ -98,7 +98,7 @@ impl<'a> Inputs<'a> {
         let first = tokio::select! {
             biased;
             () = stop.cancelled() => return None,
-            // Every second, however busy the others are.
+            // The epoch is renewed every second, however busy the other sources are.
             _ = self.renew.tick() => Arrival::Renew,
             Some(command) = self.commands.recv() => Arrival::Request(command),
             Some(report) = self.reports.recv() => Arrival::TaskResult(report),
@@ -107,7 +107,8 @@ impl<'a> Inputs<'a> {
         };
         let mut steps = if let Arrival::Request(command) = &first { command.steps() } else { 0 };
         let mut batch = vec![first];
-        // Each waiting command may be the largest run: all of them at once could take longer than the epoch lapses.
+        // Limit the batch. Each waiting request may be a run of the maximum size, and the epoch could expire while all
+        // of them are saved.
         while steps < STEPS_MAX
             && let Ok(command) = self.commands.try_recv()
         {

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use crate::SHARD;
 use crate::inputs::TaskResult;
 
-/// An order to look at a queue, with the number of jobs dispatched to it so far.
+/// A request for the length of a queue, with the number of jobs dispatched to it so far.
 pub(crate) type LengthRequest = (JobQueue, u64);
 
 /// The jobs of this term, by queue.
@@ -22,7 +22,7 @@ pub(crate) struct JobCounts(BTreeMap<JobQueue, Count>);
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     dispatched: u64,
-    /// How many of them the broker has confirmed.
+    /// How many of the dispatched jobs the broker has confirmed.
     confirmed: u64,
 }
 
@@ -37,7 +37,7 @@ impl JobCounts {
         }
     }
 
-    /// Whether no job was dispatched to the queue since a look was ordered.
+    /// Whether no job was dispatched to the queue since its length was requested.
     pub(crate) fn is_current(&self, queue: &JobQueue, dispatched: u64) -> bool {
         self.0.get(queue).is_none_or(|count| count.dispatched == dispatched)
     }
@@ -52,14 +52,16 @@ impl JobCounts {
         unconfirmed.filter_map(|(queue, _)| worker(queue)).collect()
     }
 
-    /// Orders a look at a queue. `None` while a job is unconfirmed: the queue cannot hold what is still in the outbox.
+    /// Builds a request for a queue's length. `None` while a job is unconfirmed: the queue cannot hold what is still in
+    /// the outbox.
     pub(crate) fn look(&self, queue: JobQueue) -> Option<LengthRequest> {
         let Count { dispatched, confirmed } = self.0.get(&queue).copied().unwrap_or_default();
         (dispatched == confirmed).then_some((queue, dispatched))
     }
 }
 
-/// Reports the length of each ordered queue, until it is dropped. If the broker does not answer, a later order does.
+/// Reports the length of each requested queue, until this future is dropped. If the broker does not respond, a later
+/// request tries again.
 pub(crate) async fn report_lengths(
     broker: Arc<dyn Broker>,
     topology: Topology,

@@ -29,19 +29,20 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
             tracing::debug!(%error, number, "a tick was not confirmed");
             interval.tick().await;
         }
-        // After a lease the tick has expired in its queue and will not come back.
+        // After one lease duration, the tick has expired in its queue and will not come back.
         drop(tokio::time::timeout(lease, returned.wait_for(|returned| *returned >= number)).await);
         // The next tick is a whole interval away, however long this one took: silence never counts faster than time.
         interval.reset();
     }
 }
 
-/// How a tick came back. Only one that is in time counts towards leases.
+/// Whether a tick came back in time. Only a timely tick counts towards leases.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Arrival {
     InTime,
     Late(Duration),
-    /// The term's first one, long after the term began. It may only have waited for the connection to the broker.
+    /// The term's first tick came back long after the term began. It may only have waited for the connection to the
+    /// broker.
     SlowStart,
 }
 
@@ -53,12 +54,12 @@ pub(crate) struct ReturnedTicks {
 }
 
 impl ReturnedTicks {
-    /// None so far. The first tick is sent some time after now.
+    /// Starts with no returned ticks. The first tick is sent some time after now.
     pub(crate) fn new() -> Self {
         Self { last: 0, at: Instant::now() }
     }
 
-    /// Notes a tick that came back. `None`: a repeat.
+    /// Records a tick that came back. Returns `None` for a duplicate.
     ///
     /// The heartbeat queue drops messages after a lease. A tick that took at most half a lease proves that every
     /// heartbeat of the half before was read. A slower one shows that this coordinator is behind, which says nothing

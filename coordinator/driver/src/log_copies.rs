@@ -1,7 +1,7 @@
-//! Copies the log of a step into the logs of those that take its result (P25, P26).
+//! Copies the log of a step into the logs of the steps that reuse its result (P25, P26).
 //!
-//! A task reads the other log from its start, and hands it to the writer like output of a worker. The writer cuts what it
-//! has already, so a new leader simply starts again.
+//! A task reads the source log from its start, and hands it to the writer like output of a worker. The writer drops
+//! bytes that it already has, so a new leader simply starts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,20 +22,21 @@ use crate::Shared;
 use crate::inputs::{LogPiece, TaskResult};
 use crate::tasks::TaskHandles;
 
-/// Pieces that are being read or wait for the writer. Ten thousand steps may hit the cache at once.
+/// The limit of pieces that are being read or are waiting for the writer. Ten thousand steps may hit the cache at once.
 const PIECES_MAX: usize = 16;
 
-/// A piece ends with the page of rows that passes this size.
+/// A piece ends with the page of rows that exceeds this size.
 const PIECE_BYTES: usize = 256 * 1024;
 
-/// The wait after a store or a disk has failed.
+/// The delay before a retry after a store or a disk has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The copies of one term.
+/// The log copies of one term.
 pub(crate) struct LogCopies {
-    /// By follower: the run that it copies from, and what ends its task.
+    /// For each following attempt: the run that it copies from, and a guard that cancels its task.
     open: BTreeMap<(ExecutionId, Attempt), (RunId, DropGuard)>,
-    /// Those without a task yet: the follower, the other log, and what says that the follower's log is closed.
+    /// Copies that have no task yet: the follower, the source log, and a token that is cancelled when the follower's
+    /// log closes.
     new: Vec<(AttemptId, AttemptId, CancellationToken)>,
     pieces: Arc<Semaphore>,
 }
@@ -59,9 +60,9 @@ impl LogCopies {
         self.open.values().any(|(from, _)| *from == run)
     }
 
-    /// Starts the new copies. Call this once the batch is saved: the other log may begin in it.
+    /// Starts the new copies. Call this once the batch is saved: the source log may be created in that batch.
     pub(crate) fn start(&mut self, shared: &Shared, tasks: &TaskHandles) {
-        // One pool of connections for each store, however many steps hit.
+        // One pool of connections for each store, however many steps hit the cache.
         let mut others: BTreeMap<_, Option<Arc<dyn Store>>> = BTreeMap::new();
         for (follower, log, closed) in self.new.drain(..).filter(|(.., closed)| !closed.is_cancelled()) {
             let open = || Some(Arc::new(shared.history.as_ref()?.other_store(log.run)?) as Arc<dyn Store>);
@@ -70,7 +71,8 @@ impl LogCopies {
                 .or_insert_with(open)
                 .clone();
             let may_retry = other.is_none();
-            // The own store stands in for a deleted one: it has no such log, so the copy has a gap.
+            // If the source's store was deleted, read this process's store instead. The log is not there, so the copy
+            // gets a gap.
             let store = other.unwrap_or_else(|| Arc::clone(&shared.store));
             let copy = LogCopy { shared: shared.clone(), store, follower, log, may_retry, whole: true };
             tasks
@@ -85,7 +87,7 @@ struct LogCopy {
     store: Arc<dyn Store>,
     follower: AttemptId,
     log: AttemptId,
-    /// `false` for the store of another process, which will not get better.
+    /// Whether failed reads are retried. `false` for the store of another process, where a retry would not help.
     may_retry: bool,
     /// Whether nothing was missing so far.
     whole: bool,
@@ -131,7 +133,7 @@ impl LogCopy {
     }
 
     async fn read(&mut self, reader: &mut LogReader, segments: &mut Vec<Segment>) -> Result<Rest, ChunkError> {
-        // Asked before the lines are read: a log that is closed now has no line that they miss.
+        // Check this before reading the lines: if the log is already closed, the read cannot miss a line.
         let is_open = self.store.is_log_open(&self.log).await?;
         while segments.iter().map(Segment::weight).sum::<usize>() < PIECE_BYTES {
             let page = reader.next_parts().await?;

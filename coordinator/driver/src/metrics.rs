@@ -227,7 +227,7 @@ pub(crate) fn attempt_waited(waited: &Waited<'_>) {
     }
 }
 
-/// Sets how many steps wait for a worker of a pool. `None`: of pools that never had one.
+/// Sets how many steps wait for a worker of a pool. `None` stands for all pools that never had a worker.
 pub(crate) fn steps_ready(pool: Option<&PoolName>, steps: usize) {
     let pool = pool.map_or_else(|| "(no worker)".to_owned(), ToString::to_string);
     metrics::gauge!("longshore_steps_ready", "pool" => pool).set(steps as f64);

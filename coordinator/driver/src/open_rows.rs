@@ -1,4 +1,4 @@
-//! Sorts the journal's entries by row, so that those of a row leave the journal when it closes (P32).
+//! Groups the journal's entries by data row, so that a row's entries leave the journal when it closes (P32).
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ pub(crate) struct OpenRows {
     /// The row of each step and rebuild.
     rows: BTreeMap<ExecutionId, ExecutionId>,
     open: BTreeMap<ExecutionId, OpenRow>,
-    /// By head: the number of its newest checkpoint, until it settles. The last one before that stays for good.
+    /// For each unsettled head step, the number of its newest checkpoint entry. The last checkpoint before the step
+    /// settles stays in the journal.
     checkpoints: BTreeMap<ExecutionId, u64>,
 }
 
@@ -23,26 +24,26 @@ struct OpenRow {
     executions: Vec<ExecutionId>,
 }
 
-/// What a row leaves when it closes.
+/// What must be saved and archived when a data row closes.
 pub(crate) struct ClosedRow {
-    /// Its first step.
+    /// The row's first step.
     pub(crate) execution: ExecutionId,
-    /// All its steps and rebuilds.
+    /// All the row's steps and rebuilds.
     pub(crate) executions: Vec<ExecutionId>,
     pub(crate) journal: RowJournal,
-    /// Whether it names blobs or snapshots, which retention must know of.
+    /// Whether the row refers to blobs or snapshots, which retention must know of.
     pub(crate) keeps: bool,
     /// The numbers of the entries that the journal no longer needs.
     pub(crate) archived: Vec<u64>,
 }
 
 impl OpenRows {
-    /// Whether it is a step or a rebuild of an open row.
+    /// Whether the execution is a step or a rebuild of an open row.
     pub(crate) fn has(&self, execution: ExecutionId) -> bool {
         self.rows.contains_key(&execution)
     }
 
-    /// Takes each journal entry that the core appends or replays.
+    /// Must be called for each journal entry that the core appends or replays.
     pub(crate) fn note(&mut self, seq: u64, at_ms: Millis, entry: &Entry) -> Option<ClosedRow> {
         let execution = entry.execution()?;
         let (row, new) = match entry {

@@ -91,7 +91,7 @@ mod tests {
         open.put(a, 1, StepPhase::Running);
         open.put(b, 0, StepPhase::Settled);
         assert_eq!(counts(&open), (vec![0, 1, 0, 1], 1));
-        // Reopened.
+        // A retry reopens the step.
         open.put(b, 0, StepPhase::Waiting);
         open.forget(a);
         open.forget(a);

@@ -1,7 +1,7 @@
 //! Publishes the messages that transactions decided (P3): in order, each until the broker confirms it.
 //!
 //! Rows are read from the store. So messages that a crash left behind go first, and memory does not grow while the
-//! broker is away. The writer deletes confirmed rows.
+//! broker is unreachable. The writer deletes confirmed rows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use crate::Shared;
 use crate::inputs::TaskResult;
 use crate::job_queues::broker_queue;
 
-/// Messages published without waiting in between: enough to hide the confirm's round trip, few enough to repeat quickly
-/// after a lost connection.
+/// How many messages are published without waiting in between: enough to hide the confirm's round trip, few enough to
+/// repeat quickly after a lost connection.
 const BATCH: u32 = 256;
 
-/// Wait after a failed publish. It doubles up to [`BACKOFF_MAX`].
+/// The delay after a failed publish. It doubles up to [`BACKOFF_MAX`].
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// As long as workers wait at most before they reconnect (P8).
+/// The longest delay. It equals the workers' longest delay before they reconnect (P8).
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 
 /// Another coordinator may lead after this time without a renewal.
@@ -38,9 +38,9 @@ const LAPSE: Duration = Duration::from_millis(LAPSE_MS);
 /// publisher that missed some rows reads the store.
 #[derive(Clone, Debug)]
 pub(crate) struct NewestRows {
-    /// The id of the row before them.
+    /// The id of the row before `rows`.
     after: i64,
-    /// The id of the last one, even if `rows` is empty because there are too many.
+    /// The id of the last row, even if `rows` is empty because there are too many.
     last: i64,
     rows: Arc<[OutboxRow]>,
 }
@@ -98,7 +98,8 @@ impl Publisher {
         let mut last = 0;
         let mut wait = BACKOFF;
         loop {
-            // Marked as seen before the look, so that a row that comes in between wakes this task again.
+            // Mark the value as seen before reading the outbox, so that a row that is added in between wakes this task
+            // again.
             let newest = self.newest_rows.borrow_and_update().clone();
             match self.publish_after(last, newest).await {
                 Ok(Some(published)) => {

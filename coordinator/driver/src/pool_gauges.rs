@@ -8,10 +8,12 @@ use longshore_protocol::PoolName;
 
 use crate::metrics::seconds;
 
-/// Pipeline files can name any pool, and a series stays until the process ends.
+/// How many pools without workers get metrics. Pipeline files can name any pool, and a series stays until the process
+/// ends.
 const WITHOUT_WORKERS_MAX: usize = 100;
 
-/// The pools that have series. They are set to 0 when the term ends, so that nobody scales on a standby's old values.
+/// The pools that have series. Their gauges are set to 0 when the term ends, so that no autoscaler acts on a standby's
+/// old values.
 #[derive(Default)]
 pub(crate) struct PoolGauges(BTreeSet<PoolName>);
 
@@ -27,7 +29,8 @@ impl PoolGauges {
         }
         for &pool in slots.keys() {
             if self.0.insert(pool.clone()) {
-                // A rate does not count what happened before the first scrape of its series.
+                // Register the series early, because a rate does not count what happened before the first scrape of its
+                // series.
                 drop(metrics::histogram!("longshore_pool_wait_seconds", "pool" => pool.to_string()));
                 drop(metrics::histogram!("longshore_pool_start_seconds", "pool" => pool.to_string()));
             }
@@ -39,7 +42,8 @@ impl PoolGauges {
         }
         for pool in &self.0 {
             let waited = oldest.get(pool).map_or(0, |since| now.saturating_sub(*since));
-            set(pool, waited, slots.get(pool).copied().unwrap_or_default());
+            let (free, busy) = slots.get(pool).copied().unwrap_or_default();
+            set(pool, waited, free, busy);
         }
     }
 }
@@ -47,12 +51,12 @@ impl PoolGauges {
 impl Drop for PoolGauges {
     fn drop(&mut self) {
         for pool in &self.0 {
-            set(pool, 0, (0, 0));
+            set(pool, 0, 0, 0);
         }
     }
 }
 
-fn set(pool: &PoolName, waited: Millis, (free, busy): (u32, u32)) {
+fn set(pool: &PoolName, waited: Millis, free: u32, busy: u32) {
     metrics::gauge!("longshore_pool_oldest_wait_seconds", "pool" => pool.to_string()).set(seconds(waited));
     for (state, slots) in [("free", free), ("busy", busy)] {
         metrics::gauge!("longshore_pool_slots", "pool" => pool.to_string(), "state" => state).set(slots);

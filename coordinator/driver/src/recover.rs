@@ -1,15 +1,14 @@
-//! What a new leader reads of the terms before.
+//! Rebuilds the writer's state from the store when a new leader's term starts.
 
 use std::collections::BTreeSet;
 
 use longshore_core::Core;
 use longshore_core::journal::Millis;
-use longshore_documents::webhooks::StoredWebhook;
+use longshore_documents::webhooks::{StoredWebhook, Webhooks};
 use longshore_protocol::RunId;
 use longshore_storage::logs::open_logs::OpenLogs;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::batch::OutboxAbout;
-use longshore_storage::store::documents::{DocumentRange, Kind};
 use longshore_storage::store::recover::{Counters, JournalRow};
 
 use crate::Shared;
@@ -62,7 +61,7 @@ pub(crate) async fn recover(shared: &Shared) -> Result<Recovered, TermError> {
     let outbox = read_outbox(shared).await?;
     let logs = OpenLogs::recovered(shared.store.open_logs().await?);
     let open_steps = open_steps(&core, runs);
-    let webhooks = shared.store.read_all(DocumentRange::first(Kind::Webhook, u32::MAX)).await?;
+    let webhooks = shared.store.list::<Webhooks>("").await?;
     Ok(Recovered { core, newest, counters, outbox, logs, open_steps, rows, usage, webhooks })
 }
 

@@ -1,4 +1,4 @@
-//! Requests of the API that only the leader can serve.
+//! The requests that only the leader's writer can serve.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,79 +15,204 @@ use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, Wor
 use longshore_storage::store::documents::DocumentChanges;
 use tokio::sync::{mpsc, oneshot};
 
-/// Commands that wait for the next transaction, which takes milliseconds. Further callers wait to send theirs.
+/// How many requests may wait for the next transaction, which takes milliseconds. Further callers wait to send theirs.
 pub const REQUESTS_MAX: usize = 64;
 
 /// How long a request waits for this process to lead. If nobody else leads, that takes milliseconds.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
-/// A request to the leader. It replies once the transaction is saved; if the reply's sender is dropped instead, the
-/// term has ended.
+/// A request to the leader. The writer replies once the transaction is saved; if the reply's sender is dropped instead,
+/// the term has ended.
 #[derive(Debug)]
 pub enum Request {
-    /// Another request. If that changes something, these documents are saved with it.
-    Audited { entry: DocumentChanges, request: Box<Request> },
-    /// Say whether the worker with this key has a use for a blob. `is_in_session`: one of its debug sessions has.
-    MayRead { worker: WorkerId, key: PublicKey, blob: BlobHash, is_in_session: bool, reply: oneshot::Sender<bool> },
-    /// Take a run.
-    Submit { submit: Box<Submit>, reply: oneshot::Sender<SubmitReply> },
+    /// Handle another request, and save an audit entry with it if it changes something.
+    Audited {
+        /// The documents of the audit entry.
+        entry: DocumentChanges,
+        /// The request to handle.
+        request: Box<Request>,
+    },
+    /// Check whether a worker needs a blob, and so may read it.
+    MayRead {
+        /// The worker that asks.
+        worker: WorkerId,
+        /// The public key with which the worker authenticated.
+        key: PublicKey,
+        /// The requested blob.
+        blob: BlobHash,
+        /// Whether one of the worker's debug sessions needs the blob.
+        is_in_session: bool,
+        /// Receives whether the worker may read the blob.
+        reply: oneshot::Sender<bool>,
+    },
+    /// Submit a run.
+    Submit {
+        /// The run, with its tenant's limits.
+        submit: Box<Submit>,
+        /// Receives whether the run was accepted.
+        reply: oneshot::Sender<SubmitReply>,
+    },
     /// Cancel a run.
-    Cancel { run: RunId, by: CancelledBy, reply: oneshot::Sender<()> },
+    Cancel {
+        /// The run to cancel.
+        run: RunId,
+        /// Who or what cancels the run.
+        by: CancelledBy,
+        /// Signals that the change is saved.
+        reply: oneshot::Sender<()>,
+    },
     /// Cancel some steps of a run.
-    CancelSteps { run: RunId, steps: Vec<ExecutionId>, reply: oneshot::Sender<()> },
-    /// Let some steps of a run go on that wait for an approval.
-    Approve { run: RunId, steps: Vec<ExecutionId>, by: String, reply: oneshot::Sender<()> },
+    CancelSteps {
+        /// The run that has the steps.
+        run: RunId,
+        /// The steps to cancel.
+        steps: Vec<ExecutionId>,
+        /// Signals that the change is saved.
+        reply: oneshot::Sender<()>,
+    },
+    /// Approve steps that are waiting for approval.
+    Approve {
+        /// The run that has the steps.
+        run: RunId,
+        /// The steps to approve.
+        steps: Vec<ExecutionId>,
+        /// Who approves the steps.
+        by: String,
+        /// Signals that the change is saved.
+        reply: oneshot::Sender<()>,
+    },
     /// Reopen a settled run.
-    Retry { run: RunId, only: Vec<NotPassed>, named: Vec<ExecutionId>, reply: oneshot::Sender<Result<(), NotRetried>> },
+    Retry {
+        /// The run to reopen.
+        run: RunId,
+        /// Selects the steps to retry by their outcome.
+        only: Vec<NotPassed>,
+        /// The steps that the user named explicitly.
+        named: Vec<ExecutionId>,
+        /// Receives success, or the reason why nothing is retried.
+        reply: oneshot::Sender<Result<(), NotRetried>>,
+    },
     /// Report what the core knows of a step beyond the journal.
-    LiveStep { run: RunId, execution: ExecutionId, reply: oneshot::Sender<Option<LiveStep>> },
+    LiveStep {
+        /// The run that has the step.
+        run: RunId,
+        /// The step's execution.
+        execution: ExecutionId,
+        /// Receives the step's live state, if the core has any.
+        reply: oneshot::Sender<Option<LiveStep>>,
+    },
     /// List the snapshots on the hosts.
-    Snapshots { reply: oneshot::Sender<Vec<SnapshotView>> },
+    Snapshots {
+        /// Receives the snapshots.
+        reply: oneshot::Sender<Vec<SnapshotView>>,
+    },
     /// List the blobs that open runs have pushed.
-    BlobsInUse { reply: oneshot::Sender<BTreeSet<BlobHash>> },
+    BlobsInUse {
+        /// Receives the hashes of the blobs.
+        reply: oneshot::Sender<BTreeSet<BlobHash>>,
+    },
     /// Pin a run, or unpin it.
-    Pin { run: RunId, pinned: bool, reply: oneshot::Sender<()> },
-    /// Store a secret, or remove it. `rule` changes its document with it.
-    Secret { tenant: String, name: String, sealed: Option<Sealed>, rule: DocumentChanges, reply: oneshot::Sender<()> },
+    Pin {
+        /// The run to pin or unpin.
+        run: RunId,
+        /// Whether the run is protected from deletion.
+        pinned: bool,
+        /// Signals that the change is saved.
+        reply: oneshot::Sender<()>,
+    },
+    /// Store or remove a secret.
+    Secret {
+        /// The tenant that owns the secret.
+        tenant: String,
+        /// The secret's name.
+        name: String,
+        /// The encrypted value, or `None` to remove the secret.
+        sealed: Option<Sealed>,
+        /// The change to the secret's rule, which is saved in the same transaction.
+        rule: DocumentChanges,
+        /// Signals that the change is saved.
+        reply: oneshot::Sender<()>,
+    },
     /// Store or remove documents.
-    Documents { changes: DocumentChanges, reply: oneshot::Sender<()> },
-    /// Drain a worker, or no longer. `false` if it is lost, or too old for that.
-    Drain { worker: WorkerId, draining: bool, reply: oneshot::Sender<bool> },
-    /// Ask the first of these workers that can to serve a debug session.
-    Debug { workers: Vec<WorkerId>, session: ExecutionId, reply: oneshot::Sender<Option<WorkerId>> },
-    /// List at most so many of the steps that workers have.
-    Running { limit: usize, reply: oneshot::Sender<Vec<RunningStep>> },
-    /// Delete a run from the store. `false` if it is in use.
-    Delete { run: RunId, reply: oneshot::Sender<bool> },
+    Documents {
+        /// The changes, which are saved in one transaction.
+        changes: DocumentChanges,
+        /// Signals that the change is saved.
+        reply: oneshot::Sender<()>,
+    },
+    /// Start or stop draining a worker.
+    Drain {
+        /// The worker to drain or resume.
+        worker: WorkerId,
+        /// Whether the worker stops taking new jobs.
+        draining: bool,
+        /// Receives `false` if the worker is lost, or if its version cannot drain.
+        reply: oneshot::Sender<bool>,
+    },
+    /// Ask a worker to serve a debug session.
+    Debug {
+        /// The candidates. The first one that can serve the session is chosen.
+        workers: Vec<WorkerId>,
+        /// The session's id.
+        session: ExecutionId,
+        /// Receives the chosen worker, if there is one.
+        reply: oneshot::Sender<Option<WorkerId>>,
+    },
+    /// List the steps that are running on workers.
+    Running {
+        /// The maximum number of steps.
+        limit: usize,
+        /// Receives the steps.
+        reply: oneshot::Sender<Vec<RunningStep>>,
+    },
+    /// Delete a run from the store.
+    Delete {
+        /// The run to delete.
+        run: RunId,
+        /// Receives `false` if the run is in use.
+        reply: oneshot::Sender<bool>,
+    },
     /// Remove the snapshots of deleted runs from the hosts.
-    RemoveSnapshots { snapshots: Vec<(SnapshotId, EngineId)>, reply: oneshot::Sender<()> },
+    RemoveSnapshots {
+        /// Each snapshot with the Docker Engine that has it.
+        snapshots: Vec<(SnapshotId, EngineId)>,
+        /// Signals that the change is saved.
+        reply: oneshot::Sender<()>,
+    },
 }
 
-/// A run to be taken.
+/// A run that is being submitted.
 #[derive(Debug)]
 pub struct Submit {
+    /// The new run's id.
     pub run: RunId,
-    /// The document id of its idempotency key.
+    /// The document id of the request's idempotency key.
     pub key: Option<String>,
+    /// The tenant that the run is charged to.
     pub tenant: String,
+    /// The planned pipeline.
     pub pipeline: Pipeline,
+    /// The pipeline's hash, which distinguishes a repeated submission from a different run with the same id.
     pub pipeline_hash: String,
+    /// What the run adds to its tenant's usage.
     pub usage: Usage,
-    /// Those of the tenant.
+    /// The tenant's limits.
     pub limits: Limits,
 }
 
-/// Whether a submitted run was taken.
+/// Whether a submitted run was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubmitReply {
+    /// The run was accepted and saved.
     New,
-    /// This run has the same id or key.
+    /// An existing run has the same id or idempotency key.
     Known(RunId),
+    /// The run would exceed one of its tenant's limits.
     OverLimit(Exceeded),
 }
 
 impl Request {
-    /// Whether nobody waits for the reply any more.
+    /// Whether the caller has stopped waiting for the reply.
     pub(crate) fn is_abandoned(&self) -> bool {
         match self {
             Self::Audited { request, .. } => request.is_abandoned(),
@@ -109,7 +234,7 @@ impl Request {
         }
     }
 
-    /// How many steps it may change, at least 1. The sum bounds a batch.
+    /// How many steps the request may change, at least 1. The sum bounds a batch.
     pub(crate) fn steps(&self) -> usize {
         match self {
             Self::Audited { request, .. } => request.steps(),
@@ -126,14 +251,16 @@ impl Request {
             | Self::MayRead { .. }
             | Self::Pin { .. } => 1,
             Self::RemoveSnapshots { snapshots, .. } => snapshots.len().max(1),
-            // The run's size is not known here, so count the largest. So no retry follows a deletion in its batch.
+            // The run's size is not known here, so assume the maximum. This also keeps a retry from following a
+            // deletion in the same batch.
             Self::Retry { .. } | Self::Delete { .. } => STEPS_MAX,
             Self::CancelSteps { steps, .. } | Self::Approve { steps, .. } => steps.len().max(1),
         }
     }
 }
 
-/// Sends a request to the driver and waits for its reply. `None` if this process does not lead, or no longer.
+/// Sends a request to the driver and waits for its reply. `None` if this process is not the leader, or stops leading
+/// before the reply.
 pub async fn ask<T>(
     driver: &mpsc::Sender<Request>,
     mut leading: watch::Receiver<bool>,

@@ -18,13 +18,13 @@ use crate::Shared;
 use crate::inputs::TaskResult;
 use crate::tasks::TaskHandles;
 
-/// A page of rows ends with the one that passes this size: they are written in one transaction.
+/// A page of rows ends with the row that exceeds this size, because a page is written in one transaction.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// The wait after a store or a disk has failed.
+/// The delay before a retry after a store or a disk has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// After so many failures in a row the step is `infra`, and its result says why.
+/// After this many consecutive failures the step ends as `infra`, and its result says why.
 const TRIES: u32 = 30;
 
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +47,7 @@ impl ReadError {
     }
 }
 
-/// Answers the writer of one term.
+/// Reads data rows for the writer during one term.
 #[derive(Clone, Default)]
 pub(crate) struct RowReader {
     /// The rows that were prepared last. The lock lets one step at a time use the disk for that, and the instances of a
@@ -58,7 +58,8 @@ pub(crate) struct RowReader {
 }
 
 impl RowReader {
-    /// Starts a task for a question. Call this once the batch is saved: a retry reads results that may be in it.
+    /// Starts a task for a question. Call this once the batch is saved: a retry reads results that may be in that
+    /// batch.
     pub(crate) fn start(&self, wanted: RowsWanted, shared: &Shared, tasks: &TaskHandles) {
         let by = wanted.by;
         let reader = self.clone();
@@ -105,7 +106,7 @@ impl RowReader {
                 Ok(RowsAnswer::Next(rows_in(blob).read(*offset, *limit).await?))
             }
             RowsQuestion::Retried { blob, members, verdicts, after, limit } => {
-                let ids = covered(shared, run, (members, verdicts), *after, *limit).await?;
+                let ids = covered(shared, run, members, verdicts, *after, *limit).await?;
                 retried(&rows_in(blob), run, members, ids).await
             }
         }
@@ -137,7 +138,8 @@ impl StepRows<'_> {
 async fn covered(
     shared: &Shared,
     run: RunId,
-    (members, verdicts): (&[StepName], &[Verdict]),
+    members: &[StepName],
+    verdicts: &[Verdict],
     after: RowId,
     limit: usize,
 ) -> Result<Vec<RowId>, StoreError> {

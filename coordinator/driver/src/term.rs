@@ -36,8 +36,8 @@ async fn run_term(
     tasks: &Tasks,
     stop: &CancellationToken,
 ) -> Result<(), TermError> {
-    // Replaying a long journal takes longer than an epoch lapses: without renewals, two coordinators would take the
-    // epoch from each other for ever. If it is lost all the same, the first transaction says so.
+    // Replaying a long journal takes longer than the epoch takes to expire: without renewals, two coordinators would
+    // take the epoch from each other for ever. If the epoch is lost anyway, the first transaction fails.
     let recovering = stop.child_token();
     tasks.spawn(recovering.clone().run_until_cancelled_owned(renew(shared.store.clone(), epoch)));
     let begun = begin(shared, epoch, commands, tasks, stop).await.map_err(unreadable);
@@ -80,7 +80,7 @@ async fn process_batches(
     }
 }
 
-/// What this process cannot read, the next leader cannot read either.
+/// Treats unreadable data as a permanent error, because the next leader could not read it either.
 fn unreadable(error: TermError) -> TermError {
     match error {
         TermError::Store(unreadable @ StoreError::Unreadable { .. }) => TermError::Replay(unreadable.to_string()),

@@ -1,4 +1,4 @@
-//! What each tenant has open, for its limits.
+//! Tracks each tenant's open runs, so that the tenant's limits can be enforced.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use longshore_core::journal::Entry;
 use longshore_documents::accounts::Usage;
 use longshore_protocol::RunId;
 
-/// The runs in memory, and the sums of those that are not settled.
+/// The runs in memory, and each tenant's total usage by runs that are not settled.
 #[derive(Debug, Default)]
 pub(crate) struct TenantUsage {
     runs: BTreeMap<RunId, CountedRun>,
@@ -22,7 +22,7 @@ struct CountedRun {
 }
 
 impl TenantUsage {
-    /// Takes each journal entry that the core appends or replays.
+    /// Must be called for each journal entry that the core appends or replays.
     pub(crate) fn note(&mut self, entry: &Entry) {
         if let Entry::Submitted { run, tenant, pipeline } = entry {
             self.add(*run, tenant, || Usage::of(pipeline));
@@ -34,7 +34,7 @@ impl TenantUsage {
         }
     }
 
-    /// Makes a run known. The API has measured a new one, so that the writer need not.
+    /// Registers a run. The usage of a new run is measured before it reaches the writer, to save the writer's time.
     pub(crate) fn add(&mut self, run: RunId, tenant: &str, usage: impl FnOnce() -> Usage) {
         let counted = || CountedRun { tenant: tenant.to_owned(), usage: usage(), is_open: false };
         self.runs.entry(run).or_insert_with(counted);

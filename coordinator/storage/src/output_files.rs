@@ -1,4 +1,5 @@
-//! Single files among a step's outputs. Their tar stays in the blob store: this reads its headers, and skips the rest.
+//! Reads single files of a step's outputs. The tar archive stays in the blob store, and a search reads only its
+//! headers.
 
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::ControlFlow;
@@ -13,10 +14,10 @@ use tokio::runtime::Handle;
 
 use crate::blobs::{BlobError, Blobs};
 
-/// One request to a bucket. It has hundreds of small files, and wastes little of a large one.
+/// How many bytes one request to a bucket reads. This covers hundreds of small files, and wastes little on a large one.
 const WINDOW_BYTES: usize = 1024 * 1024;
 
-/// A step's tar.
+/// The tar archive with a step's outputs.
 #[derive(Clone)]
 pub struct Packed {
     blobs: Blobs,
@@ -24,11 +25,12 @@ pub struct Packed {
 }
 
 impl Packed {
+    /// Refers to the archive of these outputs, without reading it yet.
     pub fn new(blobs: &Blobs, files: &OutputFiles) -> Self {
         Self { blobs: blobs.clone(), blob: files.blob.clone() }
     }
 
-    /// At most `limit` of its files, after the first `skip`.
+    /// At most `limit` of the archive's files, after the first `skip`.
     pub async fn list(&self, skip: usize, limit: usize) -> Result<Vec<OutputFile>, BlobError> {
         let mut count = 0;
         self.walk(move |file, found| {
@@ -39,6 +41,7 @@ impl Packed {
         .await
     }
 
+    /// Finds the file with this path in the archive.
     pub async fn find(&self, path: String) -> Result<Option<OutputFile>, BlobError> {
         let found = self.walk(move |file, found| {
             found.extend((file.path == path).then_some(file));
@@ -47,7 +50,7 @@ impl Packed {
         Ok(found.await?.pop())
     }
 
-    /// The content of one of its files, in pieces.
+    /// Streams the content of one file in the archive.
     pub fn content(self, file: &OutputFile) -> impl Stream<Item = Result<Bytes, BlobError>> + Send + use<> {
         let end = file.offset.saturating_add(file.bytes);
         stream::try_unfold((self, file.offset), move |(tar, at)| async move {
@@ -90,12 +93,13 @@ impl Packed {
     }
 }
 
-/// A tar for a thread that may block.
+/// A synchronous, buffered reader of the archive, for use on a blocking thread.
 struct Window {
     tar: Packed,
     runtime: Handle,
-    /// What was read last, and where that begins.
+    /// The bytes that were read last.
     bytes: Vec<u8>,
+    /// The offset of `bytes` in the archive.
     start: u64,
     at: u64,
 }

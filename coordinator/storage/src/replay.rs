@@ -1,8 +1,8 @@
 //! Replays the journal of runs, entry by entry with the core's checks, and compares the result with the read tables,
 //! which people see.
 //!
-//! It only reads, and may run beside a leader: a batch writes journal and read tables in one transaction, and a run is
-//! read in one. Runs that are done can be replayed too, because their journal stays.
+//! A replay only reads, and may run beside a leader: a batch writes journal and read tables in one transaction, and a
+//! run is read in one. Runs that are done can be replayed too, because their journal stays.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -39,16 +39,16 @@ pub struct Replayed {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 pub enum Verdict {
-    /// They agree.
+    /// The journal and the read tables agree.
     Same,
     /// The core rejects an entry: it cannot follow those before it.
     Illegal {
-        /// Its number in the journal.
+        /// The entry's number in the journal.
         seq: u64,
-        /// The rule that it breaks.
+        /// The rule that the entry breaks.
         why: String,
     },
-    /// They disagree.
+    /// The journal and the read tables disagree.
     Differs {
         /// The first differences.
         differences: Vec<Difference>,
@@ -66,7 +66,7 @@ pub struct Difference {
     pub table: Value,
 }
 
-/// Differences reported for each run. More would say nothing new.
+/// The maximum number of differences that are reported for each run.
 const DIFFERENCES_MAX: usize = 10;
 
 /// Replays a store.
@@ -145,7 +145,7 @@ fn compare(core: &Core, run: RunId, shown: &RunView, done: bool) -> Verdict {
     };
     let mut differences = Vec::new();
     add_differences("run", &json_of(&replayed.summary), &json_of(&shown.summary), &mut differences);
-    // What is not in the summary.
+    // Compare the fields that the summary lacks.
     let whole = |done: bool, view: &RunView| json!({ "done": done, "steps": view.steps.len() });
     add_differences("run", &whole(core.is_done(run), &replayed), &whole(done, shown), &mut differences);
     for (replayed, shown) in replayed.steps.iter().zip(&shown.steps) {

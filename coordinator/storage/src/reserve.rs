@@ -1,6 +1,7 @@
 //! Disk space that a coordinator sets aside, because SQLite needs room even to open a store or to delete a run.
 //!
-//! The reserve is a directory of equal files, so that it holds inodes too and can be released in parts. All functions block.
+//! The reserve is a directory of equal files, so that it holds inodes too and can be released in parts. All functions
+//! block.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -9,19 +10,22 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-/// Three quarters of this hold a whole write-ahead log of 16 MiB, its copy in the store, and as much again.
+/// The maximum size of the reserve. Three quarters of it hold a whole write-ahead log of 16 MiB, its copy in the store,
+/// and as much again.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// On a small disk, the reserve is this part of the whole.
+/// On a small disk, the reserve is the disk's size divided by this number.
 const DISK_DIVISOR: u64 = 8;
 
-/// The number of files. A start needs less than ten inodes.
+/// The number of files in the reserve. Starting a coordinator needs fewer than ten inodes.
 const PARTS: u64 = 32;
 
-/// A running coordinator keeps so many for its next start: whatever has filled the disk may take what is released too.
+/// A running coordinator keeps this many files for its next start, because whatever filled the disk may also consume
+/// the released space.
 const PARTS_FOR_START: u64 = PARTS / 4;
 
-/// A disk with less counts as full. A write that fails for lack of room has taken nearly all that was left.
+/// A disk with fewer free bytes than this counts as full. A write that fails for lack of room has taken nearly all that
+/// was left.
 const FULL_BYTES: u64 = 1 << 20;
 const FULL_INODES: u64 = 8;
 
@@ -30,7 +34,7 @@ const FULL_INODES: u64 = 8;
 pub struct Room {
     /// Bytes that any user may write.
     available: u64,
-    /// Those, and the bytes that only root may write.
+    /// All free bytes, including those that only root may write.
     pub free: u64,
     inodes: u64,
     /// The size of one file of the reserve on this disk.
@@ -51,11 +55,12 @@ impl Room {
         })
     }
 
-    /// Whether less is free than a whole reserve takes.
+    /// Whether the disk has less free space than a whole reserve takes.
     pub fn is_low(self) -> bool {
         self.available < self.part_bytes * PARTS || self.inodes < 2 * PARTS
     }
 
+    /// Whether the disk has almost no bytes or inodes left.
     pub fn is_full(self) -> bool {
         self.available < FULL_BYTES || self.inodes < FULL_INODES
     }
@@ -68,11 +73,12 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Touches nothing yet.
+    /// The reserve in this state directory. This call does not touch the disk.
     pub fn of(state_dir: &Path) -> Self {
         Self { dir: state_dir.join("reserve") }
     }
 
+    /// The free space on the reserve's disk, or `None` if it cannot be measured.
     pub fn room(&self) -> Option<Room> {
         Room::at(&self.dir)
     }
@@ -128,7 +134,7 @@ fn size(file: &Path) -> u64 {
 
 fn allocate(file: &mut File, bytes: u64) -> io::Result<()> {
     match fallocate(&*file, FallocateFlags::empty(), 0, bytes) {
-        // Not zeros, which a file system may compress.
+        // Write pseudo-random bytes, because a file system may compress zeros.
         Err(Errno::OPNOTSUPP) => io::copy(&mut blake3::Hasher::new().finalize_xof().take(bytes), file).map(drop),
         allocated => Ok(allocated?),
     }

@@ -75,7 +75,7 @@ async fn a_step_name_in_any_language_is_found_in_any_spelling() {
     let end = Offsets { stdout: 6, stderr: 0 };
     worker.finished(&job, Outcome::Passed, end).await;
     fleet.settled(run).await;
-    // Composed, decomposed as on a Mac, and with extra spaces.
+    // The name in Unicode's composed form, decomposed as on a Mac, and with extra spaces.
     for typed in ["Café & Тесты", "Cafe\u{301} & Тесты", "Café  & Тесты "] {
         let part = typed.bytes().fold(String::new(), |part, byte| part + &format!("%{byte:02X}"));
         let (status, why) = fleet.get(&format!("/v1/runs/{run}/steps/{part}/why")).await;
@@ -384,7 +384,7 @@ async fn health_says_what_is_missing() {
     );
 }
 
-/// A state directory with a copy of the fleet's store as that of this run.
+/// Creates a state directory in which a copy of the fleet's store is this run's local store.
 fn as_local_run(fleet: &Fleet, run: RunId) -> History {
     let history = History::new(&fleet.dir.path().join("copy"));
     std::fs::create_dir_all(history.runs_dir()).unwrap();
@@ -396,7 +396,7 @@ fn as_local_run(fleet: &Fleet, run: RunId) -> History {
     history
 }
 
-/// For `longshore ls`, `show` and `logs`, once the run's process has ended.
+/// `longshore ls`, `show` and `logs` need this once the run's process has ended.
 #[tokio::test]
 async fn a_past_runs_file_can_be_read_and_not_written() {
     let mut fleet = Fleet::start().await;

@@ -16,6 +16,7 @@ use longshore_protocol::output::Offsets;
 use longshore_protocol::topology::Queue;
 use longshore_protocol::{Attempt, Outcome, PoolName};
 use longshore_storage::store::Store as _;
+use longshore_storage::store::sqlite::SqliteStore;
 
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -142,7 +143,7 @@ async fn p3_the_outbox_of_a_crashed_coordinator_is_published_first() {
     fleet.stop().await;
 }
 
-/// More rows than one statement takes, of every kind that a run has, and as many confirms at once.
+/// The run has more rows of every kind than fit into one SQL statement, and as many confirmations arrive at once.
 #[tokio::test]
 async fn p3_a_large_run_is_saved_completely_and_its_outbox_is_emptied() {
     const STEPS: usize = 1_201;
@@ -177,7 +178,7 @@ async fn p5_the_first_claim_wins_and_the_second_worker_must_abandon() {
     second.event(Event::Accepted(claim(&job))).await;
     let message = second.next_control().await;
     assert_eq!(message.control, Control::Abandon { claim: claim(&job) });
-    // P12: its reports about the attempt change nothing.
+    // P12: the second worker's reports about the attempt change nothing.
     second.output(&claim(&job), vec![line(0, "not mine")]).await;
     second.finished(&job, Outcome::Failed { exit: 9 }, Offsets::default()).await;
     second.control_matching(|control| matches!(control, Control::Abandon { .. })).await;
@@ -194,7 +195,7 @@ async fn p9_a_missing_event_is_requested_and_records_replace_it() {
     let mut worker = ScriptedWorker::join(&fleet, "w1").await;
     let run = fleet.submitted(ONE_STEP).await;
     let job = worker.next_job().await;
-    // Its `accepted` is lost: number 2 never arrives, number 3 does.
+    // The worker's `accepted` is lost: number 2 never arrives, number 3 does.
     worker.number += 1;
     let started = longshore_protocol::event::Started {
         claim: claim(&job),
@@ -232,7 +233,7 @@ async fn p14_missing_output_is_requested_and_repeats_are_cut() {
         }
     };
     assert!(stored.stdout <= 4, "{stored:?}");
-    // With output that is stored already, and from the middle of a line: only what is new is stored.
+    // This message overlaps the stored output and starts in the middle of a line. Only the new bytes are stored.
     let mut piece = line(2, "e");
     piece.data.0 = b"e".to_vec();
     worker.output(&claim(&job), vec![line(0, "one"), piece, line(4, "two"), line(8, "three")]).await;
@@ -250,7 +251,7 @@ async fn p12_output_that_comes_before_its_claim_is_requested_again() {
     let lines = vec![line(0, "early")];
     worker.output(&claim(&job), lines.clone()).await;
     worker.started(&job).await;
-    // Whichever comes first, the line is stored or requested again.
+    // Whichever message arrives first, the line is stored or requested again.
     worker.finished(&job, Outcome::Passed, Offsets { stdout: 6, stderr: 0 }).await;
     loop {
         match worker.next_control().await.control {
@@ -313,7 +314,7 @@ async fn p8_a_silent_worker_is_lost_and_its_step_runs_elsewhere() {
     let view = fleet.settled(run).await;
     assert_eq!(view.summary.outcome, Some(RunOutcome::Passed));
     assert!(view.steps[0].attempts[0].outcome.as_ref().is_some_and(Outcome::is_infra));
-    // P14: its log ends with a gap of unknown size.
+    // P14: the lost attempt's log ends with a gap of unknown size.
     let log = fleet.text(&format!("/v1/runs/{run}/logs?step=build&attempt=1")).await;
     assert!(String::from_utf8(log).unwrap().contains("not known"));
 }

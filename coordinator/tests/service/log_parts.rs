@@ -1,4 +1,4 @@
-//! Logs in parts: as they are stored, with the same lines as line by line.
+//! Reading a log in stored parts gives the same lines as reading it line by line.
 
 use std::path::PathBuf;
 
@@ -8,11 +8,12 @@ use longshore_protocol::job::Job;
 use longshore_protocol::output::{Line, Offsets, Segment};
 use longshore_protocol::{Outcome, RunId};
 use longshore_storage::store::Store as _;
+use longshore_storage::store::sqlite::SqliteStore;
 use longshore_wire::logs::parts::LogPart;
 
 use crate::support::{Fleet, ONE_STEP, ScriptedWorker, claim, line};
 
-/// This many lines of about 100 bytes.
+/// Generates `count` lines of about 100 bytes.
 fn lines(count: usize) -> Vec<Line> {
     let mut offset = 0;
     let next = |n| {
@@ -95,13 +96,13 @@ async fn a_sealed_chunk_is_one_part_and_readers_resume_after_any() {
         let known = numbers(&parts[..=at]).len();
         assert!(numbers(&rest) == expected[known..], "after {place}");
     }
-    // From the middle of a chunk, the whole run, and the last lines.
+    // Read from the middle of a chunk, the whole run, and the last lines.
     let from = numbers(&fleet.parts(&format!("{path}&from=15001"), None).await);
     assert!(from == expected[15_000..]);
     assert!(numbers(&fleet.parts(&format!("/v1/runs/{run}/logs?follow=true"), None).await) == expected);
     assert!(numbers(&fleet.parts(&format!("{path}&tail=25000"), None).await) == expected[15_000..]);
 
-    // Of a damaged chunk, a gap remains. The other lines are there.
+    // A damaged chunk shows as a gap. The other lines are still readable.
     let damaged = std::fs::File::options().write(true).open(file(chunks[1].0)).unwrap();
     damaged.set_len(damaged.metadata().unwrap().len() - 1).unwrap();
     let parts = fleet.parts(&path, None).await;

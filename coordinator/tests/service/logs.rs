@@ -6,6 +6,7 @@ use longshore_protocol::control::Control;
 use longshore_protocol::output::{Ending, Line, Offsets, Stream};
 use longshore_protocol::{Outcome, RunId};
 use longshore_storage::store::Store as _;
+use longshore_storage::store::sqlite::SqliteStore;
 
 use crate::support::{Fleet, ONE_STEP, ScriptedWorker, bytes, claim, line};
 
@@ -147,7 +148,7 @@ async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
         }
     }
     assert_eq!((next, lost), (40_001, end - second), "each line is there or marked as lost");
-    // A message of 1,000 lines is a row, and a page has sixteen.
+    // A message of 1,000 lines is a row, and a page has sixteen rows.
     let gaps = events.iter().filter(|(_, event)| event["type"] == "gap").count();
     assert!(gaps <= 3, "lost lines of a page share a gap, but there are {gaps}");
     assert_eq!(events.last().unwrap().1["type"], "end");
@@ -234,7 +235,7 @@ async fn following_several_steps_resumes_exactly() {
         })
         .collect();
     assert_eq!(seen, expected);
-    // Without interruptions, it is the same.
+    // An uninterrupted read gives the same lines.
     let whole = fleet.events(&path, None).await.rest().await;
     assert_eq!(whole.len(), 21);
     let tail = fleet.text(&format!("/v1/runs/{run}/logs?tail=1")).await;

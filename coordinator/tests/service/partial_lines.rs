@@ -29,12 +29,12 @@ async fn an_unfinished_line_is_shown_and_never_twice() {
     assert_eq!(summary(&events.next().await.unwrap()), ("line", "begun"));
     let (place, event) = events.next().await.unwrap();
     assert_eq!((event["type"].as_str(), event["text"].as_str()), (Some("partial"), Some("wait")));
-    // A repeat is nothing new. One with missing output before it is not shown.
+    // A repeated partial line is not shown again. A partial line after missing output is not shown at all.
     worker.output_with_partial(&claim(&job), vec![], partial(6, "wait")).await;
     worker.output_with_partial(&claim(&job), vec![], partial(99, "later")).await;
     worker.output_with_partial(&claim(&job), vec![], partial(6, "waiting...")).await;
     assert_eq!(summary(&events.next().await.unwrap()), ("partial", "waiting..."));
-    // A new reader gets it too, even if it resumes after the earlier part.
+    // A new reader gets the partial line too, even if it resumes after the earlier part.
     let mut late = fleet.events(&format!("{path}&partial=true"), Some(&place)).await;
     assert_eq!(summary(&late.next().await.unwrap()), ("partial", "waiting..."));
     // Once the line has ended, a late part of it is not shown.
@@ -52,7 +52,7 @@ async fn an_unfinished_line_is_shown_and_never_twice() {
     assert_eq!(fleet.text(&format!("{path}&partial=true")).await, b"begun\nwaiting... ready\nend\n");
 }
 
-/// People have seen the beginning, and the rest will never come.
+/// People have seen the beginning of the line, and the rest will never come.
 #[tokio::test]
 async fn the_unfinished_line_of_a_lost_worker_stays_in_the_log() {
     let fleet = Fleet::start_with(|config| config.core.lease_ticks = 20).await;

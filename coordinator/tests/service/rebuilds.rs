@@ -17,7 +17,7 @@ async fn p20_a_rebuild_has_a_log_of_its_own_and_changes_nothing_else() {
     let run = fleet.submitted(CHAIN).await;
     let build = worker.next_job().await;
     assert_eq!(build.handover, Handover::Live);
-    // It passes, and its files are only in a parked container.
+    // The step passes, and its files are only in a parked container.
     worker.started(&build).await;
     worker.output(&claim(&build), vec![line(0, "built")]).await;
     let output = Offsets { stdout: 6, stderr: 0 };

@@ -32,7 +32,7 @@ async fn the_journal_gives_what_people_see_also_beside_a_leader() {
     worker.started(&test).await;
     worker.finished(&test, Outcome::Failed { exit: 1 }, Offsets::default()).await;
     fleet.settled(done).await;
-    // Reopened and not settled.
+    // The next run is reopened by a retry, and has not settled again.
     let again = fleet.submitted(ONE_STEP).await;
     let job = worker.next_job().await;
     worker.started(&job).await;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::StreamExt as _;
-use longshore_driver::retention::{KeptRun, Named, References, Retention};
+use longshore_driver::retention::{KeptRun, Named, References, Retention, add_blobs, garbage_of};
 use longshore_protocol::{BlobHash, RunId, SnapshotId};
 use longshore_storage::blobs::{BlobError, BlobKind, Blobs, StoredBlob};
 use longshore_wire::retention::Garbage;
@@ -16,7 +16,7 @@ fn hash(text: &str) -> BlobHash {
     BlobHash::of(text.as_bytes())
 }
 
-/// Blobs of 100 bytes, and runs that name them.
+/// Blobs of 100 bytes, and runs that refer to them.
 struct Stored {
     dir: tempfile::TempDir,
     references: References,
@@ -40,7 +40,7 @@ impl Stored {
         Blobs::without_uploads(self.dir.path())
     }
 
-    /// A run of 10 bytes. Each snapshot has 1,000.
+    /// A run of 10 bytes. Each snapshot has 1,000 bytes.
     async fn run(&mut self, settled_at_ms: u64, blobs: &[impl AsRef<str>], snapshots: &[impl AsRef<str>]) -> KeptRun {
         let summary = json!({
             "run": RunId::new(), "name": "p", "tenant": "t", "submitted_at_ms": 0, "settled_at_ms": settled_at_ms,
@@ -57,12 +57,12 @@ impl Stored {
         run
     }
 
-    /// Deletes these runs, and what was uploaded until moment 5.
+    /// Deletes these runs, and the unreferenced blobs that were uploaded up to time 5.
     async fn delete(&mut self, runs: &[KeptRun], deleted: &[usize]) -> Garbage {
         let deleted = deleted.iter().map(|run| runs[*run].summary.run).collect();
         let blobs = self.blobs();
-        let mut garbage = Garbage::of(runs, &deleted, &mut self.references).await.unwrap();
-        garbage.add_blobs(&mut self.references, 5, &[hash("in use")].into(), Some(&blobs)).await.unwrap();
+        let mut garbage = garbage_of(runs, &deleted, &mut self.references).await.unwrap();
+        add_blobs(&mut garbage, &mut self.references, 5, &[hash("in use")].into(), Some(&blobs)).await.unwrap();
         garbage
     }
 }

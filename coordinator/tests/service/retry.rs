@@ -18,7 +18,7 @@ async fn retry(fleet: &Fleet, run: RunId, body: &Value) -> (StatusCode, Value) {
     fleet.post(&format!("/v1/runs/{run}/retry"), body).await
 }
 
-/// The sentences of a step's timeline, and those about now.
+/// The sentences of a step's timeline, and the sentences about its current state.
 async fn why(fleet: &Fleet, run: RunId, step: &str) -> (Vec<String>, Vec<String>) {
     let (status, why) = fleet.get(&format!("/v1/runs/{run}/steps/{step}/why")).await;
     assert_eq!(status, StatusCode::OK, "{why}");

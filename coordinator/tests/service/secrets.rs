@@ -24,7 +24,7 @@ async fn send(fleet: &Fleet, token: &str, method: Method, name: &str, value: &[u
     json_answer(&fleet.router, request.body(Body::from(value.to_vec())).unwrap()).await
 }
 
-/// What the owner of a step with the secret `TOKEN` is told.
+/// The response that a worker gets for a step that needs the secret `TOKEN`.
 async fn answer(fleet: &Fleet, worker: &mut ScriptedWorker) -> Result<BTreeMap<String, String>, String> {
     fleet.submitted("name: p\nsteps:\n  - {name: publish, image: busybox, run: echo, secrets: [TOKEN]}\n").await;
     let job = worker.next_job().await;

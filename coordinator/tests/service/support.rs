@@ -30,6 +30,7 @@ use longshore_protocol::{
     EngineId, Epoch, Fence, Incarnation, Outcome, PoolName, RunId, Shard, SnapshotId, WorkerId, wire,
 };
 use longshore_storage::store::Store as _;
+use longshore_storage::store::sqlite::SqliteStore;
 use longshore_wire::logs::parts::{Decoder, LogPart, MEDIA_TYPE};
 use serde_json::{Value, json};
 
@@ -99,7 +100,7 @@ impl Fleet {
 
     pub fn config(&self) -> Config {
         let mut config = Config::new("t", StateLocation::Sqlite(self.file()), self.blob_dir());
-        // Frequent ticks shorten what waits for some of them. The lease stays as long as usual.
+        // Frequent ticks speed up everything that waits for a number of ticks. The lease stays as long as usual.
         config.tick = Duration::from_millis(50);
         config.core.lease_ticks = 600;
         (self.configure)(&mut config);
@@ -131,7 +132,7 @@ impl Fleet {
         self.running = Some(Running { task, stop, connection });
     }
 
-    /// Like `kill -9`: it stops wherever it is, and its connection is gone.
+    /// Like `kill -9`: the coordinator stops wherever it is, and its connection is gone.
     pub async fn crash(&mut self) {
         let Running { task, connection, .. } = self.running.take().expect("it is running");
         task.abort();
@@ -469,7 +470,7 @@ impl<B: Broker> ScriptedWorker<B> {
     }
 }
 
-/// Joins lines to runs as a worker does: whole lines that were read at the same time share a run.
+/// Joins lines into segments as a worker does: whole lines that were read at the same time share a segment.
 fn runs(lines: Vec<Line>) -> Vec<Segment> {
     let mut runs: Vec<Segment> = Vec::new();
     for run in lines.into_iter().map(Segment::from) {

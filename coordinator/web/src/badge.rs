@@ -1,4 +1,4 @@
-//! A picture of how a branch does, for a README. Whoever has its address may see it.
+//! A status badge of a branch, for a README. Anyone who has the badge's URL may see it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,20 +8,19 @@ use axum::extract::{Query, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use longshore_core::view::RunOutcome;
-use longshore_documents::repositories::StoredRepository;
+use longshore_documents::repositories::{Overviews, StoredRepositories};
 use longshore_http::ApiError;
 use longshore_http::paths::Id;
 use longshore_pipeline::EventName;
 use longshore_service::{Service, ServiceError};
-use longshore_storage::store::documents::Kind;
 use longshore_storage::store::runs::RunFilter;
+use longshore_wire::repositories::Repository;
 use longshore_wire::repositories::labels::{BRANCH, EVENT, FILE, REPEATS, REPOSITORY};
-use longshore_wire::repositories::{Overview, Repository};
 use serde::Deserialize;
 
 use crate::status::{Class, Status};
 
-/// The newest runs of a branch that are looked at. A file that has none among them does not count.
+/// How many of the branch's newest runs are considered. A pipeline file without a run among them is ignored.
 const RUNS: u32 = 100;
 
 /// The part of a badge's name that is the id of its repository.
@@ -41,10 +40,10 @@ pub(crate) async fn show(
     let name = name?.0;
     let Query(Wanted { branch, file }) = wanted?;
     let id = name.get(..ID_DIGITS).unwrap_or_default();
-    let stored: Option<StoredRepository> = service.store.read(Kind::Repository, id).await?;
+    let stored = service.store.get::<StoredRepositories>(id).await?;
     let fits = |it: &Repository| blake3::hash(format!("{}.svg", it.badge).as_bytes()) == blake3::hash(name.as_bytes());
     let repository = stored.map(|stored| stored.repository).filter(fits).ok_or(ServiceError::NotFound("badge"))?;
-    let overview: Overview = service.store.read(Kind::Overview, id).await?.unwrap_or_default();
+    let overview = service.store.get::<Overviews>(id).await?.unwrap_or_default();
     let status = status(&service, &repository, &branch.unwrap_or(overview.default_branch), file).await?;
     let (word, colour) = match status.map(|status| status.class) {
         Some(Class::Passed) => ("passing", "#18793a"),
@@ -57,13 +56,14 @@ pub(crate) async fn show(
          <g fill='#fff' font-family='Verdana,DejaVu Sans,sans-serif' font-size='11' text-anchor='middle'>\
          <text x='34' y='14'>longshore</text><text x='95' y='14'>{word}</text></g></svg>"
     );
-    // Without the header of the other pages that keeps them out of foreign ones.
+    // Unlike other responses, a badge has no header that forbids embedding it in other sites.
     let headers =
         [(CONTENT_TYPE, "image/svg+xml"), (CACHE_CONTROL, "no-cache"), (CONTENT_SECURITY_POLICY, "default-src 'none'")];
     Ok((headers, picture).into_response())
 }
 
-/// The worst of each file's last run for a push to the branch. Cancels and the fleet's faults say nothing about it.
+/// The worst result among the latest push runs of each pipeline file on the branch. Cancelled runs and infrastructure
+/// failures are ignored.
 pub(crate) async fn status(
     service: &Service,
     repository: &Repository,
@@ -75,8 +75,8 @@ pub(crate) async fn status(
     let filter = RunFilter::labelled(labels);
     let runs = service.store.list_runs(&filter, RUNS).await?;
     let mut seen = BTreeSet::new();
-    let overview: Overview = service.store.read(Kind::Overview, &repository.id).await?.unwrap_or_default();
-    // The last run of a file that was removed would count for ever.
+    let overview = service.store.get::<Overviews>(&repository.id).await?.unwrap_or_default();
+    // Ignore removed pipeline files, whose last run would otherwise count for ever.
     let exists =
         |file: &String| branch != overview.default_branch || overview.pipelines.iter().any(|it| it.file == *file);
     let judged = runs.iter().filter(|run| {

@@ -7,10 +7,11 @@ use longshore_core::view::{RunView, StepView};
 use longshore_pipeline::{Pipeline, PlannedStep};
 use longshore_protocol::StepName;
 
-/// A step that has had an attempt, and when its last one ended.
+/// A step that has had an attempt, and when its last attempt ended.
 type Ended<'a> = (Millis, &'a StepName);
 
-/// While the run is open, that of the steps that have begun. Steps with rows have no times: the path goes through them.
+/// Finds the critical path. In an open run it covers only the steps that have started. Steps with rows have no times,
+/// so the path passes through them.
 pub(crate) fn critical_path<'a>(pipeline: &'a Pipeline, run: &'a RunView, now: Millis) -> HashSet<&'a StepName> {
     let ended = |step: &'a StepView| Some((step.attempts.last()?.ended_at_ms.unwrap_or(now), &step.step));
     let planned: HashSet<&StepName> = pipeline.steps.iter().map(|step| &step.name).collect();
@@ -20,7 +21,7 @@ pub(crate) fn critical_path<'a>(pipeline: &'a Pipeline, run: &'a RunView, now: M
         let last = computed.entry(instance.step.base()).or_default();
         *last = ended(instance).max(*last);
     }
-    // By the name in the pipeline: what a step that waits for it really waits for.
+    // For each step name in the pipeline, the step that its dependents actually waited for.
     let mut awaited = HashMap::<&StepName, Option<Ended<'_>>>::new();
     let mut before = HashMap::new();
     let own = |step: &PlannedStep| match views.get(&step.name).and_then(|view| ended(view)) {

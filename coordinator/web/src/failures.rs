@@ -1,4 +1,4 @@
-//! Failures, with equal ones as one: the cards of steps, and the rows of a step by their last error.
+//! Groups identical failures: failed steps by their log excerpt, and failed rows by their last error.
 
 use std::cmp::Reverse;
 
@@ -17,59 +17,61 @@ use crate::grid::label;
 use crate::history::{Branch, Red};
 use crate::status::{Class, Status};
 
-/// Kinds of failure that are shown. More usually have one cause.
+/// How many groups of failures are shown. When there are more, they usually share one cause.
 const SHOWN_MAX: usize = 10;
 
-/// Failed steps that are looked at: each costs a read of its log.
+/// How many failed steps are examined: each costs a read of its log.
 const STEPS_MAX: usize = 50;
 
-/// Rows that are looked at for each way of not passing.
+/// How many rows are examined for each unsuccessful state.
 const ROWS_MAX: u32 = 300;
 
-/// Of equal failures, those that are named.
+/// How many members of a group of identical failures are listed by name.
 const NAMED_MAX: usize = 12;
 
 #[derive(Serialize)]
 pub(crate) struct Failures {
     kinds: Vec<Kind>,
-    /// How many there are, how many of them were looked at, and how many of those are of the kinds that are shown.
+    /// The number of failures. The next fields count how many were examined, and how many of those are in the groups
+    /// that are shown.
     total: u64,
     examined: u64,
     shown: u64,
 }
 
-/// Equal failures.
+/// A group of identical failures.
 #[derive(Serialize)]
 struct Kind {
-    /// The name in the file, if they have the same.
+    /// The steps' name in the pipeline file, if they all share one.
     base: Option<String>,
     status: Status,
-    /// That of the first.
+    /// The log excerpt of the first failure.
     #[serde(flatten)]
     excerpt: LogExcerpt,
     count: u64,
-    /// The first ones: name and label.
+    /// The step name and label of the first few failures.
     named: Vec<(StepName, String)>,
-    /// Since when the first fails on its branch.
+    /// Since when the first step has been failing on its branch.
     red: Option<Red>,
 }
 
-/// By ending and text. Equal lines may have other numbers.
+/// The groups, keyed by status and text. Line numbers are ignored, because they may differ for identical errors.
 #[derive(Default)]
 struct Kinds(IndexMap<(Status, Vec<String>), Kind>);
 
 impl Kinds {
-    fn add(&mut self, base: &str, status: Status, excerpt: LogExcerpt, named: (StepName, String)) {
+    fn add(&mut self, base: &str, status: Status, excerpt: LogExcerpt, step: StepName, label: String) {
         let texts = excerpt.lines.iter().skip_while(|line| excerpt.is_certain && line.n != excerpt.cause);
         let texts = texts.map(|line| line.text.clone());
-        // With the line after it, where some tools say the place. Without that, other steps only seem equal.
+        // Compare the error and the next line, where some tools print the location. Without a certain error, different
+        // steps may only look alike, so their names count too.
         let same = if excerpt.is_certain { texts.take(2).collect() } else { texts.chain([base.to_owned()]).collect() };
         let key = (status.clone(), same);
         let new = || Kind { base: Some(base.to_owned()), status, excerpt, count: 0, named: Vec::new(), red: None };
         let kind = self.0.entry(key).or_insert_with(new);
         kind.base.take_if(|first| first != base);
         kind.count += 1;
-        kind.named.extend((kind.named.len() < NAMED_MAX).then_some(named));
+        kind.named.extend((kind.named.len() < NAMED_MAX).then_some((step, label)));
     }
 
     fn finish(self, total: u64) -> Failures {
@@ -80,16 +82,22 @@ impl Kinds {
 }
 
 impl Failures {
-    /// In the steps' order, allowed ones last. A step with rows has no log, and says itself how they did.
+    /// Groups failed steps in their order, with allowed failures last. Steps with rows have no log, and show their
+    /// results separately.
     pub(crate) async fn of_steps(service: &Service, found: &FoundRun, steps: &[&StepView]) -> Result<Self, ApiError> {
         let is_shown = |step: &&&StepView| step.failure_allowed || Status::of_step(step).class <= Class::Infra;
         let mut failed: Vec<_> = steps.iter().filter(|step| step.rows.is_none()).filter(is_shown).collect();
         failed.sort_by_key(|step| step.failure_allowed);
         let mut kinds = Kinds::default();
         for step in failed.iter().take(STEPS_MAX) {
-            let named = (step.step.clone(), label(&step.step).to_owned());
             let excerpt = service.excerpt(&found.store, found.summary.run, step).await?;
-            kinds.add(step.step.base(), Status::of_step(step), excerpt, named);
+            kinds.add(
+                step.step.base(),
+                Status::of_step(step),
+                excerpt,
+                step.step.clone(),
+                label(&step.step).to_owned(),
+            );
         }
         let mut failures = kinds.finish(failed.len() as u64);
         if !failed.is_empty()
@@ -102,13 +110,13 @@ impl Failures {
         Ok(failures)
     }
 
-    /// The most frequent first.
+    /// Groups the failed rows of a step, with the most frequent failure first.
     pub(crate) async fn of_rows(member: &Member) -> Result<Self, ApiError> {
         let counts = member.counts();
         let mut kinds = Kinds::default();
         for service in [RowState::Failed, RowState::Infra, RowState::Unscored] {
             for row in member.read(Rows::ByNumber(Some(service)), None, ROWS_MAX).await? {
-                // What a row printed before the fleet failed is not the error.
+                // After an infrastructure failure, the row's last line is not the error.
                 let line = row.last_line.clone().filter(|_| service == RowState::Failed);
                 let lines = line.map(|text| ExcerptLine { n: None, text }).into_iter().collect();
                 let repeat = if member.rows.repeat > 1 { format!(" ({})", row.id.repeat) } else { String::new() };
@@ -116,7 +124,8 @@ impl Failures {
                     "",
                     Status::of_row(&row),
                     LogExcerpt { lines, ..LogExcerpt::default() },
-                    (row.view.step, row.key + &repeat),
+                    row.view.step,
+                    row.key + &repeat,
                 );
             }
         }

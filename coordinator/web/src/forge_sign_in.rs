@@ -1,4 +1,4 @@
-//! Signs in with a forge: there and back again.
+//! OAuth sign-in with a Git host: the redirect to the host, and the callback.
 
 use std::sync::Arc;
 
@@ -14,18 +14,17 @@ use longshore_documents::random;
 use longshore_http::ApiError;
 use longshore_http::auth::{SESSION_COOKIE, cookie as read_cookie, session_cookie};
 use longshore_protocol::process::wall_ms;
-use longshore_repositories::forges::SignInApp;
+use longshore_repositories::forges::{SignInApp, SignInApps};
 use longshore_service::{Service, ServiceError};
-use longshore_storage::store::documents::Kind;
 use serde::Deserialize;
 
 use crate::render::Answer;
 use crate::session::{cookie, own_path, refuse};
 
-/// Has the `state` of a sign-in. So a code counts only in the browser that has asked for it.
+/// This cookie holds the OAuth `state`, so that a code is valid only in the browser that started the sign-in.
 const STATE_COOKIE: &str = "longshore_sign_in";
 
-/// Time to type a password and a second factor.
+/// The lifetime of the cookie, which leaves time to type a password and a second factor.
 const STATE_SECS: u64 = 15 * 60;
 
 #[derive(Deserialize)]
@@ -84,5 +83,5 @@ pub(crate) async fn back(
 }
 
 async fn find(service: &Service, id: &str) -> Result<SignInApp, ApiError> {
-    service.store.read(Kind::SignInApp, id).await?.ok_or(ServiceError::NotFound("forge").into())
+    service.store.get::<SignInApps>(id).await?.ok_or(ServiceError::NotFound("forge").into())
 }

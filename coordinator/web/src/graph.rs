@@ -11,17 +11,17 @@ use serde::Serialize;
 
 use crate::status::{Class, Status};
 
-/// Nobody reads a larger picture.
+/// A graph with more nodes is not drawn, because it would be unreadable.
 const NODES_MAX: usize = 200;
 
-// In pixels.
+// The layout's sizes are in pixels.
 const WIDTH: usize = 168;
 const HEIGHT: usize = 46;
 const COLUMN: usize = WIDTH + 44;
 const LANE: usize = 4;
 const GAP: usize = 10;
 
-/// What fits into a node.
+/// How many characters of a label fit into a node.
 const LABEL_CHARS: usize = 19;
 
 #[derive(Serialize)]
@@ -38,7 +38,7 @@ struct Node<'a> {
     y: usize,
     name: &'a str,
     label: String,
-    /// The instance that matters most, which the node leads to.
+    /// The instance with the most important status. The node links to it.
     step: &'a str,
     status: Status,
     instances: usize,
@@ -47,17 +47,17 @@ struct Node<'a> {
 
 #[derive(Serialize)]
 struct Edge {
-    /// In SVG's language.
+    /// The edge as SVG path data.
     path: String,
-    /// `from`, and not only `needs`.
+    /// Whether the edge passes files (`from`), and is not just an ordering (`needs`).
     has_files: bool,
 }
 
-/// For each node the earlier ones that it waits for, each with whether it gets its files.
+/// For each node, the earlier nodes that it waits for, and whether it gets their files.
 type Before = Vec<BTreeMap<usize, bool>>;
 
 impl<'a> Graph<'a> {
-    /// `None` if it is too large, or only one node.
+    /// Returns `None` if the graph is too large or has only one node.
     pub(crate) fn of(pipeline: &Pipeline, groups: &IndexMap<&'a str, Vec<&'a StepView>>) -> Option<Self> {
         if !(2..=NODES_MAX).contains(&groups.len()) {
             return None;
@@ -88,7 +88,7 @@ fn before(pipeline: &Pipeline, groups: &IndexMap<&str, Vec<&StepView>>) -> Befor
     for step in &pipeline.steps {
         let Some(to) = groups.get_index_of(step.name.base()) else { continue };
         for needed in step.waits_for() {
-            // Instances that a client has mixed could make a circle.
+            // Ignore backward edges. A client could interleave the instances of two steps, which would make a cycle.
             if let Some(from) = groups.get_index_of(needed.base()).filter(|from| *from < to) {
                 *before[to].entry(from).or_default() |=
                     matches!(&step.parent, Parent::Step(parent) if parent == needed);
@@ -112,7 +112,8 @@ fn without_implied(mut before: Before) -> Before {
     before
 }
 
-/// By column and node: the height of the node's middle, or of its lane. Each is as near as it can be to what leads to it.
+/// The vertical centre of each node or lane, keyed by column and node. Each is placed as close as possible to its
+/// predecessors.
 fn middles(before: &Before, columns: &[usize]) -> BTreeMap<(usize, usize), usize> {
     let mut lane_until = columns.to_vec();
     for (to, earlier) in before.iter().enumerate() {

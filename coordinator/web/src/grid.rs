@@ -1,4 +1,4 @@
-//! Lays out two dimensions with their labels: the values of a large matrix, or the instances of a matrix and their rows.
+//! Lays out a labelled two-dimensional grid: the values of a large matrix, or the instances of a matrix and their rows.
 
 use std::collections::BTreeMap;
 
@@ -13,27 +13,27 @@ use serde::Serialize;
 
 use crate::status::{Class, Status};
 
-/// Lines of a block. A longer grid is cut into blocks, which stand side by side.
+/// The number of lines in a block. A longer grid is cut into blocks, which stand side by side.
 const BLOCK_LINES: usize = 28;
 
-/// Lines of a grid: about two screens of blocks.
+/// The maximum number of lines in a grid: about two screens of blocks.
 const LINES_MAX: usize = 12 * BLOCK_LINES;
 
-/// With more columns, their labels are turned. The shorter dimension then makes the columns.
+/// With more columns than this, the column labels are rotated, and the shorter dimension is used for the columns.
 const FLAT_COLUMNS_MAX: usize = 12;
 
-/// Results that are read for one grid.
+/// The maximum number of results that are read for one grid.
 const RESULTS_MAX: usize = 2000;
 
 #[derive(Serialize)]
 pub(crate) struct Grid {
-    /// One without a label if there is only one dimension.
+    /// The column labels. A one-dimensional grid has a single empty label.
     columns: Vec<String>,
     has_turned_labels: bool,
     blocks: Vec<Vec<Line>>,
     /// Whether there are more lines.
     has_more: bool,
-    /// Of rows: the number of the last.
+    /// In a grid of data rows, the number of the last row.
     last: u64,
 }
 
@@ -41,7 +41,7 @@ type Line = (String, Vec<Option<Cell>>);
 
 #[derive(Clone, Serialize)]
 struct Cell {
-    /// Of several repeats, the one that matters most.
+    /// The step of this cell. With repeats, it is the repeat with the most important status.
     step: StepName,
     status: Status,
     /// With repeats: how many passed, and how many are scored.
@@ -49,13 +49,14 @@ struct Cell {
 }
 
 impl Grid {
-    /// The matrix's last name is one dimension, and the others together are the second.
+    /// The matrix's last variable is one dimension, and the others together are the second.
     pub(crate) fn of_matrix(steps: &[&StepView]) -> Self {
         let places =
             steps.iter().map(|step| label(&step.step)).map(|label| label.rsplit_once(',').unwrap_or((label, "")));
         let mut places: Vec<(&str, &str)> = places.collect();
         let (mut lines, mut columns): (IndexSet<&str>, IndexSet<&str>) = places.iter().copied().unzip();
-        // Names whose values go together, as `include` makes them, would be a huge diagonal.
+        // Variables whose values are correlated, as with `include`, would give a huge grid with only its diagonal
+        // filled.
         if lines.len() * columns.len() > 4 * steps.len() {
             places = steps.iter().map(|step| (label(&step.step), "")).collect();
             (lines, columns) = places.iter().copied().unzip();
@@ -75,7 +76,8 @@ impl Grid {
         Self::new(columns.into_iter().map(str::to_owned).collect(), &lines.collect::<Vec<_>>(), has_more, 0)
     }
 
-    /// The rows after a number that have begun. `None` unless these steps have the same rows, and two dimensions.
+    /// The grid of the started rows whose number is above `after`. `None` unless the steps share their rows and form
+    /// two dimensions.
     pub(crate) async fn of_rows(members: &[Member], after: u64) -> Result<Option<Self>, StoreError> {
         let Some(first) = members.first().map(|first| &first.rows) else { return Ok(None) };
         let repeat = first.repeat as usize;

@@ -1,4 +1,4 @@
-//! A step in earlier runs of its pipeline.
+//! Looks up a step's results in earlier runs of its pipeline.
 
 use longshore_core::view::{RunSummary, StepView};
 use longshore_http::ApiError;
@@ -8,22 +8,22 @@ use longshore_storage::store::runs::{Cursor, RunFilter};
 use longshore_wire::repositories::labels::{BRANCH, REPEATS, REPOSITORY};
 use serde::Serialize;
 
-/// The history covers so many earlier runs of the pipeline.
+/// The history covers this many earlier runs of the pipeline.
 const HISTORY: u32 = 20;
-/// So many are looked at for the one in which a step went red.
+/// How many runs are searched for the one in which a step started to fail.
 const RED_RUNS_MAX: u32 = 100;
 
-/// Since when a step fails on a branch. Runs in which it neither passed nor failed do not count.
+/// Since when a step has been failing on a branch. Runs in which it neither passed nor failed do not count.
 #[derive(Serialize)]
 pub(crate) struct Red {
-    /// The first run in which it failed, and in how many it has since, with that one.
+    /// The first run in which the step failed. The next field counts the failed runs, including this one.
     since: RunSummary,
     runs: usize,
-    /// The run before those; `None` if none is known.
+    /// The last run in which the step passed, or `None` if none is known.
     passed: Option<RunSummary>,
 }
 
-/// The runs of a run's pipeline: its tenant's of the same name and repository.
+/// Selects the runs of the same pipeline, which have the same tenant, name and repository.
 pub(crate) fn of_pipeline(run: &RunSummary, branch: Option<&str>) -> RunFilter {
     let labels = [(REPOSITORY, run.labels.get(REPOSITORY).map(String::as_str)), (BRANCH, branch)];
     let labelled = RunFilter::labelled(labels.into_iter().filter_map(|(key, value)| Some((key, value?))));
@@ -49,10 +49,10 @@ async fn step_in(service: &Service, run: &RunSummary, name: &StepName) -> Result
     Ok(found.store.step(run.run, name).await?)
 }
 
-/// The runs of a branch, up to one of them.
+/// The runs of a branch, up to a given run.
 pub(crate) struct Branch<'a> {
     run: &'a RunSummary,
-    /// Newest first.
+    /// The earlier runs, newest first.
     before: Vec<RunSummary>,
 }
 
@@ -66,7 +66,7 @@ impl<'a> Branch<'a> {
         Ok(Some(Self { run, before }))
     }
 
-    /// For a step that fails in the last of them.
+    /// Finds out since when a step has been failing. The step must have failed in the latest of these runs.
     pub(crate) async fn red(&self, service: &Service, name: &StepName) -> Result<Red, ApiError> {
         let mut red = Red { since: self.run.clone(), runs: 1, passed: None };
         for run in &self.before {

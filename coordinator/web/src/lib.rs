@@ -1,15 +1,15 @@
-//! The web page: HTML that is rendered here, and small scripts that keep it live and show logs.
+//! The web UI: server-rendered HTML, and small scripts for live updates and logs.
 //!
-//! A page asks the same functions as the [API](longshore_api), with the same [`Caller`](longshore_service::caller::Caller). Its
+//! A page calls the same [`Service`] as the API, with the same [`Caller`](longshore_service::caller::Caller). Its
 //! buttons are plain forms.
 //!
 //! * [`runs`], [`run`], [`step`], [`rows`], [`matrix`], [`trend`], [`repositories`], [`sandboxes`], [`workers`],
 //!   [`submit`] and [`reference`] are the pages, [`session`] and [`forge_sign_in`] sign in and out, and a
-//!   [`badge`] is for the pages of others;
+//!   [`badge`] is embedded in other sites;
 //! * [`progress`], [`failures`] and [`table`] are what rows and matrices have in common;
-//! * [`graph`], [`timeline`] with its [`critical_path`] and [`grid`] lay out the pictures of a run, [`status`] names
+//! * [`graph`], [`timeline`] with its [`critical_path`] and [`grid`] lay out the diagrams of a run, [`status`] names
 //!   states, [`history`] and [`usual`] compare with the past; [`summaries`] are what steps wrote as [`markdown`];
-//! * [`render`] fills the templates in `coordinator/web/templates`, [`assets`] serves what is beside them.
+//! * [`render`] fills the templates in `coordinator/web/templates`, [`assets`] serves the static files.
 
 mod assets;
 mod badge;
@@ -62,10 +62,10 @@ use self::render::ErrorPage;
 pub use self::state::OpenApi;
 use self::state::WebState;
 
-/// A form may have three bytes for each of a pipeline's.
+/// URL encoding can turn each byte of a pipeline file into three.
 const FORM_BYTES_MAX: usize = 4 * FILE_BYTES_MAX;
 
-/// Every page.
+/// The routes of the web UI.
 pub fn router(
     service: Arc<Service>,
     repositories: Arc<Repositories>,
@@ -125,7 +125,7 @@ pub fn router(
     })
 }
 
-/// A page for a browser, a problem for a program.
+/// Responds with an HTML page to a browser, and with a JSON problem to other clients.
 async fn not_found(headers: HeaderMap) -> Response {
     let error = ApiError::from(ServiceError::NotFound("page"));
     if render::wants_page(&headers) { ErrorPage::from(error).into_response() } else { error.into_response() }

@@ -1,6 +1,7 @@
-//! Turns a step's summary into HTML that runs nothing, loads nothing and stays in its box.
+//! Renders a step's Markdown summary as HTML that runs no scripts, loads no resources and cannot affect the rest of the
+//! page.
 //!
-//! HTML in the Markdown is shown as text. A picture becomes a link. A link stays one only if it leads to a web or mail
+//! HTML in the Markdown is shown as text. An image becomes a link. A link is kept only if it leads to a web or mail
 //! address.
 
 use std::fmt::{self, Write};
@@ -28,7 +29,7 @@ pub(crate) fn to_html(markdown: &str) -> String {
     })
 }
 
-/// Without a language, which would become a class of the author's choice.
+/// Code blocks lose their language, which would let the author choose a CSS class.
 const CODE: Tag<'static> = Tag::CodeBlock(CodeBlockKind::Indented);
 
 fn harmless(event: Event<'_>) -> Event<'_> {
@@ -48,17 +49,17 @@ fn harmless(event: Event<'_>) -> Event<'_> {
     }
 }
 
-/// Below the page's own two levels.
+/// Demotes a heading below the two levels that the page itself uses.
 fn lowered(level: HeadingLevel) -> HeadingLevel {
     HeadingLevel::try_from(level as usize + 2).unwrap_or(HeadingLevel::H6)
 }
 
-/// For each open link, whether it is written as one.
+/// For each open link, whether it is rendered as a link or as plain text.
 #[derive(Default)]
 struct Links(Vec<bool>);
 
 impl Links {
-    /// Leaves only the text of a link that leads elsewhere, or that is inside another one.
+    /// Leaves only the text of a link that is not a web or mail address, or that is inside another one.
     fn check<'a>(&mut self, event: Event<'a>) -> Option<Event<'a>> {
         let is_kept = match &event {
             Event::Start(Tag::Link { dest_url, .. }) => {

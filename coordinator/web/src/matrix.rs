@@ -1,4 +1,4 @@
-//! The instances of a matrix: as a table that sorts and filters, or, if they have rows, as a grid of those.
+//! The instances of a matrix: as a table that sorts and filters, or, if they have rows, as a grid of the rows.
 
 use std::sync::Arc;
 
@@ -25,21 +25,23 @@ use crate::render::{Answer, page};
 use crate::table::{Asked, LINES, Line, Table, filled};
 use crate::usual::command_ms;
 
-/// A step of the file that has rows, with its instances.
+/// A step of the pipeline file that has rows, with its instances.
 #[derive(Serialize)]
 pub(crate) struct WithRows<'a> {
     name: &'a str,
-    /// Those of the first instances.
+    /// The progress of the first instances.
     members: Vec<Progress>,
     instances: usize,
     grid: Option<Grid>,
 }
 
 impl<'a> WithRows<'a> {
-    /// `None` if the steps have no rows. It has a grid of the rows after a number if there is one.
+    /// Returns `None` if the steps have no rows. With `grid_after`, the result includes a grid of the rows after that
+    /// number.
     pub(crate) async fn of(
         found: &FoundRun,
-        (name, steps): (&'a str, &[&StepView]),
+        name: &'a str,
+        steps: &[&StepView],
         members_max: usize,
         grid_after: Option<u64>,
     ) -> Result<Option<Self>, ApiError> {
@@ -75,7 +77,7 @@ pub(crate) async fn show(
     let cursor = filled(&asked.cursor).map_or(Ok(0), str::parse::<u32>);
     let cursor = cursor.map_err(|_| ServiceError::BadRequest("`cursor` is not a number".to_owned()))?;
     let done = found.done || found.summary.interrupted;
-    if let Some(with_rows) = WithRows::of(&found, (name, steps), usize::MAX, Some(cursor.into())).await? {
+    if let Some(with_rows) = WithRows::of(&found, name, steps, usize::MAX, Some(cursor.into())).await? {
         let shown = json!({ "run": view.summary, "done": done, "asked": asked, "with_rows": with_rows });
         return Ok(page("grid.html", Some(&caller), &shown));
     }
@@ -91,7 +93,7 @@ pub(crate) async fn show(
     Ok(page("matrix.html", Some(&caller), &shown))
 }
 
-/// A run has all its instances at hand, so the cursor is the number of lines before the page.
+/// All instances of a run are in memory, so the cursor is simply the number of lines to skip.
 fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize) -> Result<Table<'a>, ApiError> {
     let state = asked.state()?;
     let is_wanted = |(_, step): &(u64, &StepView)| {
@@ -113,7 +115,7 @@ fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize) -> Result<Table
     Ok(Table::of(lines.collect(), next.map(|next| next.to_string())))
 }
 
-/// The instances of each step of the file. Those of a computed matrix take the place of their placeholder.
+/// The instances of each step of the pipeline file. Those of a computed matrix take the place of their placeholder.
 pub(crate) fn by_name_in_file(steps: &[StepView]) -> IndexMap<&str, Vec<&StepView>> {
     let mut groups: IndexMap<&str, Vec<&StepView>> = IndexMap::new();
     for step in steps {

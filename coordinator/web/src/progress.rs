@@ -1,4 +1,5 @@
-//! The counts of a step's rows or of a matrix's instances, as words, as a bar and as a histogram. None reads a row.
+//! The counts of a step's rows or of a matrix's instances, as words, as a bar and as a histogram. No individual row is
+//! read for them.
 
 use longshore_core::view::{StepView, Verdict};
 use longshore_protocol::StepName;
@@ -19,11 +20,11 @@ pub(crate) struct Progress {
     /// `None` until the rows are read.
     total: Option<u64>,
     counts: Counts,
-    /// Those that have a result.
+    /// How many rows or instances have a result.
     results: u64,
     scored: u64,
     pass_rate: Option<PassRate>,
-    /// Counts alone give no interval for repeats.
+    /// Whether there is a confidence interval. With repeats, it cannot be computed from the counts alone.
     has_interval: bool,
     /// The states that occur.
     parts: Vec<Part>,
@@ -35,7 +36,7 @@ struct Part {
     state: RowState,
     class: Class,
     count: u64,
-    /// In the bar, as percent.
+    /// The part's position in the bar, in percent.
     x: f64,
     width: f64,
 }
@@ -43,10 +44,10 @@ struct Part {
 /// One bar of a histogram.
 #[derive(Serialize)]
 pub(crate) struct Bucket {
-    /// The durations are below this.
+    /// The exclusive upper bound of the bucket's durations.
     below_ms: u64,
     count: u64,
-    /// Of the highest.
+    /// The bar's height, in percent of the highest bar.
     percent: u64,
 }
 
@@ -96,13 +97,14 @@ impl Progress {
         Self { step, status, total, counts, results, scored, pass_rate, has_interval: false, parts, left_ms: None }
     }
 
-    /// With the interval of a summary.
+    /// Uses the pass rate and confidence interval from a summary of the results.
     pub(crate) fn with_pass_rate(self, pass_rate: Option<PassRate>) -> Self {
         Self { pass_rate, has_interval: true, ..self }
     }
 }
 
-/// From the first bucket with a count to the last. Entry n counts what is below 2^n ms, and not in an earlier one.
+/// The bars from the first non-empty bucket to the last. Entry n of `durations` counts the durations below 2^n ms that
+/// are in no earlier entry.
 pub(crate) fn histogram(durations: &[u64]) -> Vec<Bucket> {
     let highest = durations.iter().copied().max().unwrap_or(0);
     let end = durations.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
@@ -115,7 +117,7 @@ pub(crate) fn histogram(durations: &[u64]) -> Vec<Bucket> {
     buckets.map(bucket).collect()
 }
 
-/// The same entries for the instances of a matrix.
+/// Counts the durations of a matrix's instances into the buckets that [`histogram`] takes.
 pub(crate) fn durations(steps: &[&StepView]) -> Vec<u64> {
     let mut counts = vec![0; u64::BITS as usize + 1];
     for ms in steps.iter().filter_map(|step| command_ms(step)) {

@@ -8,7 +8,7 @@ use longshore_service::caller::Caller;
 use crate::render::{Answer, page};
 use crate::state::OpenApi;
 
-/// Needs no token: it says nothing about this fleet.
+/// Serves the document without authentication, because it says nothing about this fleet.
 pub(crate) async fn document(State(openapi): State<OpenApi>) -> Response {
     Json(&**openapi).into_response()
 }

@@ -81,20 +81,20 @@ pub(crate) type Answer = Result<Response, ErrorPage>;
 
 pub(crate) struct ErrorPage(ApiError);
 
-/// What an answer has in place of its body, until [`fill`].
+/// The template and its values, which a response carries instead of a body until [`fill`] renders them.
 #[derive(Clone)]
 struct Unfilled {
     template: &'static str,
     context: Value,
 }
 
-/// What every page knows of who looks at it.
+/// What every template knows about the user.
 #[derive(Serialize)]
 struct Viewer<'a> {
-    /// Of a visitor, their name.
+    /// The user's tenant. For a visitor who signed in with a Git host, this is their name.
     tenant: &'a str,
     signed_in: bool,
-    /// Whether they see only repositories.
+    /// Whether the user sees only repositories.
     is_visitor: bool,
     /// The scopes that have buttons, and that the viewer has.
     may: Vec<Scope>,
@@ -118,7 +118,7 @@ pub(crate) fn page<T: Serialize>(template: &'static str, caller: Option<&Caller>
     Extension(unfilled).into_response()
 }
 
-/// Fills the template that a handler has chosen. Links and redirects are relative to the request's path, so the page
+/// Fills the template that a handler has chosen. Links and redirects are relative to the request's path, so the web UI
 /// works below any prefix that a proxy gives it.
 pub(crate) async fn fill(request: Request, next: Next) -> Response {
     let root = match request.uri().path().matches('/').count() {
@@ -140,20 +140,20 @@ pub(crate) async fn fill(request: Request, next: Next) -> Response {
     }
 }
 
-/// Whether a browser opens a page: no program asks, and no script.
+/// Whether the request is a browser navigation, and not a request from a program or a script.
 pub(crate) fn wants_page(headers: &HeaderMap) -> bool {
     headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"))
 }
 
-/// A word of a command, in quotes if it needs them.
+/// Quotes a word for the shell, if necessary.
 fn in_shell(word: &str) -> String {
     let is_plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "_-./:=,+@".contains(c));
     if is_plain { word.to_owned() } else { format::shell_quoted(word) }
 }
 
-/// A text as one segment of a path, or as a value in a query.
+/// Percent-encodes a text as one segment of a path, or as a value in a query.
 pub(crate) fn encoded(text: &str) -> String {
-    // Browsers resolve `..` in any spelling. A step is found with a space after its name too.
+    // Browsers resolve `..` even if it is percent-encoded. Append a space, which the lookup of a step ignores.
     let end = if matches!(text, "." | "..") { "%20" } else { "" };
     percent_encoded(text) + end
 }

@@ -1,4 +1,4 @@
-//! The repositories, one of them with its runs, its tests, and one of its events.
+//! The pages for repositories: the list, one repository with its runs, its tests, and a single event.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +26,12 @@ use crate::render::{Answer, page};
 use crate::runs::Row;
 use crate::status::Status;
 
-/// Runs on a page, and events below them.
+/// How many runs a page lists.
 const RUNS: u32 = 30;
+/// How many events a page lists.
 const EVENTS: u32 = 20;
 
-/// What the fields of parameters begin with, in the form that starts a pipeline.
+/// The prefix of the parameters' field names in the form that starts a pipeline.
 const PARAMETER: &str = "parameter.";
 
 #[derive(Default, Deserialize, Serialize)]
@@ -72,9 +73,9 @@ pub(crate) async fn show(
     };
     let runs = service.runs(&caller, wanted).await?;
     let mut events = repositories.events(&repository, Some(EVENTS), "").await?.events;
-    // The others are among the runs.
+    // Events that started all their runs are already visible in the list of runs.
     events.retain(|event| event.started.is_empty() || event.started.iter().any(|started| started.run.is_none()));
-    // The newest of each file that is no fork's leads to the history of its pipeline.
+    // For each pipeline file, the newest run that is not from a fork provides the link to the pipeline's history.
     let own = runs.runs.iter().rev().filter(|run| run.tenant == repository.tenant);
     let newest: BTreeMap<_, _> = own.filter_map(|run| Some((run.labels.get(FILE)?, run.run))).collect();
     let shown = json!({
@@ -91,7 +92,7 @@ pub(crate) async fn show(
     Ok(page("repository.html", Some(&caller), &shown))
 }
 
-/// Its flaky and its slowest tests.
+/// Shows a repository's flaky tests and its slowest tests.
 pub(crate) async fn tests(State(service): State<Arc<Service>>, Extension(caller): Extension<Caller>, id: Id) -> Answer {
     let repository = service.repository(&caller, &id?.0).await?.repository;
     let tests = repository_tests(&*service.store, &service.blobs, &repository).await?;
@@ -151,7 +152,7 @@ fn to_event(repository: &str, event: &Trigger) -> Redirect {
     Redirect::to(&format!("/repositories/{repository}/events/{}", event.id))
 }
 
-/// What the addresses of its page at the forge, of its commits and of its pull requests begin with.
+/// The URL prefixes at the Git host for the repository's page, its commits and its pull requests.
 pub(crate) fn forge_url(repository: &Repository) -> Option<[String; 3]> {
     let url = repository.url.trim_end_matches(".git");
     let pulls = match repository.forge {

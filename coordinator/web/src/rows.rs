@@ -18,27 +18,27 @@ use crate::progress::{Progress, histogram};
 use crate::render::{Answer, page};
 use crate::table::{Asked, LINES, Line, Table, filled};
 
-/// Up to so many results are read for pass@k and the means.
+/// Up to this many results are read for pass@k and the means.
 const SUMMARIZED_MAX: u64 = 2000;
 
-/// Changes of each kind on a page.
+/// How many changed rows of each kind a comparison lists on one page.
 const CHANGES: u32 = 100;
 
-/// Other instances of the matrix that are offered for a comparison.
+/// How many other instances of the matrix are offered for a comparison.
 const SIBLINGS_MAX: usize = 50;
 
 #[derive(Serialize)]
 struct Comparison {
     run: RunId,
     other: Progress,
-    /// Those that newly fail, and those that newly pass.
+    /// The rows that newly fail, and those that newly pass.
     lists: Vec<Changes>,
 }
 
 #[derive(Serialize)]
 struct Changes {
     change: Change,
-    /// Whether it begins with the first row.
+    /// Whether the list begins with the first row.
     is_first: bool,
     list: ChangeList,
 }
@@ -47,7 +47,8 @@ pub(crate) async fn show(
     service: &Service,
     caller: &Caller,
     found: &FoundRun,
-    (member, view): (Member, &StepView),
+    member: Member,
+    view: &StepView,
     asked: Asked,
 ) -> Answer {
     let filter = RowFilter {

@@ -1,4 +1,5 @@
-//! One run: what it waits for and its failures first, then its tests, its rows, its summaries, its graph, its timeline, its matrices and its outputs.
+//! The page of one run: what it waits for and its failures first, then its tests, its rows, its summaries, its graph,
+//! its timeline, its matrices and its outputs.
 
 use std::sync::Arc;
 
@@ -10,16 +11,15 @@ use indexmap::IndexMap;
 use longshore_core::journal::{Entry, NotPassed};
 use longshore_core::view::{RowsView, RunSummary, StepView, Verdict};
 use longshore_documents::accounts::cancels_of;
+use longshore_documents::repositories::{TriggerKey, TriggerLog};
 use longshore_http::ApiError;
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
 use longshore_service::caller::Caller;
 use longshore_service::reports::run_tests;
 use longshore_service::{Service, ServiceError};
-use longshore_storage::store::documents::Kind;
 use longshore_storage::store::runs::RunState;
 use longshore_wire::repositories::labels;
-use longshore_wire::repositories::trigger::Trigger;
 use longshore_wire::runs::RepeatRequest;
 use longshore_wire::tokens::Scope;
 use serde_json::json;
@@ -35,19 +35,19 @@ use crate::status::Status;
 use crate::summaries::Summaries;
 use crate::timeline::Timeline;
 
-/// Instances with rows that are listed for one step of the file. Its own page has all.
+/// How many instances with rows are listed for one step of the pipeline file. The step's own page lists all of them.
 const MEMBERS_MAX: usize = 24;
 
-/// Steps whose rows are shown as a grid: each reads many.
+/// How many steps show their rows as a grid. Each grid reads many rows.
 const GRIDS_OF_ROWS_MAX: usize = 3;
 
-/// A matrix with more instances is a grid, and one row of the timeline.
+/// A matrix with more instances than this is shown as a grid, and takes one row of the timeline.
 const ROWS_OF_MATRIX_MAX: usize = 12;
 
-/// Steps whose outputs are listed. The others have them on their own pages.
+/// How many steps have their outputs listed. The other steps show their outputs on their own pages.
 const OUTPUTS_MAX: usize = 100;
 
-/// Further ones appear as these are decided.
+/// How many pending approvals are shown. More appear as these are decided.
 const APPROVALS_MAX: usize = 20;
 
 type RunPath = Result<Path<RunId>, PathRejection>;
@@ -71,7 +71,7 @@ pub(crate) async fn show(
     let mut rows = Vec::<&[&StepView]>::new();
     for (name, steps) in &groups {
         let has_room = with_rows.iter().filter(|it| WithRows::has_grid(it)).count() < GRIDS_OF_ROWS_MAX;
-        match WithRows::of(&found, (name, steps), MEMBERS_MAX, has_room.then_some(0)).await? {
+        match WithRows::of(&found, name, steps, MEMBERS_MAX, has_room.then_some(0)).await? {
             Some(step) => with_rows.push(step),
             None if steps.len() > ROWS_OF_MATRIX_MAX => {
                 grids.push((Progress::of_matrix(name, steps), Grid::of_matrix(steps)));
@@ -81,7 +81,7 @@ pub(crate) async fn show(
         }
     }
     let with_files = view.steps.iter().filter_map(|step| Some((&step.step, step.outputs.as_ref()?.files.as_ref()?)));
-    // Not those that came too late, or before a retry.
+    // Ignore cancellations that came after the run had settled, or before its last retry.
     let open = view.summary.retried_at_ms.unwrap_or(0)..=view.summary.settled_at_ms.unwrap_or(u64::MAX);
     let mut cancels = if found.is_own { cancels_of(&*service.store, run).await? } else { Vec::new() };
     cancels.retain(|cancel| open.contains(&cancel.at_ms));
@@ -140,7 +140,7 @@ pub(crate) async fn retry(
     Ok(Redirect::to(&format!("/runs/{run}")).into_response())
 }
 
-/// The form has the new run's id, so that a double click is one run.
+/// The form has the new run's id, so that a double click starts only one run.
 pub(crate) async fn repeat(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -152,18 +152,19 @@ pub(crate) async fn repeat(
     Ok(Redirect::to(&format!("/runs/{}", new.run)).into_response())
 }
 
-/// The planner's warnings about the file of a repository's run. Nobody has submitted it, so nobody has seen them.
+/// The planner's warnings about the file of a repository's run. An event started the run, so no user has seen them in a
+/// terminal.
 async fn warnings(service: &Service, run: &RunSummary) -> Result<Vec<String>, ApiError> {
     let event = run.labels.get(labels::EVENT_ID).and_then(|id| id.parse().ok());
     let Some((repository, event)) = labels::repository_of(run).zip(event) else { return Ok(Vec::new()) };
-    let trigger: Option<Trigger> = service.store.read(Kind::Trigger, &Trigger::id_in_log(&repository, event)).await?;
+    let trigger = service.store.get::<TriggerLog>(TriggerKey { repository: &repository, event }).await?;
     let mut files = trigger.iter().flat_map(|trigger| &trigger.started);
     let own = files.find(|started| run.labels.get(labels::FILE) == Some(&started.file));
     Ok(own.iter().flat_map(|started| started.messages.lines()).map(str::to_owned).collect())
 }
 
-/// The steps of the file that wait for a person: the name to approve, how many instances, and the question. Instances that
-/// ask different questions, and one that asks alone, are named themselves.
+/// The steps that are waiting for approval: the name to approve, the number of instances, and the question. Instances
+/// are listed individually if their questions differ, or if only one is waiting.
 fn approvals<'a>(groups: &IndexMap<&'a str, Vec<&'a StepView>>) -> Vec<(&'a str, usize, &'a str)> {
     let mut all = Vec::new();
     for (name, steps) in groups {

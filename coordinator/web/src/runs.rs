@@ -1,4 +1,4 @@
-//! The list of runs, and how each pipeline does.
+//! The list of runs, and statistics for each pipeline.
 
 use std::sync::Arc;
 
@@ -22,14 +22,15 @@ use crate::render::{Answer, page};
 use crate::status::{Class, Status};
 use crate::usual::Figures;
 
-/// The figures of the pipelines are those of so many newest runs.
+/// The pipelines' statistics cover this many of the newest runs.
 const RECENT: u32 = 500;
 
-/// Pipelines that are shown, and runs in the strip of each.
+/// How many pipelines are shown.
 const PIPELINES_MAX: usize = 12;
+/// How many runs each pipeline's strip has.
 const STRIP: usize = 12;
 
-/// The form sends fields that are empty too.
+/// The filter of the list. The form also sends fields that are empty.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct Filter {
@@ -61,7 +62,7 @@ struct Pipeline<'a> {
     newest: RunId,
     #[serde(flatten)]
     figures: Figures,
-    /// Its last runs, the newest last.
+    /// The pipeline's last runs, the newest last.
     strip: Vec<Class>,
 }
 
@@ -92,7 +93,7 @@ pub(crate) async fn list(
     Ok(page("runs.html", Some(&caller), &shown))
 }
 
-/// The one that ran last comes first.
+/// Groups runs by pipeline. The pipeline that ran last comes first.
 fn pipelines(newest_first: &[RunSummary]) -> Vec<Pipeline<'_>> {
     let mut by_name: IndexMap<(&str, &str), Vec<&RunSummary>> = IndexMap::new();
     for run in newest_first {

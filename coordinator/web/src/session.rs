@@ -1,4 +1,4 @@
-//! Signs in with a token, and out.
+//! Browser sessions: signing in with a token, and signing out.
 
 use std::sync::Arc;
 
@@ -17,29 +17,28 @@ use longshore_http::origin::{Sender, sender};
 use longshore_http::port::Peer;
 use longshore_http::{ApiError, body_limit};
 use longshore_protocol::process::wall_ms;
-use longshore_repositories::forges::SignInApp;
+use longshore_repositories::forges::SignInApps;
 use longshore_service::caller::KnownBy;
 use longshore_service::{Service, ServiceError};
-use longshore_storage::store::documents::{DocumentRange, Kind};
 use longshore_wire::tokens::Scope;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::render::{Answer, encoded, page};
 
-/// Anybody may send this form. A token and a path fit.
+/// The sign-in form needs no authentication, so its size is limited. A token and a path fit.
 const SIGN_IN_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Deserialize)]
 pub(crate) struct SignIn {
     #[serde(default)]
     token: String,
-    /// The page that was asked for.
+    /// The page to return to after signing in.
     #[serde(default)]
     next: String,
 }
 
-/// Adds the caller to a request. Sends those who have no session to the form.
+/// Adds the caller to a request. Redirects to the sign-in form if there is no session.
 pub(crate) async fn require(State(service): State<Arc<Service>>, request: Request, next: Next) -> Answer {
     let (mut parts, body) = request.into_parts();
     let caller = identify(&service, &parts).await;
@@ -61,7 +60,8 @@ pub(crate) async fn require(State(service): State<Arc<Service>>, request: Reques
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
-/// For somebody whose rights are old. Only a browser that opens a page may follow us there: no form, and no script.
+/// The Git host at which a user's outdated permissions must be refreshed. Only a browser navigation can be redirected
+/// there, not a form or a script.
 async fn forge_to_ask_again(service: &Service, request: &Parts) -> Result<Option<String>, ApiError> {
     let opens_page = crate::render::wants_page(&request.headers);
     let Some(secret) = session_cookie(&request.headers).filter(|_| opens_page && request.method.is_safe()) else {
@@ -71,14 +71,14 @@ async fn forge_to_ask_again(service: &Service, request: &Parts) -> Result<Option
     Ok(if let Some(SignedIn::Stale(forge)) = found { Some(forge) } else { None })
 }
 
-/// Another page must not sign its visitor in as somebody else.
+/// Prevents login CSRF: another site must not be able to sign its visitor in as somebody else.
 pub(crate) async fn check_sign_in(State(service): State<Arc<Service>>, request: Request, next: Next) -> Answer {
     if sender(request.headers()) == Sender::Foreign {
         return Err(ApiError::ForeignOrigin.into());
     }
     let (mut parts, body) = request.into_parts();
     let body = body_limit::whole(body, SIGN_IN_BYTES_MAX).await?;
-    // The leader would count a wrong token against the standby's address.
+    // Check the token before forwarding, because the leader would count a wrong token against the standby's address.
     let form = Form::<SignIn>::from_request(Request::from_parts(parts.clone(), body.clone().into()), &()).await?;
     if service.holder_of(form.token.trim(), Peer::address_of(&parts.extensions)).await.is_err() {
         parts.extensions.insert(AnswerHere);
@@ -94,7 +94,7 @@ pub(crate) async fn form(State(service): State<Arc<Service>>, query: Result<Quer
 }
 
 async fn show(service: &Service, next: &str, problem: Option<&str>) -> Answer {
-    let apps: Vec<SignInApp> = service.store.read_all(DocumentRange::first(Kind::SignInApp, u32::MAX)).await?;
+    let apps = service.store.list::<SignInApps>("").await?;
     let forges: Vec<_> = apps.iter().map(|app| (&app.id, app.root.split("://").last())).collect();
     Ok(page("sign-in.html", None, &json!({ "next": next, "problem": problem, "forges": forges })))
 }
@@ -132,19 +132,19 @@ pub(crate) async fn sign_out(State(service): State<Arc<Service>>, headers: Heade
     Ok(([(SET_COOKIE, cookie(SESSION_COOKIE, "", 0, has_tls(&headers)))], Redirect::to("/sign-in")).into_response())
 }
 
-/// `Lax`, so that a link from a chat opens the run. Without `Path`, it is for the directory of the form: a prefix, if the
-/// proxy has one.
+/// The cookie is `SameSite=Lax`, so that a link from a chat opens the run. It has no `Path`, so it applies to the
+/// form's directory, which includes any proxy prefix.
 pub(crate) fn cookie(name: &str, secret: &str, secs: u64, has_tls: bool) -> String {
     let secure = if has_tls { "; Secure" } else { "" };
     format!("{name}={secret}; Max-Age={secs}; HttpOnly; SameSite=Lax{secure}")
 }
 
-/// TLS may end at a proxy, so only `Origin` tells of it.
+/// TLS may end at a proxy, so only `Origin` shows whether the browser uses HTTPS.
 fn has_tls(headers: &HeaderMap) -> bool {
     headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
 }
 
-/// A link to the form must not lead on to another host, as `//host` and `/\host` would.
+/// Prevents an open redirect: `next` must not lead to another host, as `//host` and `/\host` would.
 pub(crate) fn own_path(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }

@@ -1,11 +1,11 @@
-//! The states of runs, steps and attempts, as the page names and colours them.
+//! The states of runs, steps and attempts, as the web UI names and colours them.
 
 use longshore_core::view::{AttemptView, RowView, RunOutcome, RunSummary, StepPhase, StepView, Verdict};
 use longshore_protocol::Outcome;
 use longshore_storage::store::results::RowState;
 use serde::Serialize;
 
-/// A class of the style sheet. Of several steps, the first in this order stands for all.
+/// A CSS class. A group of steps is shown with the class that comes first in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Class {
@@ -14,7 +14,7 @@ pub(crate) enum Class {
     Running,
     Waiting,
     Cancelled,
-    /// It failed, and has `allow_failure`.
+    /// The step failed, and has `allow_failure`.
     Allowed,
     Passed,
     Cached,
@@ -39,9 +39,9 @@ impl Class {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(crate) struct Status {
     pub(crate) class: Class,
-    /// A word or two.
+    /// The status in one or two words.
     word: &'static str,
-    /// The rest, perhaps nothing.
+    /// Further details, which may be empty.
     detail: String,
 }
 
@@ -84,13 +84,13 @@ impl Status {
         }
     }
 
-    /// A row that was skipped because of its parent counts as that one does.
+    /// A row that was skipped because of its parent gets the parent's verdict.
     pub(crate) fn of_row(row: &RowView) -> Self {
         match (&row.view.outcome, RowState::of(row.verdict)) {
             (Some(outcome @ Outcome::Skipped { .. }), state)
                 if ![RowState::Skipped, RowState::Open].contains(&state) =>
             {
-                // Without the row's number, so that equal failures have equal texts.
+                // Leave out the row's number, so that equal failures have equal texts.
                 let text = outcome.to_string();
                 let detail = text.rsplit_once('#').map_or(&*text, |(of_step, _)| of_step).to_owned();
                 Self { class: Class::of_state(state), word: state.word(), detail }

@@ -1,4 +1,5 @@
-//! One step: why it is in its state, its attempts, its log, its tests, its files, and how it did in earlier runs.
+//! The page of one step: why it is in its state, its attempts, its log, its tests, its files, and how it did in earlier
+//! runs.
 
 use std::slice;
 use std::sync::Arc;
@@ -33,8 +34,9 @@ use crate::summaries::Summaries;
 use crate::table::Asked;
 use crate::usual::{command_ms, is_flaky, is_slow, usual_ms};
 
-/// Outputs that its page names, and those on each page of all.
+/// How many output files the step's page lists.
 const FILES_SHOWN: u32 = 20;
+/// How many files each page of the full list has.
 const FILES_PAGE: u32 = 500;
 
 type TypedPath = Result<Path<(RunId, String)>, PathRejection>;
@@ -44,10 +46,10 @@ pub(crate) struct After {
     cursor: Option<String>,
 }
 
-/// Whose log is shown.
+/// Selects the attempt whose log is shown.
 #[derive(Deserialize)]
 pub(crate) struct Chosen {
-    /// Without it, the newest.
+    /// The default is the newest attempt.
     attempt: Option<u32>,
 }
 
@@ -57,7 +59,7 @@ struct Past<'a> {
     step: &'a StepName,
     status: Status,
     command_ms: Option<Millis>,
-    /// Of the longest one.
+    /// The duration, in percent of the longest duration.
     percent: Millis,
     is_flaky: bool,
     is_slow: bool,
@@ -75,7 +77,7 @@ pub(crate) async fn show(
     let found = service.run_of(&caller, run).await?;
     let (name, step) = step_of(&found, name).await?;
     if let Some(member) = Member::of(&found.store, run, &step) {
-        return rows::show(&service, &caller, &found, (member, &step), asked?.0).await;
+        return rows::show(&service, &caller, &found, member, &step, asked?.0).await;
     }
     let row = row_of(&found, &name).await?;
     let definition = step_definition(&found, &caller, &name).await?;
@@ -92,7 +94,7 @@ pub(crate) async fn show(
     });
     let summaries = Summaries::of(&service, slice::from_ref(&step)).await;
     let tests = run_tests(&*found.store, &service.blobs, &summary, slice::from_ref(&step)).await?;
-    // The rest of the page must not fail with the blob store.
+    // The rest of the page must still render if the blob store fails.
     let files = match files_of(&step) {
         Some(files) => service.list_files(files, Some(FILES_SHOWN), None).await.ok(),
         None => None,
@@ -140,7 +142,7 @@ pub(crate) async fn cancel(
     caller.require(Scope::Cancel)?;
     let Path((run, step)) = path?;
     service.cancel_steps(&caller, run, &step).await?;
-    // The name of a matrix has no page of a step.
+    // The name may be that of a whole matrix, which has no step page.
     let is_one = service.run_of(&caller, run).await?.store.step(run, &step.as_str().into()).await?.is_some();
     let below = if is_one { format!("/steps/{}", encoded(&step)) } else { String::new() };
     Ok(Redirect::to(&format!("/runs/{run}{below}")).into_response())
@@ -165,11 +167,11 @@ pub(crate) async fn retry(
     caller.require(Scope::Submit)?;
     let Path((run, step)) = path?;
     service.retry(&caller, run, Vec::new(), Some(&step)).await?;
-    // Not to the step: its page would stay with the last attempt until the next one has begun.
+    // Redirect to the run, because the step's page would show the old attempt until the next one has started.
     Ok(Redirect::to(&format!("/runs/{run}")).into_response())
 }
 
-/// All its outputs.
+/// Lists all output files of a step.
 pub(crate) async fn files(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -190,7 +192,7 @@ fn files_of(step: &StepView) -> Option<&OutputFiles> {
     step.outputs.as_ref()?.files.as_ref()
 }
 
-/// `None` unless it is the name of a row.
+/// `None` unless `name` is the name of a row.
 async fn row_of(found: &FoundRun, name: &StepName) -> Result<Option<RowView>, ApiError> {
     let Some((of, id)) = RowId::of_name(name.as_str()) else { return Ok(None) };
     let run = found.summary.run;

@@ -24,7 +24,7 @@ const EXAMPLE: &str =
 
 #[derive(Deserialize)]
 pub(crate) struct Typed {
-    /// Chosen with the form, so that a double click is one run.
+    /// The id is generated when the form is rendered, so that a double click starts only one run.
     run: RunId,
     pipeline: String,
 }

@@ -8,13 +8,14 @@ use serde::Serialize;
 
 use crate::markdown;
 
-/// A page shows so many, and begins no other after so many bytes. The rest are on the pages of their steps.
+/// A page shows at most this many summaries, and adds no more after the byte limit below. The rest are on the pages of
+/// their steps.
 const SHOWN_MAX: usize = 20;
 const SHOWN_BYTES: usize = 256 * 1024;
 
 #[derive(Serialize)]
 pub(crate) struct Summaries<'a> {
-    /// Each with its HTML, which is safe.
+    /// Each step's name with its sanitized HTML.
     shown: Vec<(&'a StepName, String)>,
     more: usize,
 }
@@ -30,7 +31,7 @@ impl<'a> Summaries<'a> {
             && bytes < SHOWN_BYTES
             && let Some(step) = rest.next()
         {
-            // The rest of the page must not fail with the blob store.
+            // The rest of the page must still render if the blob store fails.
             let read =
                 service.summary_of(step).await.inspect_err(|error| tracing::warn!(%error, "cannot read a summary"));
             let text = read.ok().flatten().unwrap_or_else(|| "*The blob store does not have it now.*".to_owned());

@@ -16,11 +16,12 @@ use crate::status::Status;
 /// Lines on a page: a few screens.
 pub(crate) const LINES: u32 = 50;
 
-/// Values that have a column, and how much of each is shown. A line's own page has all of them in full.
+/// How many values get a column.
 const VALUES_MAX: usize = 6;
+/// How much of each value is shown. A line's own page shows all values in full.
 const VALUE_CHARS_MAX: usize = 40;
 
-/// The query of a page with a table. A form sends what is not chosen as an empty text.
+/// The query of a page with a table. A form sends unset fields as empty strings.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct Asked {
@@ -30,9 +31,9 @@ pub(crate) struct Asked {
     pub(crate) order: Order,
     pub(crate) descending: bool,
     pub(crate) cursor: String,
-    /// A run, and after a `/` its step if that has another name.
+    /// What to compare with: `RUN`, or `RUN/STEP` if the step has another name there.
     pub(crate) against: String,
-    /// Where the comparison continues.
+    /// The pagination cursor of the comparison.
     pub(crate) changes: String,
 }
 
@@ -64,11 +65,11 @@ pub(crate) struct Line<'a> {
     /// `None` where there are no repeats.
     repeat: Option<u32>,
     status: Status,
-    /// Its last line, if it did not pass.
+    /// The last log line, if the row or instance did not pass.
     printed: Option<&'a str>,
     values: BTreeMap<&'a str, String>,
     exec_ms: Option<u64>,
-    /// Its host, or its worker.
+    /// The host or the worker on which the row or instance ran.
     place: Option<String>,
     attempts: usize,
     is_flaky: bool,

@@ -12,10 +12,10 @@ use crate::critical_path::critical_path;
 use crate::status::{Class, Status};
 use crate::usual::is_flaky;
 
-/// More rows make a live page slow. Those that matter most are shown then.
+/// More rows make a live page slow. Above this limit, only the most important rows are shown.
 const ROWS_MAX: usize = 500;
 
-/// A time in which nothing happened, as before a retry, takes at most this part of the time in which something did.
+/// An idle period, such as the wait before a retry, is drawn no longer than the busy time divided by this number.
 const IDLE_PART: Millis = 20;
 
 #[derive(Serialize)]
@@ -26,15 +26,15 @@ pub(crate) struct Timeline<'a> {
 
 #[derive(Serialize)]
 struct Row<'a> {
-    /// Of a matrix, the instance that ended last.
+    /// The row's step. For a matrix, this is the instance that ended last.
     step: &'a StepName,
-    /// Its name and its number of instances, if it is a matrix.
+    /// The matrix's name and number of instances, if this row shows a matrix.
     matrix: Option<(&'a str, usize)>,
     is_critical: bool,
     status: Status,
     is_flaky: bool,
     attempts: usize,
-    /// On workers, all attempts together. Of a matrix, from the first that began to the last that ended.
+    /// The total time of all attempts on workers. For a matrix, the time from the first start to the last end.
     busy_ms: Millis,
     bars: Vec<Bar>,
 }
@@ -42,12 +42,12 @@ struct Row<'a> {
 #[derive(Serialize)]
 struct Bar {
     phase: Phase,
-    /// Of its attempt.
+    /// The CSS class of the bar's attempt.
     class: Class,
     attempt: u32,
     from_ms: Millis,
     ms: Millis,
-    /// In percent of the axis.
+    /// The bar's position, in percent of the axis.
     x: f64,
     width: f64,
 }
@@ -59,7 +59,7 @@ enum Phase {
     Preparing,
     Running,
     Snapshot,
-    /// An equal step gave the result.
+    /// The result was reused from an identical step.
     Shared,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Timeline<'a> {
             });
             groups.truncate(ROWS_MAX);
         }
-        // A path that all steps are on tells nothing.
+        // Highlighting the critical path is pointless if every step is on it.
         let has_choice = groups.iter().any(|(steps, is_critical)| !is_critical || steps.len() > 1);
         let rows = groups.into_iter().filter_map(|(steps, is_critical)| {
             let own = steps.iter().map(|step| row(step, ready.get(&step.step).copied(), now)).collect();
@@ -89,7 +89,8 @@ impl<'a> Timeline<'a> {
     }
 }
 
-/// The rows of a matrix as one: it waits until its first instance begins, and runs until its last one ends.
+/// Merges the rows of a matrix into one row, which waits until its first instance begins, and runs until its last one
+/// ends.
 fn joined(mut rows: Vec<Row<'_>>) -> Option<Row<'_>> {
     if rows.len() == 1 {
         return rows.pop();
@@ -118,7 +119,7 @@ fn joined(mut rows: Vec<Row<'_>>) -> Option<Row<'_>> {
     })
 }
 
-/// When nothing in its run kept each step from its first attempt any more.
+/// For each step, the time at which its dependencies allowed its first attempt.
 fn ready_times<'a>(pipeline: &'a Pipeline, run: &RunView) -> HashMap<&'a StepName, Millis> {
     let views: HashMap<&StepName, &StepView> = run.steps.iter().map(|step| (&step.step, step)).collect();
     let ended = |name: &StepName| views.get(name)?.attempts.last()?.ended_at_ms;

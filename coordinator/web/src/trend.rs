@@ -21,28 +21,28 @@ use crate::render::{Answer, page};
 use crate::runs::Row;
 use crate::usual::Figures;
 
-/// The picture has so many runs, and the figures compare the newest half of them with the other.
+/// The chart shows this many runs. The statistics compare the newer half with the older half.
 const RUNS: u32 = 60;
-/// The branches that are offered are those of so many runs.
+/// The branch selector offers the branches of this many recent runs.
 const RECENT: u32 = 300;
 const BRANCHES_MAX: usize = 12;
-/// Failing steps that are traced back: each is read in many runs.
+/// How many failing steps are traced back to their first failure: each is read in many runs.
 const RED_MAX: usize = 10;
-/// The pass rate at a run is that of it and the runs just before.
+/// The pass rate is a moving average over this many runs.
 const WINDOW: usize = 10;
 
 #[derive(Deserialize)]
 pub(crate) struct Wanted {
-    /// Without it, the run's own. Empty for all.
+    /// The default is the run's own branch. An empty string selects all branches.
     branch: Option<String>,
 }
 
-/// One run in the picture.
+/// One run in the chart.
 #[derive(Serialize)]
 struct Column<'a> {
     #[serde(flatten)]
     row: Row<'a>,
-    /// In percent of the longest.
+    /// The run's duration, in percent of the longest duration.
     height: Millis,
     pass_percent: Option<usize>,
 }
@@ -73,7 +73,7 @@ pub(crate) async fn show(
     Ok(page("trend.html", Some(&caller), &shown))
 }
 
-/// The oldest first.
+/// The chart's columns, oldest first.
 fn columns(newest_first: &[RunSummary]) -> Vec<Column<'_>> {
     let longest = newest_first.iter().filter_map(RunSummary::took_ms).max().unwrap_or(0).max(1);
     let columns = newest_first.iter().enumerate().rev().map(|(at, run)| Column {

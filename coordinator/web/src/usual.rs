@@ -1,23 +1,23 @@
-//! Compares with the past: what is usual, what is slow, what is flaky.
+//! Compares with earlier runs, to find usual durations, slow steps and flaky steps.
 
 use longshore_core::journal::Millis;
 use longshore_core::view::{RunOutcome, RunSummary, StepView};
 use longshore_protocol::Outcome;
 use serde::Serialize;
 
-/// Fewer durations say nothing about what is usual.
+/// The minimum number of samples for a usual duration.
 const SAMPLES_MIN: usize = 3;
 
-/// Less than this is noise, whatever the ratio.
+/// A slowdown of less than this is noise, whatever the ratio.
 const NOTICEABLE_MS: Millis = 1_000;
 
-/// How some runs did.
+/// The statistics of a set of runs.
 #[derive(Serialize)]
 pub(crate) struct Figures {
-    /// Of the runs that passed or failed; cancels and the fleet's faults say nothing about a pipeline.
+    /// The pass rate among the runs that passed or failed. Cancelled runs and infrastructure failures are ignored.
     pub(crate) pass_percent: Option<usize>,
     judged: usize,
-    /// The median of those that passed without a retry.
+    /// The median duration of the runs that passed without a retry.
     usual_ms: Option<Millis>,
 }
 
@@ -47,18 +47,18 @@ pub(crate) fn command_ms(step: &StepView) -> Option<Millis> {
     Some(attempt.phases?.exec_ms)
 }
 
-/// The median of the commands that passed, if there are enough.
+/// The median duration of the commands that passed, if there are enough.
 pub(crate) fn usual_ms<'a>(steps: impl Iterator<Item = &'a StepView>) -> Option<Millis> {
     let durations: Vec<_> = steps.filter(|step| step.outcome == Some(Outcome::Passed)).filter_map(command_ms).collect();
     (durations.len() >= SAMPLES_MIN).then(|| median(durations))?
 }
 
-/// Half as long again as usual.
+/// Whether the step took about 1.5 times its usual duration, or longer.
 pub(crate) fn is_slow(step: &StepView, usual: Option<Millis>) -> bool {
     command_ms(step).zip(usual).is_some_and(|(took, usual)| took >= usual + NOTICEABLE_MS.max(usual / 2))
 }
 
-/// It passed after it had failed by its own fault. The fleet's faults do not count.
+/// Whether the step passed after an earlier attempt had failed. Infrastructure failures do not count.
 pub(crate) fn is_flaky(step: &StepView) -> bool {
     let mut outcomes = step.attempts.iter().filter_map(|attempt| attempt.outcome.as_ref());
     step.outcome == Some(Outcome::Passed) && outcomes.any(Outcome::is_users_failure)

@@ -8,7 +8,6 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use longshore_core::view::RunningStep;
-use longshore_driver::request::Request;
 use longshore_protocol::WorkerId;
 use longshore_service::Service;
 use longshore_service::caller::Caller;
@@ -17,12 +16,12 @@ use serde_json::json;
 
 use crate::render::{Answer, page};
 
-/// The writer makes this list, and decides nothing meanwhile.
+/// The maximum number of running steps that are listed. The writer builds the list, and is blocked while it does.
 const RUNNING_MAX: usize = 5_000;
 
 pub(crate) async fn list(State(service): State<Arc<Service>>, Extension(caller): Extension<Caller>) -> Answer {
     let mut running: BTreeMap<WorkerId, Vec<RunningStep>> = BTreeMap::new();
-    for step in service.command(|reply| Request::Running { limit: RUNNING_MAX, reply }).await? {
+    for step in service.running_steps(RUNNING_MAX).await? {
         running.entry(step.worker.clone()).or_default().push(step);
     }
     let mut workers = service.workers();

@@ -13,20 +13,23 @@ use longshore_protocol::process::wall_ms;
 use longshore_protocol::{RunId, SnapshotId, WorkerId};
 use longshore_storage::store::StoreError;
 use longshore_wire::retention::{Garbage, KeptSnapshot};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Notify};
+use tokio::time::Instant;
 
 use super::inventory::Inventory;
 use super::own_runs::{CleanupError, OwnRuns};
 use super::plan::{Retention, add_blobs, add_recent_blobs, garbage_of};
 use super::queues;
 use super::references::References;
+use crate::leadership::while_leading;
 use crate::request::Request;
 
-/// The time between two cleanups, unless things are kept for less. Each one lists all runs and blobs.
+/// The time between two cleanups, unless a retention period is shorter. Each cleanup lists all runs and blobs.
 const INTERVAL_MS: u64 = 10 * 60 * 1000;
 const INTERVAL_MIN_MS: u64 = 1000;
 
-/// The cleanup of a machine's runs, for a coordinator among them. Its last argument asks for a dry run.
+/// The cleanup function of a coordinator that shares its state directory with the machine's local runs. The function's
+/// last argument selects a dry run.
 #[derive(Clone)]
 pub struct SharedCleanup(pub Arc<Collect>);
 
@@ -39,6 +42,7 @@ impl fmt::Debug for SharedCleanup {
     }
 }
 
+/// Deletes expired runs, and the blobs, snapshots and queues that are no longer needed (P27).
 pub struct Collector {
     retention: Retention,
     own: OwnRuns,
@@ -48,32 +52,46 @@ pub struct Collector {
     has_deleted: AtomicBool,
 }
 
-/// What need not be done again.
+/// What earlier cleanups have read and done, so that later cleanups need not repeat the work.
 #[derive(Default)]
 struct Known {
     runs: Inventory,
-    /// Ends of leases after which the queues were deleted.
+    /// The workers whose queues were deleted, each with the time at which its lease ended.
     queues: BTreeSet<(WorkerId, Millis)>,
 }
 
 impl Collector {
+    /// Creates a collector. If `shared_cleanup` is given, it replaces the fleet's cleanup.
     pub fn new(retention: Retention, own: OwnRuns, shared_cleanup: Option<SharedCleanup>) -> Self {
         Self { retention, own, shared_cleanup, known: Mutex::default(), has_deleted: AtomicBool::new(false) }
     }
 
-    /// Cleans up from time to time while this process leads. Never returns.
+    /// Cleans up periodically while this coordinator leads. Never returns.
     pub async fn run(&self) {
         let Retention { keep_ms, uploads_ms, queues_ms, .. } = self.retention;
         let interval = keep_ms.unwrap_or(u64::MAX).min(uploads_ms).min(queues_ms).clamp(INTERVAL_MIN_MS, INTERVAL_MS);
-        loop {
-            tokio::time::sleep(Duration::from_millis(interval)).await;
-            if *self.own.leading.borrow() {
+        // The schedule spans all terms, so that a series of short terms cannot postpone the cleanup for ever.
+        let started = Instant::now();
+        let due = &Notify::new();
+        let timer = while_leading(self.own.leading.clone(), move |_| async move {
+            loop {
+                let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(0);
+                tokio::time::sleep(Duration::from_millis(interval - elapsed_ms % interval)).await;
+                due.notify_waiters();
+            }
+        });
+        // The end of a term must not drop a cleanup: between deleting a run and removing its log files, that would leak
+        // the files. A cleanup that outlives its term stops at its next request to the writer.
+        let cleanups = async {
+            loop {
+                due.notified().await;
                 self.collect_and_log().await;
             }
-        }
+        };
+        futures_util::future::join(timer, cleanups).await;
     }
 
-    /// Cleans up now, for nobody who waits for the result.
+    /// Cleans up now, and logs the result instead of returning it.
     pub(crate) async fn collect_and_log(&self) {
         match self.collect(false).await {
             Ok(Garbage { bytes: 0, .. }) => {}
@@ -87,7 +105,7 @@ impl Collector {
         self.has_deleted.swap(false, Ordering::Relaxed)
     }
 
-    /// Cleans up now, or only says what that would delete.
+    /// Cleans up now. With `dry_run`, only reports what would be deleted.
     pub async fn collect(&self, dry_run: bool) -> Result<Garbage, CleanupError> {
         let garbage = self.find_and_delete(dry_run).await?;
         self.has_deleted.fetch_or(!dry_run && !garbage.runs.is_empty(), Ordering::Relaxed);
@@ -99,7 +117,8 @@ impl Collector {
         if let Some(SharedCleanup(collect)) = &self.shared_cleanup {
             return collect(&self.own, &mut known.runs, dry_run).await;
         }
-        // In this order: a blob is uploaded, then in use, then named by a record.
+        // A blob is first uploaded, then in use, then referred to by a record. Reading in the same order misses no
+        // reference.
         let now = wall_ms();
         let store = &*self.own.shared.store;
         let blobs = &self.own.shared.blobs;
@@ -115,7 +134,7 @@ impl Collector {
         for run in self.retention.expired(&runs, is_protected, &mut inventory.references, now).await? {
             match if dry_run { Ok(true) } else { self.delete(planned[&run]).await } {
                 Ok(is_gone) => deleted.extend(is_gone.then_some(run)),
-                // What the deleted ones kept must still go: nothing else knows of their snapshots.
+                // Continue with the runs that are already deleted, because nothing else knows about their snapshots.
                 Err(error) if !deleted.is_empty() => {
                     tracing::warn!(%run, %error, "cannot delete a run");
                     break;
@@ -124,7 +143,8 @@ impl Collector {
             }
         }
         if !dry_run && !deleted.is_empty() {
-            // Until its deletion, another run may have reused the outputs of a run.
+            // Read the runs again, because another run may have reused a run's outputs just before that run was
+            // deleted.
             match inventory.of_store(store).await {
                 Ok((staying, true)) => {
                     runs.retain(|run| deleted.contains(&run.summary.run));
@@ -158,12 +178,12 @@ impl Collector {
         Ok(Garbage { workers: self.delete_queues(&mut known, now, dry_run).await?, pinned, ..garbage })
     }
 
-    /// Returns `false` if the run was deleted meanwhile.
+    /// Pins or unpins a run. Returns `false` if the run was deleted meanwhile.
     pub async fn pin(&self, run: RunId, pinned: bool) -> Result<bool, CleanupError> {
         self.own.pin(run, pinned).await
     }
 
-    /// For each of these snapshots, the newest run that keeps it, among those that somebody `sees`.
+    /// For each of these snapshots, the newest run that keeps it, among the runs that the filter `sees` accepts.
     pub async fn keepers(
         &self,
         snapshots: &[SnapshotId],

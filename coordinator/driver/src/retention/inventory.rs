@@ -1,4 +1,4 @@
-//! Reads what all runs keep: those of a fleet's store, or of a machine.
+//! Finds out which blobs and snapshots are kept by the runs of a fleet or of one machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,11 +18,11 @@ use super::references::References;
 /// Runs or cache records that are listed at a time.
 const PAGE: u32 = 1000;
 
-/// Reads what runs keep. It remembers those that are done, whose journals change only with a retry.
+/// Reads what runs keep. It caches the result for runs that are done, whose journals change only with a retry.
 #[derive(Debug, Default)]
 pub struct Inventory {
     done: BTreeMap<RunId, KeptRun>,
-    /// Has all runs that were read since [`begin`](Self::begin).
+    /// The references of all runs that were read since [`begin`](Self::begin).
     pub references: References,
 }
 
@@ -32,7 +32,8 @@ impl Inventory {
         self.references.forget_all_but(self.done.values()).await
     }
 
-    /// The runs of a fleet that can be read, newest first, and whether those are all. Any blob may belong to another one.
+    /// Returns the fleet's readable runs, newest first, and whether all runs were readable. If not, any blob may belong
+    /// to an unreadable run.
     pub(super) async fn of_store(&mut self, store: &dyn Store) -> Result<(Vec<KeptRun>, bool), StoreError> {
         self.read_layers(store).await?;
         let engines = Engines::read(store).await?;

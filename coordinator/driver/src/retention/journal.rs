@@ -1,4 +1,4 @@
-//! Reads from a run's journal what it keeps.
+//! Finds the blobs and snapshots that a run keeps, by reading its journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use super::references::References;
 /// Closed rows that are read at a time.
 const PAGE_ROWS: u32 = 100;
 
-/// The Engine of each worker that has ever joined.
+/// The Docker Engine of each worker that has ever joined.
 pub(super) struct Engines(BTreeMap<WorkerId, EngineId>);
 
 impl Engines {
@@ -48,7 +48,8 @@ impl KeptRun {
         let mut named = Named::default();
         kept.add_entries(&entries, engines, &mut named);
         references.add(&kept, named).await?;
-        // After the journal: a row that closes meanwhile is then in both, not in neither (P32).
+        // Read the closed rows after the journal. A row that closes in between then appears in both reads instead of in
+        // neither (P32).
         let steps = entries.iter().find_map(|entry| match entry {
             Entry::Submitted { pipeline, .. } => Some(&pipeline.steps),
             _ => None,
@@ -154,7 +155,7 @@ impl KeptRun {
     }
 }
 
-/// About the size of a step's staged snapshot: that of its largest base. An update is too small to count.
+/// Estimates the size of a step's staged snapshot as the size of its largest base. An update is too small to count.
 fn staged_bytes(step: &PlannedStep) -> Option<u64> {
     let with_deltas = step.sources.iter().filter(|source| !source.deltas.is_empty());
     with_deltas.filter_map(|source| Some(source.blob.as_ref()?.1)).max()

@@ -9,33 +9,33 @@ use longshore_wire::retention::KeptSnapshot;
 /// A stored run. Its blobs and snapshots are among the [`References`](crate::retention::references::References).
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeptRun {
-    /// The run as it was when this was read.
+    /// The run's summary at the time of reading.
     pub summary: RunSummary,
-    /// The size of its journal entries, views and logs.
+    /// The size of the run's journal entries, views and logs.
     pub bytes: u64,
-    /// The keys of its cache directories.
+    /// The keys of the run's cache directories.
     pub cache_keys: BTreeSet<String>,
-    /// The references of the images that it builds.
+    /// The references of the images that the run builds.
     pub built_images: BTreeSet<String>,
     pub(super) reading: Reading,
 }
 
-/// What some entries of a run name.
+/// The blobs and snapshots that some journal entries of a run refer to.
 #[derive(Debug, Default)]
 pub struct Named {
     /// Sources, build contexts, rows and outputs.
     pub blobs: BTreeSet<BlobHash>,
-    /// The snapshots that it made or reused, and did not remove.
+    /// The snapshots that the run made or reused, and did not remove.
     pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
 }
 
-/// One reading of a run's journal.
+/// Identifies one read of a run's journal. A run that is read again gets a new number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reading(pub(super) i64);
 
 impl KeptRun {
-    /// When something last happened to it, in milliseconds since the Unix epoch.
-    pub fn changed_at_ms(&self) -> u64 {
+    /// When the run last changed, in milliseconds since the Unix epoch.
+    pub(super) fn changed_at_ms(&self) -> u64 {
         self.summary.settled_at_ms.or(self.summary.retried_at_ms).unwrap_or(self.summary.submitted_at_ms)
     }
 }

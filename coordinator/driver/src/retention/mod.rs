@@ -1,8 +1,9 @@
 //! Deletes old runs, and the snapshots and blobs that nothing refers to any more (P27).
 //!
-//! [`inventory`] reads what is [`kept`] for each run from its [`journal`] into the [`references`], and [`plan`] decides what goes. [`own_runs`] deletes a run through the
-//! writer. [`collector`] does all that for a fleet, and deletes the [`queues`] of workers that never returned. The runs
-//! of one machine have a [cleanup](SharedCleanup) of the same parts, which also needs the Engine.
+//! [`inventory`] reads what is [`kept`] for each run from its [`journal`] into the [`references`], and [`plan`] decides
+//! what is deleted. [`own_runs`] deletes a run through the writer. [`collector`] does all that for a fleet, and deletes
+//! the [`queues`] of workers that never returned. The runs of one machine have a [cleanup](SharedCleanup) that is built
+//! from the same parts, which also needs the Docker Engine.
 
 mod collector;
 mod inventory;

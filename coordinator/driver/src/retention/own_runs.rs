@@ -24,7 +24,7 @@ pub enum CleanupError {
     /// The blob store failed.
     #[error(transparent)]
     Blobs(#[from] BlobError),
-    /// The Engine or the state directory of this machine failed.
+    /// The Docker Engine or the state directory of this machine failed.
     #[error("{0}")]
     Machine(String),
 }
@@ -35,16 +35,17 @@ pub struct OwnRuns {
     pub(super) shared: Shared,
     driver: mpsc::Sender<Request>,
     pub(super) leading: watch::Receiver<bool>,
-    /// No run is pinned between the look at its pin and its deletion.
+    /// Prevents a run from being pinned between the check of its pin and its deletion.
     deleting: Arc<Mutex<()>>,
 }
 
 impl OwnRuns {
+    /// Reads from the store in `shared`, and sends all changes to the writer through `driver`.
     pub fn new(shared: Shared, driver: mpsc::Sender<Request>, leading: watch::Receiver<bool>) -> Self {
         Self { shared, driver, leading, deleting: Arc::default() }
     }
 
-    /// Returns `false` if the run was deleted meanwhile.
+    /// Pins or unpins a run. Returns `false` if the run was deleted meanwhile.
     pub(super) async fn pin(&self, run: RunId, pinned: bool) -> Result<bool, CleanupError> {
         let _no_deletion = self.deleting.lock().await;
         let is_own = self.shared.store.summary(run).await?.is_some();

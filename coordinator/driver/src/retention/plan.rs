@@ -13,24 +13,27 @@ use super::kept::KeptRun;
 use super::own_runs::CleanupError;
 use super::references::References;
 
-/// Longer than any upload takes until its run is submitted, and than most repairs of a host.
+/// The default grace period. A day exceeds the time from any upload to the submission of its run, and most repairs of a
+/// host.
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// Snapshots that the answer to a cleanup names. Each of a million rows may have one.
+/// How many snapshots the report of a cleanup lists. Each of a million rows may have one.
 const SNAPSHOTS_NAMED: usize = 10_000;
 
 /// How long things are kept. The default deletes no run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// A run, after it has settled.
+    /// How long a run is kept after it has settled.
     pub keep_ms: Option<u64>,
-    /// The newest runs that fit into so many bytes, with their logs and blobs. Protected runs do not count.
+    /// Keeps only the newest runs that fit into this many bytes, with their logs and blobs. Protected runs do not
+    /// count.
     pub keep_bytes: Option<u64>,
-    /// Whether their snapshots count too. For local runs, where no disk marks remove snapshots.
+    /// Whether snapshots count towards `keep_bytes`. This is for local runs, where no disk usage threshold removes
+    /// snapshots.
     pub count_snapshots: bool,
-    /// A blob that nothing refers to, after its last upload.
+    /// How long an unreferenced blob is kept after its last upload.
     pub uploads_ms: u64,
-    /// The queues of a worker, after its lease has ended.
+    /// How long a worker's queues are kept after its lease has ended.
     pub queues_ms: u64,
 }
 
@@ -41,7 +44,8 @@ impl Default for Retention {
 }
 
 impl Retention {
-    /// The runs that are too old or do not fit, oldest first. The newest one fits whatever its size.
+    /// The runs that are too old or exceed `keep_bytes`, oldest first. The newest run never expires because of its
+    /// size.
     pub async fn expired(
         &self,
         runs: &[KeptRun],
@@ -74,7 +78,8 @@ impl Retention {
     }
 }
 
-/// The `deleted` ones of these runs, and the snapshots that go with them. Leaves those runs chosen.
+/// Reports the `deleted` runs and the snapshots that only they refer to. The runs stay [chosen](References::choose)
+/// afterwards.
 pub async fn garbage_of(
     runs: &[KeptRun],
     deleted: &BTreeSet<RunId>,
@@ -95,7 +100,8 @@ pub async fn garbage_of(
     Ok(garbage)
 }
 
-/// Adds the blobs that no staying run names, and that are neither recent nor `in_use`. Removes them `from` a store.
+/// Adds to the report the blobs that no remaining run refers to, and that are neither recent nor `in_use`. Also deletes
+/// them if `from` is given.
 pub async fn add_blobs(
     garbage: &mut Garbage,
     references: &mut References,

@@ -1,4 +1,4 @@
-//! The queues of workers that never returned. One that returns after all declares them again.
+//! Deletes the queues of workers that never came back. A worker that does come back declares its queues again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,10 +9,11 @@ use longshore_storage::store::StoreError;
 
 use crate::Shared;
 
-/// A call waits for a connection. Without one, the next cleanup does it.
+/// The timeout for a deletion, which waits for a connection to the broker. After a timeout, the next cleanup tries
+/// again.
 const DELETE_MAX: Duration = Duration::from_secs(5);
 
-/// The workers without a lease, each with the moment at which it ended.
+/// The workers without a lease, each with the moment at which its lease ended.
 pub(super) async fn lost_workers(shared: &Shared) -> Result<BTreeMap<WorkerId, Millis>, StoreError> {
     let mut lost = BTreeMap::new();
     for row in shared.store.journal_of_workers().await? {

@@ -1,8 +1,8 @@
-//! Which run names which blob and snapshot. Each of a million rows may name some, so this is on disk, and is read a page
-//! at a time.
+//! An index of which run refers to which blobs and snapshots. Each of a million rows may have references, so the index
+//! is on disk and is read a page at a time.
 //!
-//! It is a temporary database of SQLite: in memory while it is small, then in a file without a name in `TMPDIR`. Nothing
-//! in it outlives the process.
+//! The index is a temporary SQLite database: in memory while it is small, then in a file without a name in `TMPDIR`.
+//! Nothing in it outlives the process.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use super::own_runs::CleanupError;
 /// Rows of one statement, and of one page.
 const PAGE: usize = 500;
 
-/// A run that is read again gets a new `reading`. Only those in `chosen` count.
+/// A run that is read again gets a new `reading`. Only the readings in `chosen` count.
 const TABLES: &str = "
     CREATE TABLE listed (blob TEXT PRIMARY KEY, bytes INT, uploaded_at_ms INT, tenants TEXT) WITHOUT ROWID;
     CREATE TABLE named (blob TEXT, reading INT, PRIMARY KEY (blob, reading)) WITHOUT ROWID;
@@ -30,7 +30,7 @@ const TABLES: &str = "
     CREATE TABLE chosen (reading INTEGER PRIMARY KEY, run TEXT, place INT, is_settled INT, goes INT);
     CREATE INDEX chosen_by_run ON chosen (run);";
 
-/// The chosen runs that name the blob `l`.
+/// The chosen runs that refer to the blob `l`.
 macro_rules! naming {
     () => {
         "(SELECT place, goes FROM named n CROSS JOIN chosen USING (reading) WHERE n.blob = l.blob \
@@ -38,10 +38,10 @@ macro_rules! naming {
     };
 }
 
-/// The blobs that exist, and the blobs and snapshots that runs name.
+/// The blobs that exist, and the blobs and snapshots that runs refer to.
 #[derive(Debug, Default)]
 pub struct References {
-    /// Opened by its first use.
+    /// The database is opened on first use.
     database: Option<SqliteConnection>,
     readings: i64,
 }
@@ -68,7 +68,7 @@ impl References {
         Reading(self.readings)
     }
 
-    /// Notes some of what a run names.
+    /// Records some of a run's references.
     pub async fn add(&mut self, run: &KeptRun, named: Named) -> Result<(), StoreError> {
         let blobs = Vec::from_iter(named.blobs);
         let snapshots = Vec::from_iter(named.snapshots);
@@ -101,7 +101,8 @@ impl References {
         .await
     }
 
-    /// For each run, the size of the blobs, and perhaps the snapshots, that no run before it names.
+    /// For each run, the size of the blobs that no earlier run in the list refers to. `with_snapshots` adds snapshots
+    /// in the same way.
     pub(super) async fn sizes(&mut self, runs: &[&KeptRun], with_snapshots: bool) -> Result<Vec<u64>, StoreError> {
         const OF_BLOBS: &str = concat!(
             "SELECT place, SUM(bytes) FROM (SELECT (SELECT MIN(place) FROM ",
@@ -121,7 +122,7 @@ impl References {
         Ok(sizes)
     }
 
-    /// Says which runs the next questions are about, and which of them go.
+    /// Selects the runs that the following queries consider, and marks those that are being deleted.
     pub async fn choose(
         &mut self,
         runs: impl Iterator<Item = &KeptRun>,
@@ -136,7 +137,7 @@ impl References {
         .await
     }
 
-    /// Forgets all listed blobs but those that a going run names, and that were uploaded after this moment.
+    /// Keeps only the listed blobs that a deleted run refers to and that were uploaded after `uploaded_after`.
     pub(super) async fn narrow_to_going(&mut self, uploaded_after: u64) -> Result<(), StoreError> {
         let query = sqlx::query(concat!(
             "DELETE FROM listed AS l WHERE uploaded_at_ms <= $1 OR NOT EXISTS (SELECT 1 FROM ",
@@ -147,8 +148,8 @@ impl References {
         Ok(())
     }
 
-    /// The next listed blobs that no staying run names, and that were not uploaded after this moment.
-    pub async fn unused_blobs(
+    /// The next page of listed blobs that no remaining run refers to, and that were not uploaded after the given time.
+    pub(super) async fn unused_blobs(
         &mut self,
         after: Option<&StoredBlob>,
         uploaded_before: u64,
@@ -168,7 +169,7 @@ impl References {
         rows.into_iter().map(blob).collect()
     }
 
-    /// The next snapshots that only going runs name.
+    /// The next page of snapshots that only deleted runs refer to.
     pub async fn unused_snapshots(
         &mut self,
         after: Option<&(SnapshotId, KeptSnapshot)>,
@@ -181,7 +182,7 @@ impl References {
         query.fetch_all(self.open().await?).await?.into_iter().map(snapshot).collect()
     }
 
-    /// For each of these snapshots, what the first chosen run that names it knows of it.
+    /// Describes each snapshot as recorded by the first chosen run that refers to it.
     pub async fn keepers(&mut self, ids: &[SnapshotId]) -> Result<BTreeMap<SnapshotId, KeptSnapshot>, StoreError> {
         let mut kept = BTreeMap::new();
         for ids in ids.chunks(PAGE) {

@@ -13,17 +13,17 @@ use tokio::time::{Instant, sleep};
 use super::Writer;
 use super::changes::Changes;
 
-/// Each hit in a chain leads to the next lookup. After so many queries the batch is saved, and the next one goes on:
-/// a transaction must come before the epoch lapses (P21).
+/// Each hit in a chain leads to the next lookup. After this many queries the batch is saved, and the next batch
+/// continues: a transaction must come before the epoch lapses (P21).
 const QUERIES_MAX: usize = 64;
 
-/// The same for the keys of one batch: each hit writes four entries.
+/// How many keys one batch looks up. Each hit writes four entries, and the transaction must stay short.
 const KEYS_MAX: usize = 1000;
 
-/// And for the time that a bucket takes to say whether it has some blobs. A blob without an answer counts as there.
+/// How long the writer waits for a bucket to confirm that blobs exist. Without a response, a blob is assumed to exist.
 const CHECK_MAX: Duration = Duration::from_millis(700);
 
-/// Requests to a bucket at the same time.
+/// The limit of concurrent requests to a bucket.
 const CHECKS_MAX: usize = 64;
 
 impl Writer {
@@ -49,7 +49,8 @@ impl Writer {
         self.change_records(changes).await
     }
 
-    /// A record whose outputs are gone is a miss. The others' blobs count as used now, so no cleanup takes them.
+    /// A record whose outputs are gone is a miss. The blobs of the other records are renewed, so that no cleanup
+    /// deletes them.
     async fn drop_incomplete(&self, records: &mut BTreeMap<CacheKey, CacheRecord>) {
         let blobs_of = |record: &CacheRecord| -> Vec<BlobHash> {
             record.shared.result.outputs.iter().flat_map(|outputs| outputs.blobs()).cloned().collect()

@@ -47,7 +47,7 @@ pub(super) struct Changes {
 pub(super) struct Replies {
     pub(super) submits: Vec<(oneshot::Sender<SubmitReply>, SubmitReply)>,
     pub(super) saved: Vec<oneshot::Sender<()>>,
-    /// They get `true`. Refusals are sent at once.
+    /// These callers get `true`. Refusals are sent at once.
     pub(super) accepted: Vec<oneshot::Sender<bool>>,
     pub(super) retries: Vec<oneshot::Sender<Result<(), NotRetried>>>,
 }
@@ -72,7 +72,7 @@ impl Replies {
 
 impl Changes {
     /// P9: drops the `heard` entry that a newer one replaces. Workers send many events in a batch, and replay reads
-    /// only the last `heard`. One before a claim that a heartbeat reported (P7) stays: the claim counts from its
+    /// only the last `heard`. An entry before a claim that a heartbeat reported (P7) stays: the claim counts from its
     /// number.
     pub(super) fn drop_superseded(&mut self, by: &Entry) {
         let Entry::EventsProcessed { worker, incarnation, .. } = by else { return };
@@ -88,7 +88,7 @@ impl Changes {
         }
     }
 
-    /// Whether there is nothing to save. Ask once the logs' lines are in the batch.
+    /// Whether there is nothing to save. Call this once the logs' lines are in the batch.
     pub(super) fn is_empty(&self) -> bool {
         let Batch {
             entries,

@@ -1,4 +1,4 @@
-//! Commands of the API.
+//! Handles the requests of the service layer.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const REOPEN_MAX: Duration = Duration::from_secs(1);
 impl Writer {
     pub(super) async fn command(&mut self, command: Request, changes: &mut Changes) -> Result<(), StoreError> {
         if command.is_abandoned() {
-            // It may have waited since an earlier term, and its sender was told that it failed.
+            // The request may have waited since an earlier term, and its sender was told that it failed.
             return Ok(());
         }
         let (command, mut audit) = match command {
@@ -125,7 +125,7 @@ impl Writer {
             return Err(NotRetried::Unknown);
         }
         if let Err(refused) = self.core.retryable(run, &only, &named) {
-            // A run that was in memory before stays there: this batch may still write something of it.
+            // A run that was in memory before stays there: this batch may still write changes to that run.
             if forgotten {
                 self.core.forget(run);
                 self.usage.forget(run);

@@ -1,4 +1,5 @@
-//! The gauges, and the list of workers that the API shows. Updated each tick, each second without one, and when a worker joins or is lost.
+//! The gauges, and the list of workers that the API shows. They are updated at each tick, every second if no ticks
+//! arrive, and when a worker joins or is lost.
 
 use super::Writer;
 use crate::metrics::steps_ready;

@@ -12,7 +12,7 @@ use super::changes::Changes;
 use crate::deliveries::InboundQueue;
 use crate::lease_clock::Arrival;
 
-/// Job queues are looked at every so many ticks. The deadline for a claim is ten times as long.
+/// The lengths of the job queues are checked once in this many ticks. The deadline for a claim is ten times as long.
 const QUEUE_POLL_TICKS: u64 = 3;
 
 impl Writer {
@@ -24,7 +24,7 @@ impl Writer {
         }
     }
 
-    /// Decodes a message and handles it. An unreadable one goes to the dead letters (P1).
+    /// Decodes a message and handles it. An unreadable message goes to the dead-letter queue (P1).
     fn read<M>(
         &mut self,
         decode: impl FnOnce(&[u8]) -> Result<M, Unreadable>,
@@ -34,7 +34,8 @@ impl Writer {
     ) {
         match decode(&delivery.body) {
             Ok(message) => {
-                // Only the ack is still needed. A batch holds megabytes of output, in three forms already.
+                // Free the body, because the delivery is only kept to be acknowledged. A batch holds megabytes of
+                // output, in three forms already.
                 delivery.body = Vec::new();
                 handle(self, message, changes);
                 changes.acks.push(delivery);
@@ -77,8 +78,9 @@ impl Writer {
         }
         let Some(arrival) = self.ticks.returned(number, self.shared.lease) else { return };
         self.tasks.tick_returned.send_replace(number);
-        // P6: a worker cannot claim a job that is still in the outbox, and a killed broker may need half a minute to accept
-        // it. If the core gave up the attempt meanwhile, two attempts would run at once, in the same parent's container.
+        // P6: a worker cannot claim a job that is still in the outbox, and a killed broker may need half a minute to
+        // accept it. If the core gave up the attempt meanwhile, two attempts would run at once, in the same parent's
+        // container.
         self.apply(&Input::Unpublished { workers: self.outbox.jobs.workers_with_unconfirmed() }, changes);
         match arrival {
             Arrival::InTime => self.apply(&Input::Tick { epoch }, changes),
@@ -96,11 +98,11 @@ impl Writer {
         }
     }
 
-    /// Orders the lengths of the queues that hold unclaimed jobs (P6).
+    /// Requests the lengths of the queues that hold unclaimed jobs (P6).
     fn look_at_job_queues(&self) {
         let queues = self.core.queues_to_watch().into_iter();
         let length_requests = queues.filter_map(|queue| self.outbox.jobs.look(queue)).collect();
-        // While an earlier order is still running, this one is dropped. The next comes some ticks later.
+        // While an earlier request is still running, this one is dropped. The next comes some ticks later.
         drop(self.tasks.length_requests.try_send(length_requests));
     }
 }

@@ -63,14 +63,15 @@ pub(crate) struct Writer {
     /// Confirmed messages, whose rows the next transaction deletes. A transaction of their own would delay the answers
     /// to workers, and what a crash leaves behind is published again, which is harmless (P3).
     confirmed: Vec<i64>,
-    /// Attempts whose output came before their `accepted`. The writer asks for it again as soon as they are claimed.
+    /// Attempts whose output came before their `accepted`. The writer asks for that output again as soon as they are
+    /// claimed.
     early: BTreeSet<(RunId, ExecutionId, Attempt)>,
     ticks: ReturnedTicks,
     open_steps: OpenSteps,
     rows: OpenRows,
     row_reader: RowReader,
     comparisons: Comparisons,
-    /// Of the steps of open rows: how their last log ends.
+    /// The last log line of each step of an open data row.
     last_lines: BTreeMap<ExecutionId, Option<String>>,
     pool_gauges: PoolGauges,
     usage: TenantUsage,
@@ -140,7 +141,7 @@ impl Writer {
                 Arrival::TaskResult(report) => self.report(report, &mut changes),
                 Arrival::Delivery(source, delivery) => self.delivery(source, delivery, &mut changes),
                 Arrival::Timer => self.apply(&Input::WakeUp, &mut changes),
-                // Without a broker no ticks come, and steps wait all the same.
+                // No ticks arrive while the broker is unreachable, but the gauges must still show the waiting steps.
                 Arrival::Renew => (renew, changes.workers_changed) = (true, true),
             }
         }
@@ -155,7 +156,8 @@ impl Writer {
         self.save(changes, inputs).await
     }
 
-    /// Sets the time of a batch. The core hears of a jump first, or its timeouts would count the skipped time.
+    /// Sets the time of a batch. The core is told about a clock jump first, because otherwise its timeouts would count
+    /// the skipped time.
     fn read_clock(&mut self, changes: &mut Changes) {
         self.now = self.clock.now();
         if let Some(by_ms) = self.clock.take_jump() {

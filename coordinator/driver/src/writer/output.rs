@@ -8,8 +8,8 @@ use longshore_protocol::output::{OutputMessage, Segment, Stream};
 use super::changes::Changes;
 use super::{Writer, count_fenced};
 
-/// Attempts remembered because their output came before their claim. Beyond this number, the output comes some ticks
-/// later, with the usual resend.
+/// How many attempts are remembered because their output came before their claim. Beyond this number, the output comes
+/// some ticks later, with the usual resend.
 const EARLY_MAX: usize = 1_024;
 
 impl Writer {
@@ -32,7 +32,8 @@ impl Writer {
         let only_partial = runs.is_empty() && !partial.is_empty();
         let Some(added) = self.logs.add(&claim, runs) else { return count_fenced("output") };
         if added.ended_partial {
-            // Before the whole line is readable: otherwise a reader could see a part of it after it.
+            // Hide the partial line before the whole line becomes readable. Otherwise a reader could get the part after
+            // the whole.
             self.shared.feed.hide(&claim);
         }
         if added.ended_partial || !partial.is_empty() {
@@ -42,11 +43,12 @@ impl Writer {
         for stream in [Stream::Stdout, Stream::Stderr] {
             *changes.output.of_mut(stream) += added.new.of(stream);
         }
-        // P15: also if everything was stored before, so that a worker that sent it again learns that.
+        // P15: confirm the offsets even if all of the output was a duplicate, so that the worker learns that it is
+        // stored.
         if added.new.total() > 0 || !(gap || only_partial) {
             self.apply(&Input::Stored { claim: claim.clone(), offsets: added.stored }, changes);
         }
-        // P14: after `Stored`, so that the worker resends from there.
+        // P14: report the gap after `Stored`, so that the worker resends from the stored offsets.
         if gap {
             metrics::counter!("longshore_output_gaps_total").increment(1);
             self.apply(&Input::Gap { claim, stored: added.stored }, changes);

@@ -1,4 +1,4 @@
-//! Reports of the tasks around the writer.
+//! Handles the results of the background tasks.
 
 use longshore_core::journal::Input;
 use longshore_protocol::event::AttemptId;
@@ -21,7 +21,7 @@ impl Writer {
                 }
             }
             TaskResult::QueueLength { queue, dispatched, messages } => {
-                // P6: an empty queue says nothing about a job that was dispatched after the look.
+                // P6: an empty queue says nothing about a job that was dispatched after the length was requested.
                 if self.outbox.jobs.is_current(&queue, dispatched) {
                     self.apply(&Input::QueueLength { queue, messages }, changes);
                 }

@@ -10,7 +10,7 @@ use super::Writer;
 use super::changes::Changes;
 
 impl Writer {
-    /// Follows an entry that is about to get the number `seq`.
+    /// Tracks, for its data row, an entry that is about to get the number `seq`.
     pub(super) fn note_row(&mut self, seq: u64, entry: &Entry, changes: &mut Changes) {
         if let Entry::LogClosed { run, execution, attempt, .. } = entry
             && self.rows.has(*execution)
@@ -26,7 +26,7 @@ impl Writer {
 
     /// Adds the views of the rows that changed.
     pub(super) fn add_results(&mut self, changes: &mut Changes) {
-        // A blob that was made by hand may have a number twice, and Postgres would refuse the batch.
+        // A blob that was made by hand may have a row number twice, and Postgres would refuse the batch.
         let mut results = BTreeMap::new();
         for (run, mut view) in changes.steps.iter().filter_map(|(run, at)| Some((*run, self.core.row_view(*run, *at)?)))
         {
@@ -42,7 +42,7 @@ impl Writer {
         changes.batch.results = results.into_values().collect();
     }
 
-    /// The batch is saved.
+    /// Continues the work on data rows after the batch is saved.
     pub(super) fn move_rows_on(&mut self, changes: &mut Changes) {
         for execution in changes.closed_rows.values().flat_map(|closed| &closed.executions) {
             self.last_lines.remove(execution);

@@ -18,12 +18,12 @@ use crate::inputs::TaskResult;
 use crate::metrics::{attempt_started, attempt_waited, entry_saved};
 
 impl Writer {
-    /// Saves a batch in one transaction. `inputs` is how many it has.
+    /// Saves a batch in one transaction. `inputs` is the number of inputs in the batch.
     pub(super) async fn save(&mut self, mut changes: Changes, inputs: usize) -> Result<(), StoreError> {
         self.add_views(&mut changes);
         self.add_deliveries(&mut changes);
         self.add_statuses(&mut changes);
-        // Only new documents make their table grow.
+        // Delete expired documents only when documents are written, because only then can their table grow.
         changes.batch.expire_documents = (!changes.batch.documents.is_empty()).then_some(self.now);
         changes.batch.outbox_done = std::mem::take(&mut self.confirmed);
         let begun = Instant::now();
@@ -39,7 +39,8 @@ impl Writer {
 
     /// Adds the changed rows of the read tables.
     fn add_views(&mut self, changes: &mut Changes) {
-        // Steps first, so that readers see a run settle after its last step; and a placeholder after its instances.
+        // Write the steps first, so that readers see a run settle after its last step. Write a placeholder after its
+        // instances.
         let (instances, others): (Vec<&_>, Vec<&_>) =
             changes.steps.iter().partition(|(run, index)| self.core.is_instance(*run, *index));
         for (run, index) in instances.into_iter().chain(others) {

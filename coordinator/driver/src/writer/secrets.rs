@@ -4,25 +4,24 @@ use std::collections::BTreeMap;
 
 use longshore_core::journal::{Effect, SecretsWanted};
 use longshore_documents::accounts::WorkerPass;
+use longshore_documents::repositories::{SecretKey, SecretRules};
 use longshore_documents::secrets::SecretSource;
 use longshore_protocol::RunId;
 use longshore_protocol::control::Control;
 use longshore_protocol::policy::FORK_TENANTS;
 use longshore_protocol::secret::{SecretValue, SecretsAnswer};
-use longshore_storage::store::documents::Kind;
-use longshore_storage::store::{StoreError, from_json};
+use longshore_storage::store::StoreError;
 use longshore_wire::repositories::labels::DEPENDABOT;
-use longshore_wire::repositories::secret_rule::SecretRule;
 
 use super::Writer;
 use super::changes::Changes;
 
-/// A secret, or why there is none, for the step's author.
+/// A secret's value, or a message that tells the step's author why it is unavailable.
 type Found = Result<SecretValue, String>;
 
 impl Writer {
     pub(super) async fn send_secrets(&mut self, changes: &mut Changes) -> Result<(), StoreError> {
-        // The instances of a matrix want the same ones.
+        // Cache the lookups, because the instances of a matrix request the same secrets.
         let mut found: BTreeMap<(String, String), Found> = BTreeMap::new();
         for SecretsWanted { worker, incarnation, key, claim, tenant, names } in std::mem::take(&mut changes.secrets) {
             let mut values = Vec::new();
@@ -58,7 +57,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Asked for each attempt, so a rule also holds for the retry of an older run.
+    /// Returns the reason if the run may not have this secret. It is checked for each attempt, so a new rule also
+    /// applies when an older run is retried.
     async fn why_not(&self, run: RunId, tenant: &str, name: &str) -> Result<Option<String>, StoreError> {
         let hint = "skip the step with `when: not event.fork`";
         if self.core.run_summary(run).is_some_and(|run| run.labels.contains_key(DEPENDABOT)) {
@@ -67,9 +67,8 @@ impl Writer {
         if tenant.starts_with(FORK_TENANTS) {
             return Ok(Some(format!("it needs the secret {name}, and pull requests from forks get none; {hint}")));
         }
-        let id = SecretRule::id(tenant, name);
-        let Some(json) = self.shared.store.document_for_writer(Kind::SecretRule, &id).await? else { return Ok(None) };
-        let rule: SecretRule = from_json("the rule of a secret", &json)?;
+        let rule = self.shared.store.get_for_writer::<SecretRules>(SecretKey { tenant, name }).await?;
+        let Some(rule) = rule else { return Ok(None) };
         let is_allowed = self.core.run_summary(run).is_some_and(|run| rule.allows(&run.labels));
         Ok((!is_allowed).then(|| format!("the secret {name} is only for runs on {rule}, and not for pull requests")))
     }

@@ -1,4 +1,5 @@
-//! Queues the [statuses](longshore_documents::repositories) of commits, in the transaction that opens or settles a run or a step.
+//! Queues the [statuses](longshore_documents::repositories) of commits, in the transaction that opens or settles a run
+//! or a step.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use super::Writer;
 use super::changes::Changes;
 
 impl Writer {
-    /// Call once the batch has its views.
+    /// Adds commit statuses to the batch. Call this after the batch's views were added.
     pub(super) fn add_statuses(&self, changes: &mut Changes) {
         let Batch { entries, runs, steps, documents, .. } = &mut changes.batch;
         let mut has_said = BTreeSet::new();
@@ -31,7 +32,8 @@ impl Writer {
             let found = runs.binary_search_by_key(run, |row| row.summary.run).map(|at| &runs[at].summary);
             let Some(run) = found.ok().filter(|run| run.labels.contains_key(STATUS)) else { continue };
             let Some(repository) = repository_of(run) else { continue };
-            // The instances of a matrix ask, are approved and are refused together, and one status says that.
+            // The instances of a matrix request approval and are approved or rejected together, so one status covers
+            // them all.
             if is_about_approval(&row.entry) && (run.outcome.is_some() || !has_said.insert(run.run)) {
                 continue;
             }
@@ -51,7 +53,7 @@ impl Writer {
             return vec![Status::of_run(run, None, &all_steps())];
         }
         if let Entry::Settled { execution, outcome, .. } = entry {
-            // A rebuild and a row have no view there.
+            // Rebuilds and data rows are not among the changed step views.
             let step = changed.iter().filter(|_| has_step_statuses).find(|row| row.view.execution == *execution);
             let Some(row) = step.filter(|row| row.index < Status::STEPS_MAX) else { return Vec::new() };
             return vec![Status::of_step(run, &row.view, Some(outcome), self.core.follows_failure(run.run, row.index))];
@@ -66,7 +68,7 @@ impl Writer {
     }
 }
 
-/// To refuse one is to cancel the step.
+/// Cancellations count too, because rejecting an approval cancels the step.
 fn is_about_approval(entry: &Entry) -> bool {
     matches!(entry, Entry::ApprovalAsked { .. } | Entry::Approved { .. } | Entry::StepCancelAsked { .. })
 }

@@ -1,10 +1,11 @@
-//! Takes a run, unless it is known or its tenant has too much open. Only the writer can say so for requests that come
-//! at the same time.
+//! Accepts a submitted run, unless it is a duplicate or exceeds its tenant's limits. Only the writer can decide that
+//! correctly for concurrent requests.
 
 use longshore_core::journal::{Input, Millis};
+use longshore_documents::accounts::SubmitKeys;
 use longshore_protocol::RunId;
 use longshore_storage::store::StoreError;
-use longshore_storage::store::documents::{Document, Kind};
+use longshore_storage::store::documents::Collection;
 
 use super::Writer;
 use super::changes::Changes;
@@ -30,7 +31,7 @@ impl Writer {
             return Ok(SubmitReply::OverLimit(exceeded));
         }
         if let Some(key) = key {
-            changes.batch.documents.insert((Kind::SubmitKey, key), Some(Document::of(&run, Some(self.now + KEY_MS))));
+            changes.batch.documents.extend(SubmitKeys::put(&key, &run, Some(self.now + KEY_MS)));
         }
         self.usage.add(run, &tenant, || usage);
         changes.hashes.insert(run, pipeline_hash);
@@ -39,10 +40,13 @@ impl Writer {
     }
 
     async fn run_of_key(&mut self, key: &str, changes: &mut Changes) -> Result<Option<RunId>, StoreError> {
-        let json = match changes.batch.documents.get(&(Kind::SubmitKey, key.to_owned())) {
-            Some(in_batch) => in_batch.as_ref().map(|document| document.json.clone()),
-            None => self.shared.store.document_for_writer(Kind::SubmitKey, key).await?,
-        };
-        Ok(json.and_then(|json| serde_json::from_str(&json).ok()))
+        if let Some(in_batch) = changes.batch.documents.get(&(SubmitKeys::KIND, SubmitKeys::id(key))) {
+            return Ok(in_batch.as_ref().and_then(|document| serde_json::from_str(&document.json).ok()));
+        }
+        match self.shared.store.get_for_writer::<SubmitKeys>(key).await {
+            // A damaged document must not end the term, so its key counts as unused.
+            Err(StoreError::Unreadable { .. }) => Ok(None),
+            found => found,
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! Copies blobs and sealed logs between a coordinator's directory or bucket and a backup. They have the same names in all
-//! three, and none changes once it has its name.
+//! Copies blobs and sealed logs between a coordinator's directory or bucket and a backup. A file has the same name in
+//! all three places, and never changes once it has that name.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -15,21 +15,21 @@ use tokio_util::io::StreamReader;
 use super::{BLOB_DIR, Place, at};
 use crate::blobs::{HELD, OWNER, files as list, is_mark, unless_missing};
 
-/// One read for an upload.
+/// How many bytes are read at a time during an upload.
 const PIECE_BYTES: usize = 256 * 1024;
 
 /// How many blobs and parts of logs a backup has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Copied {
-    /// All of them.
+    /// The total number of files.
     pub files: u64,
-    /// Their size.
+    /// The total size of the files.
     pub bytes: u64,
-    /// The size of those that had to be written.
+    /// The size of the files that had to be written.
     pub new_bytes: u64,
 }
 
-/// Copies what `to` lacks. Returns the names of all.
+/// Copies the files that `to` lacks. Returns the names of all files, including those that `to` already had.
 pub(super) async fn save(from: &Place, to: &Path) -> io::Result<(Copied, BTreeSet<PathBuf>)> {
     let mut copied = Copied::default();
     let mut names = BTreeSet::new();
@@ -37,7 +37,7 @@ pub(super) async fn save(from: &Place, to: &Path) -> io::Result<(Copied, BTreeSe
     let dir = from.dir.join(BLOB_DIR);
     for (name, bytes) in list(&dir)? {
         let is_new = !is_there(&name, bytes);
-        // A cleanup may have deleted it since.
+        // A cleanup may have deleted the file since it was listed.
         if !is_new || unless_missing(copy(&dir, to, &name))?.is_some() {
             copied.count(&name, bytes, is_new);
             names.insert(name);
@@ -60,8 +60,8 @@ pub(super) async fn save(from: &Place, to: &Path) -> io::Result<(Copied, BTreeSe
     Ok((copied, names))
 }
 
-/// Writes every file that is intact, since those that are there may be damaged. Others stay: a cleanup deletes what nothing
-/// refers to.
+/// Restores every intact file of the backup, even if it exists already, because the existing copy may be damaged. Other
+/// files stay until a cleanup finds that nothing refers to them.
 pub(super) async fn restore(from: &Path, to: &Place) -> io::Result<Copied> {
     let mut copied = Copied::default();
     for (name, bytes) in list(from)? {
@@ -82,7 +82,7 @@ pub(super) async fn restore(from: &Path, to: &Place) -> io::Result<Copied> {
     Ok(copied)
 }
 
-/// A blob has the hash in its name, and a part of a log its checksum.
+/// Checks a blob against the hash in its name, and a log chunk against its embedded checksum.
 fn is_intact(file: &Path) -> io::Result<bool> {
     if let Some(hash) = file.file_name().and_then(|name| name.to_str()?.parse::<BlobHash>().ok()) {
         return Ok(BlobHash::finish(blake3::Hasher::new().update_reader(File::open(file)?)?) == hash);
@@ -94,12 +94,12 @@ pub(super) fn remove_others(dir: &Path, kept: &BTreeSet<PathBuf>) -> io::Result<
     for (name, _) in list(dir)?.into_iter().filter(|(name, _)| !kept.contains(name)) {
         let file = dir.join(name);
         fs::remove_file(&file).map_err(at(&file))?;
-        drop(file.parent().map(fs::remove_dir)); // unless it has others
+        drop(file.parent().map(fs::remove_dir)); // Fails, as intended, unless the directory is empty.
     }
     Ok(())
 }
 
-/// Returns when all that was written to this directory's disk is on it.
+/// Flushes all pending writes of the file system that contains `dir`.
 pub(super) fn sync(dir: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(File::open(dir)?)?)
 }
@@ -112,11 +112,11 @@ fn copy(from: &Path, to: &Path, name: &Path) -> io::Result<()> {
         fs::copy(from.join(name), &draft).map_err(at(&place))?;
     }
     fs::rename(&draft, &place).map_err(at(&place))?;
-    // It stays if both names were one file already.
+    // A rename leaves the draft in place if both names were already hard links to one file.
     unless_missing(fs::remove_file(draft)).map(drop)
 }
 
-/// Where a file is written, and the name that it gets when it is whole.
+/// Returns the temporary path to which a file is written, and its final path.
 fn draft_of(dir: &Path, name: &Path) -> io::Result<(PathBuf, PathBuf)> {
     let draft = dir.join("draft");
     let place = dir.join(name);

@@ -1,7 +1,7 @@
 //! A copy of all that a coordinator has stored, in one directory: its [`Manifest`], its database, and its [`files`].
 //!
-//! The database is copied first. So the files include all that it names, except for runs that were deleted in between.
-//! [`restore()`] puts a copy back.
+//! The database is copied first. So the files include everything that the database refers to, except for runs that were
+//! deleted in between. [`restore()`] restores a backup.
 
 mod files;
 mod restore;
@@ -25,35 +25,35 @@ use crate::store::{Store as _, StoreError, postgres_dump};
 /// The name of a coordinator's SQLite file in its directory.
 pub const SQLITE_FILE: &str = "coordinator.db";
 
-/// The name of its blob directory there.
+/// The name of the blob directory inside a coordinator's state directory.
 pub const BLOB_DIR: &str = "blobs";
 
 const MANIFEST: &str = "backup.json";
 const LOCK: &str = "backup.lock";
 
-/// The layout of a backup's directory.
+/// The version of the backup directory's layout.
 const LAYOUT: u32 = 1;
 
 /// Where a coordinator keeps its state.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// `--state`
+    /// The state directory (`--state`).
     pub dir: PathBuf,
-    /// `--database`
+    /// The Postgres database (`--database`), if SQLite is not used.
     pub postgres: Option<PostgresAddress>,
-    /// `--blobs`
+    /// The S3 bucket (`--blobs`), if blobs are not in the state directory.
     pub bucket: Option<Bucket>,
 }
 
 /// Why a backup or a restore did not happen.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// It was asked for something that would be wrong. Nothing was changed.
+    /// The request was refused as unsafe or invalid. Nothing was changed.
     #[error("{reason}")]
     Refused {
         /// What is wrong.
         reason: String,
-        /// What to do.
+        /// What the operator can do about the refusal.
         hint: &'static str,
     },
     /// The database failed.
@@ -64,7 +64,8 @@ pub enum BackupError {
     Files(#[from] io::Error),
 }
 
-/// It is replaced last, in one step. So a backup that breaks off leaves the one before it.
+/// Describes a backup. The manifest is replaced last, atomically, so an interrupted backup leaves the previous one
+/// valid.
 #[derive(Debug, Serialize, Deserialize)]
 struct Manifest {
     layout: u32,
@@ -73,10 +74,10 @@ struct Manifest {
     source: Source,
 }
 
-/// Whose backup it is.
+/// Identifies the database from which a backup was made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Source {
-    /// The database's id. Those of 0.1.0 have none.
+    /// The database's id. Databases of version 0.1.0 have none.
     id: Option<String>,
     bucket: Option<String>,
 }
@@ -84,13 +85,13 @@ struct Source {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Dump {
     at_ms: u64,
-    /// The version of its tables; `None` for SQLite, whose file says it.
+    /// The version of the Postgres schema. `None` for SQLite, whose file records its own version.
     postgres: Option<usize>,
-    /// How many files came with it.
+    /// How many files were backed up together with this dump.
     files: u64,
 }
 
-/// Writes a backup to a new or empty directory, or brings the one that is there up to date. The coordinator may run.
+/// Writes a backup to a new or empty directory, or updates the backup that is there. The coordinator may keep running.
 pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
     let sqlite = from.dir.join(SQLITE_FILE);
     if from.postgres.is_none() && !sqlite.is_file() {
@@ -100,7 +101,7 @@ pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
         ));
     }
     let source = Source::of(from).await?;
-    // With a bucket, the directory is there too, but has no owner.
+    // A coordinator with a bucket also has a blob directory, but without an owner file.
     let blobs = from.dir.join(BLOB_DIR);
     if from.bucket.is_none() && !(if source.id.is_some() { blobs.join(blobs::OWNER) } else { blobs }).exists() {
         return Err(refused(
@@ -133,9 +134,10 @@ pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
     Ok(copied)
 }
 
-/// Makes sure that the directory is this database's: files in it will be deleted. Returns its lock.
+/// Checks that the backup directory belongs to this database, because files in it will be deleted. Returns the
+/// directory's lock.
 fn begin(dir: &Path, state: &Path, source: &Source) -> Result<fs::File, BackupError> {
-    // It has logs, sources and the keys of webhooks.
+    // The directory is private because it contains logs, sources and webhook keys.
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(at(dir))?;
     if state.join(BLOB_DIR).canonicalize().is_ok_and(|blobs| dir.canonicalize().is_ok_and(|dir| dir.starts_with(blobs)))
     {
@@ -150,7 +152,8 @@ fn begin(dir: &Path, state: &Path, source: &Source) -> Result<fs::File, BackupEr
     }
     let locked = lock(dir, fs::File::try_lock)?;
     if let Some(Manifest { database, source: earlier, .. }) = Manifest::read(dir)? {
-        // As after a lost disk, when the coordinator has begun anew and this is the only copy.
+        // This happens after a lost disk: the coordinator has a new database, and this backup is the only copy of the
+        // old one.
         if database.is_some() && earlier.id.is_some() && earlier != *source {
             let reason = format!("{} has the backup of another database or bucket", dir.display());
             return Err(refused(reason, "restore it, or name a new directory"));
@@ -163,7 +166,8 @@ fn begin(dir: &Path, state: &Path, source: &Source) -> Result<fs::File, BackupEr
 
 fn lock(dir: &Path, how: fn(&fs::File) -> Result<(), fs::TryLockError>) -> Result<fs::File, BackupError> {
     let unusable = |error| refused(at(dir)(error), "name the directory of `longshore backup`");
-    // A file: NFS locks only what is open for writing. A backup that cannot be written is not being written.
+    // Lock a file, not the directory, because NFS only locks what is open for writing. A read-only backup cannot be
+    // changing, so its directory will do.
     let file = fs::File::options().read(true).append(true).create(true).open(dir.join(LOCK));
     let file = file.or_else(|_| fs::File::open(dir)).map_err(unusable)?;
     match how(&file) {

@@ -1,4 +1,4 @@
-//! Puts a backup in the place of a coordinator's state, and says what came back.
+//! Replaces a coordinator's state with a backup, and reports what was restored.
 
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
@@ -19,16 +19,16 @@ use crate::store::contents::{Adjustment, Contents, Credentials};
 use crate::store::documents::Kind;
 use crate::store::{Store, postgres_dump};
 
-/// Workers ignore a lower epoch than they have seen (P21). The new one is higher by this, and by one for each second
-/// since the backup: so it is also above that of an earlier restore.
+/// Workers ignore a lower epoch than they have seen (P21). A restore raises the epoch by this number, plus one for each
+/// second since the backup, so that it also exceeds the epoch of an earlier restore.
 const EPOCHS_SKIPPED: u64 = 1000;
 
 /// What the operator allows.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RestoreOptions {
-    /// To replace a database that has runs, or cannot be read.
+    /// Allows replacing a database that has runs, or cannot be read.
     pub replace: bool,
-    /// To take the backup's credentials, although the replaced database has newer ones.
+    /// Restores the backup's credentials, although the replaced database has newer ones.
     pub old_credentials: bool,
 }
 
@@ -37,20 +37,20 @@ pub struct RestoreOptions {
 pub struct Restored {
     /// When the backup was made, in milliseconds since the Unix epoch.
     pub backup_at_ms: u64,
-    /// How many runs came back.
+    /// How many runs were restored.
     pub runs: u64,
-    /// Those that were open then. Their steps that have ended since will run again.
+    /// The runs that were open at the time of the backup. Steps that have ended since then will run again.
     pub open_runs: Vec<RunSummary>,
-    /// Blobs and logs.
+    /// The blobs and log chunks that were restored.
     #[serde(flatten)]
     pub copied: Copied,
-    /// How many files of the backup are damaged or gone. They stay as they were.
+    /// How many files of the backup are damaged or missing. These files were not restored.
     pub lost_files: u64,
     /// Whether the credentials are still those of the replaced database.
     pub kept_credentials: bool,
-    /// Those that count again, and may have been revoked or changed since the backup.
+    /// Credentials that are valid again, although they may have been revoked or changed since the backup.
     pub revived: Vec<Credential>,
-    /// Those of the backup that stay revoked or changed.
+    /// Credentials in the backup that stay revoked or changed.
     pub not_revived: Vec<Credential>,
     /// Where the replaced SQLite file is now.
     pub replaced: Option<PathBuf>,
@@ -61,15 +61,16 @@ pub struct Restored {
 pub struct Credential {
     /// `token`, `secret`, `webhook`, `repository` or `sign_in_app`.
     pub kind: String,
-    /// By which it is removed: a secret's name, else its id.
+    /// The identifier with which the operator can remove the credential: the name of a secret, and otherwise the id.
     pub id: String,
-    /// What a token is for; the name of a repository or a forge.
+    /// The description of a token, or the name of a repository or a Git host.
     pub name: Option<String>,
-    /// Whose it is.
+    /// The tenant that owns the credential.
     pub tenant: Option<String>,
 }
 
-/// Call it while no coordinator runs. The files come first, so a restore that breaks off leaves the database as it was.
+/// Restores a backup. No coordinator may be running. Files are restored first, so an interrupted restore leaves the
+/// database unchanged.
 pub async fn restore(from: &Path, to: &Place, options: RestoreOptions) -> Result<Restored, BackupError> {
     let no_backup =
         || refused(format!("{} has no complete backup", from.display()), "name the directory of `longshore backup`");
@@ -155,7 +156,7 @@ async fn current(place: &Place, options: RestoreOptions) -> Result<Option<Conten
     }
 }
 
-/// Also returns the new name of the file that was there.
+/// Restores the SQLite file. Also returns the path to which the previous file was moved.
 async fn restore_sqlite(
     dump: &Path,
     dir: &Path,
@@ -168,7 +169,7 @@ async fn restore_sqlite(
     let place = dir.join(SQLITE_FILE);
     let aside = format!("replaced-{}.db", wall_ms());
     let replaced = place.exists().then(|| dir.join(&aside));
-    // With its write-ahead log, which would damage the new file.
+    // Move the old write-ahead log away too, because it would corrupt the new file.
     for end in ["", "-wal", "-shm"] {
         unless_missing(fs::rename(dir.join(format!("{SQLITE_FILE}{end}")), dir.join(format!("{aside}{end}"))))?;
     }
@@ -177,7 +178,8 @@ async fn restore_sqlite(
     Ok((contents, replaced))
 }
 
-/// root may restore for a coordinator that runs as another user.
+/// Gives the restored files to the directory's owner, because root may restore for a coordinator that runs as another
+/// user.
 fn give_to_owner(dir: &Path) -> io::Result<()> {
     let owner = fs::metadata(dir)?;
     if owner.uid() == 0 || !rustix::process::geteuid().is_root() {
@@ -189,14 +191,14 @@ fn give_to_owner(dir: &Path) -> io::Result<()> {
         .try_for_each(|entry| lchown(entry?.path(), Some(owner.uid()), Some(owner.gid())))
 }
 
-/// People may have signed out since.
+/// Leaves out browser sessions, because people may have signed out since the backup.
 fn without_sessions(credentials: &Credentials) -> Credentials {
     let mut kept = credentials.clone();
     kept.documents.retain(|(kind, ..)| kind != Kind::Session.word());
     kept
 }
 
-/// Those of the backup that the newer database does not have as they are.
+/// The backup's credentials that are missing or different in the newer database.
 fn differing(backup: &Credentials, newer: Option<&Credentials>) -> Vec<Credential> {
     let Credentials { mut documents, mut secrets } = without_sessions(backup);
     let unlisted = [Kind::SecretRule, Kind::RemovedRepository, Kind::Tip, Kind::Overview].map(Kind::word);

@@ -1,4 +1,4 @@
-//! A bucket of S3, or of a server like it, with the same names as the blob directory.
+//! Stores blobs in an S3-compatible bucket, under the same names as in the blob directory.
 
 use std::future::ready;
 use std::ops::Range;
@@ -20,16 +20,16 @@ use super::bucket_http::Connector;
 use super::dir::unless_missing;
 use super::listed::{Listed, StoredBlob, name};
 
-/// The time of an object cannot be set. So an empty one with this ending says when a blob was renewed.
+/// S3 cannot update an object's timestamp, so an empty object with this suffix records when a blob was renewed.
 const RENEWED: &str = ".renewed";
 
-/// The ending of a source's second copy. Nothing could rebuild a source that somebody deletes.
+/// The suffix of a source's second copy. Nothing could rebuild a source that somebody deletes.
 const HELD: &str = ".held";
 
-/// Less than the minute for which workers and clients wait for an answer.
+/// How long a request is retried. This is less than the minute for which workers and clients wait for a response.
 const RETRY_FOR: Duration = Duration::from_secs(20);
 
-/// Parts of one upload that are in memory, 10 MiB each.
+/// How many parts of one upload are held in memory. Each part has 10 MiB.
 const PARTS_MAX: usize = 4;
 
 /// Where blobs and sealed logs are kept instead of a directory.
@@ -40,7 +40,7 @@ pub struct Bucket {
 }
 
 impl fmt::Debug for Bucket {
-    /// Without the credentials (promise 8).
+    /// Omits the credentials (promise 8).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.url)
     }
@@ -48,7 +48,7 @@ impl fmt::Debug for Bucket {
 
 impl Bucket {
     /// The bucket `s3://BUCKET/PREFIX`, with endpoint, region and credentials from the `AWS_*` variables. Sends nothing
-    /// yet. The error is for people.
+    /// yet. The error is a message for the user.
     pub fn from_url(url: &str) -> Result<Self, String> {
         let url = url.trim_end_matches('/');
         let rest = url.strip_prefix("s3://").filter(|rest| !rest.contains(['@', '?', ':']));
@@ -66,15 +66,17 @@ impl Bucket {
         Ok(Self { url: url.to_owned(), store: Arc::new(PrefixStore::new(store, prefix)) })
     }
 
+    /// An empty bucket in memory, for tests.
     pub fn in_memory() -> Self {
         Self { url: "memory".to_owned(), store: Arc::new(object_store::memory::InMemory::new()) }
     }
 
+    /// The bucket's URL, for messages.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Fails if it cannot be listed. A missing bucket would otherwise look like missing blobs.
+    /// Fails if the bucket cannot be listed. A missing bucket would otherwise look like missing blobs.
     pub(super) async fn check(&self) -> io::Result<()> {
         let listed = self.store.list_with_delimiter(None).await;
         listed.map(drop).map_err(|error| io::Error::other(format!("{}: {error}", self.url)))
@@ -95,17 +97,19 @@ impl Bucket {
         Ok(Some(pieces.try_collect::<Vec<_>>().await?.concat()))
     }
 
-    /// Nobody sees the object before it is whole.
+    /// Writes an object. Readers do not see the object until it is complete.
     pub async fn write(&self, name: &str, bytes: &mut (dyn AsyncBufRead + Send + Unpin)) -> io::Result<()> {
         let mut object = BufWriter::new(Arc::clone(&self.store), name.into()).with_max_concurrency(PARTS_MAX);
         if let Err(error) = tokio::io::copy_buf(bytes, &mut object).await {
-            drop(object.abort().await);
+            if let Err(error) = object.abort().await {
+                tracing::warn!(name, %error, "cannot abort a failed upload");
+            }
             return Err(error);
         }
         object.shutdown().await
     }
 
-    /// The name and size of every object, but for marks and second copies.
+    /// The name and size of every object, except for marks and second copies.
     pub async fn objects(&self) -> io::Result<Vec<(String, u64)>> {
         let all = self.store.list(None).map_ok(|object| (object.location.to_string(), object.size));
         let mut all: Vec<_> = all.try_collect().await?;
@@ -129,7 +133,7 @@ impl Bucket {
         Ok(Some(found.size))
     }
 
-    /// Has the server make a second copy of a source, once.
+    /// Asks the server to make a second copy of a source, unless that copy exists.
     pub(super) async fn hold(&self, hash: &BlobHash) -> io::Result<()> {
         let held = name(hash) + HELD;
         if self.head(&held).await?.is_none() {
@@ -138,7 +142,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// A blob's bytes and size. One that was deleted while a run holds it is copied back.
+    /// A blob's bytes and size. A blob that was deleted while a run holds it is restored from its second copy.
     pub(super) async fn read_blob(
         &self,
         hash: &BlobHash,
@@ -149,9 +153,9 @@ impl Bucket {
         }
     }
 
-    /// As [`read_blob`](Self::read_blob), for the part of a range that the blob has.
+    /// Like [`read_blob`](Self::read_blob), but reads only a range, truncated at the end of the blob.
     pub(super) async fn read_range(&self, hash: &BlobHash, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
-        // A server refuses a range that begins at the end, so the size comes first.
+        // The server rejects a range that starts at the end of the object, so look up the size first.
         let found = match self.head(&name(hash)).await? {
             None => self.restore(hash).await?,
             found => found,
@@ -187,7 +191,7 @@ impl Bucket {
         objects.try_flatten().try_filter_map(move |object| ready(Ok(listed(object)))).err_into().boxed()
     }
 
-    /// Removes a blob unless it was renewed after this moment.
+    /// Removes a blob unless it was renewed after `before_ms`.
     pub(super) async fn remove(&self, blob: &StoredBlob, before_ms: u64) -> io::Result<()> {
         let own = name(&blob.hash);
         let names: Vec<_> = [own.clone() + RENEWED, own.clone() + HELD, own].into_iter().chain(blob.marks()).collect();

@@ -11,11 +11,12 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
 
-/// As in `object_store`'s own client.
+/// The connect timeout, which matches that of `object_store`'s own client.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// A whole download has no limit, because a layer may have gigabytes.
+/// The read timeout. A whole download has no limit, because a layer may have gigabytes.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// Sending counts as silence. This is enough for the parts of an upload at 1 Mbit/s.
+/// Uploads need a longer timeout, because nothing is received while sending. This is enough for an upload's parts at 1
+/// Mbit/s.
 const UPLOAD_MAX: Duration = Duration::from_mins(6);
 
 #[derive(Clone, Debug)]
@@ -51,7 +52,8 @@ impl HttpService for Connector {
     }
 }
 
-/// The kind decides whether `object_store` tries again. The URL may hold a token.
+/// Converts an error, and sets the kind by which `object_store` decides to retry. Omits the URL, which may contain a
+/// token.
 fn classified(error: reqwest::Error) -> HttpError {
     let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Interrupted };
     HttpError::new(kind, error.without_url())

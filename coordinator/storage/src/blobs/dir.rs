@@ -13,16 +13,16 @@ use walkdir::WalkDir;
 use super::incoming::INCOMING;
 use super::listed::{Listed, StoredBlob, name};
 
-/// Second names of the sources that runs refer to. Nothing could rebuild a source that somebody deletes.
+/// The directory of hard links to the sources that runs refer to. Nothing could rebuild a source that somebody deletes.
 pub(crate) const HELD: &str = "held";
 
 /// Holds the id of the database whose runs refer to the blobs. The only file whose content may change.
 pub(crate) const OWNER: &str = "owner";
 
-/// Ties a directory to the coordinators of one database.
+/// The marker file that ties a directory to the coordinators of one database.
 pub const SHARED_BY: &str = "shared-by";
 
-/// Layers leave a tenth of the disk free, and of a large one this much.
+/// Layers must leave a tenth of the disk free, or this many bytes if that is less.
 const RESERVE_BYTES_MAX: u64 = 4 << 30;
 
 pub(super) fn has_room(dir: &Path, bytes: u64) -> io::Result<bool> {
@@ -31,7 +31,7 @@ pub(super) fn has_room(dir: &Path, bytes: u64) -> io::Result<bool> {
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize) >= reserve.saturating_add(bytes))
 }
 
-/// Opens a blob. One that was deleted while a run holds it gets its name back.
+/// Opens a blob. A blob that was deleted while a run holds it is restored from its hard link.
 pub(super) fn open(dir: &Path, hash: &BlobHash) -> io::Result<Option<File>> {
     let file = dir.join(name(hash));
     if let Some(open) = unless_missing(File::open(&file))? {
@@ -45,7 +45,7 @@ pub(super) fn open(dir: &Path, hash: &BlobHash) -> io::Result<Option<File>> {
     Ok(open)
 }
 
-/// The part of the range that the blob has.
+/// Reads a range of a blob, truncated at the end of the blob.
 pub(super) fn read_range(dir: &Path, hash: &BlobHash, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
     let Some(mut file) = open(dir, hash)? else { return Ok(None) };
     let mut bytes = Vec::new();
@@ -56,7 +56,7 @@ pub(super) fn read_range(dir: &Path, hash: &BlobHash, range: Range<u64>) -> io::
 
 /// Copies a file to a blob. When this returns, the blob, its name and its folder are on disk.
 pub(super) fn place(dir: &Path, hash: &BlobHash, mut file: File) -> io::Result<()> {
-    // As for an upload, the umask decides who may read it.
+    // As for an upload, the umask decides who may read the file.
     let mut draft =
         tempfile::Builder::new().permissions(Permissions::from_mode(0o666)).tempfile_in(dir.join(INCOMING))?;
     io::copy(&mut file, draft.as_file_mut())?;
@@ -71,7 +71,7 @@ pub(super) fn place(dir: &Path, hash: &BlobHash, mut file: File) -> io::Result<(
 /// Marks a blob as uploaded now, and returns its size.
 pub(super) fn renew(dir: &Path, hash: &BlobHash, now_ms: u64) -> io::Result<Option<u64>> {
     let Some(file) = open(dir, hash)? else { return Ok(None) };
-    // Only its owner may do that, and coordinators that share a directory may be different users.
+    // Only a file's owner may set its time, and coordinators that share a directory may be different users.
     if let Err(error) = file.set_modified(UNIX_EPOCH + Duration::from_millis(now_ms)) {
         tracing::warn!(blob = %hash, %error, "cannot renew a blob");
     }
@@ -82,7 +82,7 @@ pub(super) fn hold(dir: &Path, hash: &BlobHash) {
     link(&dir.join(name(hash)), &held(dir, hash));
 }
 
-/// Not every file system has hard links, and the name may exist.
+/// Creates a hard link if possible. Some file systems have no hard links, and the link may already exist.
 fn link(file: &Path, name: &Path) {
     drop(fs::create_dir_all(name.parent().unwrap_or(name)).and_then(|()| fs::hard_link(file, name)));
 }
@@ -109,7 +109,7 @@ fn listed(entry: &fs::DirEntry) -> io::Result<Option<Listed>> {
     Ok(Listed::of(&entry.file_name().to_string_lossy(), metadata.len(), modified_ms(&metadata)?))
 }
 
-/// The names and sizes of the files that belong into a copy. They are sorted, so blobs come before their second names.
+/// The names and sizes of the files that belong in a backup. They are sorted, so blobs come before their hard links.
 pub(crate) fn files(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let is_wanted = |entry: &walkdir::DirEntry| {
         entry.depth() != 1 || ![INCOMING, SHARED_BY].iter().any(|name| entry.file_name() == *name)
@@ -126,7 +126,7 @@ pub(crate) fn files(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     Ok(files)
 }
 
-/// Gives the blobs and sealed logs of one directory their names in another, and syncs those. Blocks.
+/// Hard-links the blobs and sealed logs of one directory into another, and syncs the links. Blocks.
 pub(crate) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
     for (name, _) in files(from)?.into_iter().filter(|(name, _)| name != OWNER) {
         let file = from.join(&name);
@@ -141,7 +141,8 @@ pub(crate) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(File::open(to)?)?)
 }
 
-/// Removes a blob unless it was renewed after this moment. Its marks go last, and only with it.
+/// Removes a blob unless it was renewed after `before_ms`. Its tenant marks are removed last, and only if the blob was
+/// removed.
 pub(super) fn remove(dir: &Path, blob: &StoredBlob, before_ms: u64) -> io::Result<()> {
     let marks = blob.marks().map(|mark| dir.join(mark));
     for file in [held(dir, &blob.hash), dir.join(name(&blob.hash))].into_iter().chain(marks) {

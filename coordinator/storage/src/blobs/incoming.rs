@@ -14,8 +14,8 @@ const ABANDONED: Duration = Duration::from_hours(24);
 /// The directory of unfinished uploads. It is inside the blob directory, because a rename must not cross file systems.
 pub(super) const INCOMING: &str = "incoming";
 
-/// An unfinished file. It has a name of its own, so that nobody sees half of it under the final one. Dropping it before
-/// it is [placed](Self::place) removes it, for example when its request is cancelled.
+/// An unfinished file. It has a temporary name, so that nobody sees a partial file under the final name. Dropping it
+/// before it is [placed](Self::place) removes it, for example when its request is cancelled.
 pub(crate) struct Incoming(PathBuf);
 
 impl Incoming {
@@ -44,7 +44,7 @@ impl Incoming {
 impl Drop for Incoming {
     fn drop(&mut self) {
         // A placed file has another name by now. If removing fails, a later cleanup does it.
-        drop(std::fs::remove_file(&self.0));
+        log_failed_removal(&self.0, std::fs::remove_file(&self.0));
     }
 }
 
@@ -54,13 +54,22 @@ pub(super) fn remove_abandoned(blob_dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(incoming)?;
     for entry in std::fs::read_dir(incoming)? {
         let entry = entry?;
-        // Errors are ignored: another process may remove the file at the same time.
+        // Another process may remove the file at the same time.
         let modified = entry.metadata().and_then(|metadata| metadata.modified());
         let age = modified.ok().and_then(|at| SystemTime::now().duration_since(at).ok());
         if age.is_some_and(|age| age > ABANDONED) {
             // An archive is unpacked into a directory.
-            drop(std::fs::remove_file(entry.path()).or_else(|_| std::fs::remove_dir_all(entry.path())));
+            let path = entry.path();
+            log_failed_removal(&path, std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path)));
         }
     }
     Ok(())
+}
+
+fn log_failed_removal(path: &Path, removed: io::Result<()>) {
+    if let Err(error) = removed
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::debug!(path = %path.display(), %error, "cannot remove an unfinished upload");
+    }
 }

@@ -2,35 +2,35 @@
 
 use longshore_protocol::BlobHash;
 
-/// Between a blob's name and the tenant's in the name of a mark.
+/// Separates the blob's name from the tenant's hash in the file name of a tenant mark.
 const OF_TENANT: &str = ".of-";
 
-/// A file in a listing. A blob may have several: itself, a second name or copy, and marks.
+/// A file in a listing. A blob may have several files: its content, a hard link or second copy, and marks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
     /// The blob.
     pub hash: BlobHash,
     /// The file's size.
     pub bytes: u64,
-    /// When it was last uploaded, or an upload found it, in milliseconds since the Unix epoch.
+    /// When the blob was last uploaded or renewed, in milliseconds since the Unix epoch.
     pub uploaded_at_ms: u64,
-    /// For a tenant's mark: what stands for the tenant in its name.
+    /// The hash of the tenant's name, if this file is a tenant mark.
     pub tenant: Option<String>,
 }
 
 /// A blob with all its files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredBlob {
-    /// Its name.
+    /// The hash that names the blob.
     pub hash: BlobHash,
-    /// Its size.
+    /// The blob's size.
     pub bytes: u64,
-    /// As in [`Listed::tenant`].
+    /// The hashed names of the tenants that may use the blob.
     pub tenants: Vec<String>,
 }
 
 impl Listed {
-    /// `None` for a file of no blob.
+    /// Returns `None` if the file does not belong to a blob.
     pub(super) fn of(file_name: &str, bytes: u64, uploaded_at_ms: u64) -> Option<Self> {
         let (hash, tenant) = file_name.split_once(OF_TENANT).map_or((file_name, None), |(hash, of)| (hash, Some(of)));
         Some(Self { hash: hash.parse().ok()?, bytes, uploaded_at_ms, tenant: tenant.map(str::to_owned) })
@@ -47,7 +47,7 @@ pub(super) fn name(hash: &BlobHash) -> String {
     format!("{}/{hash}", &hash.as_str()[..2])
 }
 
-/// A tenant's name may have any character, so its hash stands for it.
+/// The file name of a tenant mark. It contains a hash, because a tenant's name may have any character.
 pub(super) fn mark(hash: &BlobHash, tenant: &str) -> String {
     format!("{}{OF_TENANT}{}", name(hash), &blake3::hash(tenant.as_bytes()).to_hex()[..32])
 }

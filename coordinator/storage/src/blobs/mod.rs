@@ -1,8 +1,8 @@
 //! Blobs: packed source directories and the layers of snapshots, named by the blake3 hash of their bytes, `ab/abcdef…`.
 //!
-//! They are in a directory, or in a [`Bucket`]. With a bucket, the directory holds uploads until their hash is checked,
-//! and what was stored there before is still found. The worker of `longshore run` reads the directory itself. Others use
-//! HTTP, and only the blobs of their [`tenants`].
+//! Blobs are in a directory, or in a [`Bucket`]. With a bucket, the directory holds uploads until their hash is
+//! checked, and what was stored there before is still found. The worker of `longshore run` reads the directory itself.
+//! Other workers use HTTP, and can access only the blobs of their [`tenants`].
 
 mod bucket;
 mod bucket_http;
@@ -31,11 +31,10 @@ pub(crate) use self::incoming::Incoming;
 pub(crate) use self::listed::is_mark;
 pub use self::listed::{Listed, StoredBlob};
 
-/// Bytes read at a time. Each call hops to a thread that may wait for the disk, which costs more than a few
-/// bytes.
+/// How many bytes are read at a time. Each read switches to a blocking thread, which is too expensive for small reads.
 const PIECE_BYTES: usize = 256 * 1024;
 
-/// Files that are listed in one hop to such a thread.
+/// How many files are listed in one call on a blocking thread.
 const LISTED_AT_ONCE: usize = 1000;
 
 /// Why a blob cannot be stored or read.
@@ -55,10 +54,10 @@ pub enum BlobError {
         /// The limit.
         bytes_max: u64,
     },
-    /// Layers must leave room for the journal, logs and sources.
+    /// The disk is too full for a layer. Layers must leave room for the journal, logs and sources.
     #[error("the coordinator's disk has no room for more layers; add some, or use --blobs or the workers' --registry")]
     NoRoom,
-    /// The client went away.
+    /// The client disconnected during the upload.
     #[error("the upload was cut off: {0}")]
     CutOff(String),
     /// The disk or the bucket failed.
@@ -67,16 +66,16 @@ pub enum BlobError {
 }
 
 impl BlobError {
-    /// For a blob that must exist.
+    /// The error for a required blob that does not exist.
     pub fn missing(hash: &BlobHash) -> Self {
         Self::Io(io::Error::new(io::ErrorKind::NotFound, format!("the blob {hash} does not exist")))
     }
 }
 
-/// What an upload is.
+/// The kind of content in an upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlobKind {
-    /// Nothing can rebuild it, so it may use the room that layers leave free.
+    /// Content that cannot be rebuilt. It may use the disk space that layers must leave free.
     Source,
     /// Part of a snapshot. Readers check its hash, and a damaged one is pushed again (P23).
     Layer,
@@ -88,7 +87,7 @@ pub struct Blobs {
     dir: PathBuf,
     bucket: Option<Bucket>,
     bytes_max: u64,
-    /// No blob is renewed between the look at its age and its removal.
+    /// Prevents a blob from being renewed between the check of its age and its removal.
     removing: Arc<RwLock<()>>,
 }
 
@@ -103,7 +102,7 @@ impl Blobs {
         Ok(blobs)
     }
 
-    /// Removes what a process that was killed during an upload has left, once it is a day old.
+    /// Removes the partial uploads of killed processes, once they are a day old.
     pub async fn remove_abandoned_uploads(&self) -> Result<(), BlobError> {
         let dir = self.dir.clone();
         Ok(blocking(move || incoming::remove_abandoned(&dir)).await?)
@@ -119,13 +118,13 @@ impl Blobs {
         self.dir.join(incoming::INCOMING)
     }
 
-    /// The size of the largest blob.
+    /// The maximum size of a blob.
     pub fn bytes_max(&self) -> u64 {
         self.bytes_max
     }
 
-    /// Makes a database the owner of the blobs if they have none. Returns whether it is. Another one does not know which
-    /// of them are in use.
+    /// Makes a database the owner of the blobs if they have no owner, and returns whether it owns them now. Only the
+    /// owner knows which blobs are in use.
     pub async fn claim(&self, id: &str) -> Result<bool, BlobError> {
         let owner = match &self.bucket {
             Some(bucket) => bucket.read_whole(OWNER).await?,
@@ -153,7 +152,7 @@ impl Blobs {
     pub async fn renew(&self, hash: &BlobHash) -> Result<Option<u64>, BlobError> {
         let _renewing = self.removing.read().await;
         match &self.bucket {
-            // One that is only in the directory is uploaded again: other coordinators may not have it.
+            // A blob that is only in the directory is uploaded again: other coordinators may not have it.
             Some(bucket) => Ok(bucket.renew(hash).await?),
             None => Ok(self.in_dir(hash, |dir, hash| dir::renew(dir, hash, wall_ms())).await?),
         }
@@ -182,7 +181,7 @@ impl Blobs {
         }
     }
 
-    /// So many bytes of a blob from an offset, and fewer only at its end; `None` if it does not exist.
+    /// Reads `bytes` bytes from `offset`, or fewer at the end of the blob. Returns `None` if the blob does not exist.
     pub async fn read_range(&self, hash: &BlobHash, offset: u64, bytes: usize) -> Result<Option<Vec<u8>>, BlobError> {
         let range = offset..offset.saturating_add(bytes as u64);
         let in_dir = range.clone();
@@ -217,7 +216,7 @@ impl Blobs {
         pages.flatten().chain(in_bucket).err_into().boxed()
     }
 
-    /// Removes a blob, unless it was uploaded or renewed after this moment (ms since the Unix epoch).
+    /// Removes a blob, unless it was uploaded or renewed after `before_ms` (ms since the Unix epoch).
     pub async fn remove(&self, blob: &StoredBlob, before_ms: u64) -> Result<(), BlobError> {
         let _removing = self.removing.write().await;
         if let Some(bucket) = &self.bucket {

@@ -1,5 +1,5 @@
-//! Which tenants may use a blob: those that have shown its content. Each has a *mark* beside it, an empty file. So a
-//! standby can take uploads too, and the marks go with the blob.
+//! A tenant may use a blob once it has uploaded the blob's content. An empty file beside the blob, the tenant's *mark*,
+//! records that. So a standby can accept uploads too, and the marks are deleted with the blob.
 
 use std::fs::{self, File};
 
@@ -10,7 +10,7 @@ use super::listed::mark;
 use super::{BlobError, Blobs};
 
 impl Blobs {
-    /// As [`renew`](Self::renew), if the tenant has the blob. To any other it does not exist.
+    /// Like [`renew`](Self::renew), but reports the blob as missing unless this tenant may use it.
     pub async fn renew_for(&self, tenant: &str, hash: &BlobHash) -> Result<Option<u64>, BlobError> {
         let name = mark(hash, tenant);
         let is_marked = if let Some(bucket) = &self.bucket {
@@ -22,8 +22,8 @@ impl Blobs {
         if is_marked { self.renew(hash).await } else { Ok(None) }
     }
 
-    /// The tenant has shown the content. The mark is on the disk afterwards, because nobody could show a step's outputs
-    /// a second time.
+    /// Records that the tenant has uploaded the blob's content. The mark is synced to disk, because a step's outputs
+    /// cannot be uploaded a second time.
     pub async fn add_tenant(&self, tenant: &str, hash: &BlobHash) -> Result<(), BlobError> {
         let name = mark(hash, tenant);
         if let Some(bucket) = &self.bucket {
@@ -31,7 +31,7 @@ impl Blobs {
         }
         let file = self.dir.join(name);
         let create = move || match file.parent() {
-            // It may be another user's, of a coordinator that shares the directory.
+            // An existing mark may be owned by another user, whose coordinator shares the directory.
             Some(folder) if !file.exists() => {
                 fs::create_dir_all(folder)?;
                 File::create(&file)?;

@@ -16,7 +16,7 @@ use super::listed::name;
 use super::{BlobError, BlobKind, Blobs, PIECE_BYTES, dir};
 use crate::reserve::Room;
 
-/// Each time so much of a layer has arrived, the disk's room is checked and the disk begins to write.
+/// Each time this many bytes of a layer have arrived, free space is checked and write-back to the disk starts.
 const CHECK_EVERY_BYTES: u64 = 16 * 1024 * 1024;
 
 /// A complete upload that has no name yet.
@@ -39,7 +39,7 @@ impl Blobs {
         self.bucket.is_none() && blocking(move || Room::at(&dir)).await.is_some_and(Room::is_low)
     }
 
-    /// Fails if no blob may be so large.
+    /// Fails if `bytes` exceeds the maximum size of a blob.
     pub fn check_size(&self, bytes: u64) -> Result<(), BlobError> {
         if bytes > self.bytes_max { Err(BlobError::TooLarge { bytes_max: self.bytes_max }) } else { Ok(()) }
     }
@@ -57,7 +57,8 @@ impl Blobs {
         self.put_shown(hash, kind, bytes).await.map(|()| true)
     }
 
-    /// The same, but it reads all bytes even if the blob exists. So the sender has them, and learns nothing.
+    /// Like [`put`](Self::put), but reads the whole upload even if the blob exists. So the sender proves that it has
+    /// the content, and does not learn whether the blob existed.
     pub async fn put_shown<E: Display>(
         &self,
         hash: &BlobHash,
@@ -146,8 +147,8 @@ impl Blobs {
     }
 }
 
-/// Writes what has arrived of a layer while more arrives, so that the last sync is short. The caller must check the result:
-/// the kernel reports a failed write only once.
+/// Writes what has arrived of a layer while more arrives, so that the last sync is short. The caller must check the
+/// result: the kernel reports a failed write only once.
 async fn write_back(file: File) -> io::Result<()> {
     file.sync_data().await
 }

@@ -14,7 +14,8 @@ use crate::blobs::unless_missing;
 use crate::store::{Store, to_json};
 
 impl History {
-    /// The records of those keys that have one, and whose logs are still there. `own` is this process's store.
+    /// Looks up the cache records for these keys, and skips records whose logs were deleted. `own` is this process's
+    /// store.
     pub async fn cache_records(&self, keys: Vec<CacheKey>, own: &dyn Store) -> Vec<CacheRecord> {
         let history = self.clone();
         let read = move || keys.iter().filter_map(|key| read(&history.record_file(key))).collect();
@@ -24,7 +25,7 @@ impl History {
         records
     }
 
-    /// Readers see the old record or the new one. Nothing is synced: a record that a crash damages is a miss. Blocks.
+    /// Replaces a record atomically. Nothing is synced: a record that a crash damages is a miss. Blocks.
     pub fn write_record(&self, record: &CacheRecord) -> io::Result<()> {
         fs::create_dir_all(self.records_dir())?;
         let draft = self.records_dir().join(format!(".{}", uuid::Uuid::new_v4()));
@@ -35,7 +36,7 @@ impl History {
     /// Removes the records that are damaged, or whose runs were deleted.
     pub async fn remove_unusable_records(&self) -> io::Result<()> {
         let dir = self.records_dir();
-        // Twice, so that nothing is remembered for each record: a million rows may have one each.
+        // Read the records twice instead of keeping them in memory, because a million rows may have one record each.
         let runs: io::Result<_> =
             blocking(move || records(&dir)?.filter_map(|it| it.map(|(_, run)| run).transpose()).collect()).await;
         let gone = self.deleted_among(runs?, None).await;
@@ -57,7 +58,7 @@ impl History {
         self.root.join("cache")
     }
 
-    /// Those of these runs that no store has. One that cannot be asked may have them.
+    /// Returns the runs that are in no store. A run does not count as deleted if its store cannot be read.
     async fn deleted_among(&self, mut runs: BTreeSet<RunId>, own: Option<&dyn Store>) -> BTreeSet<RunId> {
         runs.retain(|run| self.owner(*run) == Owner::Up);
         if let Some(own) = own.filter(|_| self.own == Some(self.up_store())) {
@@ -84,7 +85,7 @@ fn read(file: &Path) -> Option<CacheRecord> {
     serde_json::from_slice(&fs::read(file).ok()?).ok()
 }
 
-/// Each record's file, and the run that has its log unless it is damaged.
+/// Lists each record's file and the run that has its log. The run is `None` if the record is damaged.
 fn records(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<(PathBuf, Option<RunId>)>> + use<>> {
     let files = unless_missing(fs::read_dir(dir))?.into_iter().flatten().map(|entry| entry.map(|entry| entry.path()));
     let is_other = |file: &PathBuf| file.extension().is_none_or(|extension| extension != "json");

@@ -1,7 +1,7 @@
-//! The index of a machine's runs, which commands, page and cleanup read.
+//! The index of a machine's runs, which the commands, the web UI and the cleanup read.
 //!
-//! The stores are the truth. `index.json` repeats the summaries of those that nobody writes, since opening one takes a
-//! millisecond. Any reader may replace it, and a missing or damaged one is made again.
+//! The stores are the source of truth. `index.json` caches the summaries of stores that are no longer written, because
+//! opening a store takes a millisecond. Any reader may replace the file, and rebuilds it if it is missing or damaged.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +19,10 @@ use super::{History, runs_in};
 use crate::store::runs::{Cursor, RunFilter};
 use crate::store::{Store as _, StoreError, to_json};
 
-/// Some runs of the machine.
+/// The result of listing the machine's runs.
 #[derive(Debug, Default)]
 pub struct Listing {
-    /// Newest first.
+    /// The runs, newest first.
     pub runs: Vec<RunSummary>,
     /// Runs of `longshore run` whose stores cannot be read.
     pub unreadable: Vec<RunId>,
@@ -35,19 +35,19 @@ pub struct Listing {
 pub(super) struct Index {
     /// `None` until the file is read.
     rows: Option<BTreeMap<RunId, Row>>,
-    /// The stores about which it has warned. The page lists runs every few seconds.
+    /// The stores for which a warning was logged. Each is logged once, because the web UI lists runs every few seconds.
     warned: BTreeSet<PathBuf>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Row {
-    /// `None`: a process may write the store, so it is read each time.
+    /// `None` if a process may write the store, so it is read each time.
     version: Option<Version>,
-    /// `None`: its process ended before it saved the run.
+    /// `None` if the process ended before it saved the run.
     summary: Option<RunSummary>,
 }
 
-/// Changes with every write to a store.
+/// A fingerprint that changes with every write to a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Version {
     bytes: u64,
@@ -79,7 +79,7 @@ impl History {
         Ok(Listing { runs, unreadable, is_complete })
     }
 
-    /// Reads the stores that have changed. Returns the runs of those that cannot be read.
+    /// Reads the stores that have changed. Returns the runs whose stores cannot be read.
     async fn refresh(&self, index: &mut Index) -> io::Result<Vec<RunId>> {
         let history = self.clone();
         let known = index.rows.take();
@@ -100,7 +100,7 @@ impl History {
                 }
                 Err(StoreError::Missing(_)) => {}
                 Err(error) => {
-                    // A process that starts has not made its tables yet.
+                    // A process that is still starting may not have created its tables yet.
                     if !self.is_attended(run) {
                         index.warn(self.run_store(run), &error);
                     }

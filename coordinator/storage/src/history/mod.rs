@@ -13,7 +13,7 @@
 //! up/address         locked by `longshore up`, whose URL it holds
 //! ```
 //!
-//! [`stopped_up`] changes the store of `longshore up` while that does not run.
+//! [`stopped_up`] changes the store of `longshore up` while that command is not running.
 
 mod cache;
 mod index;
@@ -54,12 +54,13 @@ pub enum Owner {
 }
 
 impl History {
-    /// Reads nothing yet.
+    /// The history in the state directory `root`. This call does not read the disk.
     pub fn new(root: &Path) -> Self {
         Self { root: root.to_owned(), own: None, index: Arc::default() }
     }
 
-    /// The same for a process that has this store open.
+    /// Records that this process already has the store `own` open.
+    #[must_use]
     pub fn beside(self, own: &Path) -> Self {
         Self { own: Some(own.to_owned()), ..self }
     }
@@ -117,12 +118,12 @@ impl History {
         is_locked(&file).then(|| fs::read_to_string(&file).ok())?
     }
 
-    /// Whose run it is, if it exists at all.
+    /// The command that owns a run. Does not check that the run exists.
     pub fn owner(&self, run: RunId) -> Owner {
         if self.run_store(run).exists() { Owner::Run } else { Owner::Up }
     }
 
-    /// The file that has a run, if it exists at all.
+    /// The path of a run's store. Does not check that the run exists.
     pub fn store_file(&self, run: RunId) -> PathBuf {
         match self.owner(run) {
             Owner::Run => self.run_store(run),
@@ -140,7 +141,8 @@ impl History {
         Some(self.up_dir().join("blobs")).filter(|dir| dir.exists())
     }
 
-    /// Opens the store of a run to read it. `None`: it is the one that this process has open, or does not exist.
+    /// Opens the store of a run to read it. Returns `None` if this process already has that store open, or if it does
+    /// not exist.
     pub fn other_store(&self, run: RunId) -> Option<SqliteStore> {
         let file = Some(self.store_file(run)).filter(|file| self.own.as_ref() != Some(file))?;
         SqliteStore::open_to_read(&file).ok()
@@ -151,7 +153,7 @@ impl History {
         self.owner(run) == Owner::Run && self.own != Some(self.run_store(run))
     }
 
-    /// Whether a living process works on a run, or would if it were open.
+    /// Whether the process that is responsible for a run is still running. The run itself may have ended.
     pub fn is_attended(&self, run: RunId) -> bool {
         match self.owner(run) {
             Owner::Run => is_locked(&self.run_lock(run)),
@@ -159,12 +161,12 @@ impl History {
         }
     }
 
-    /// Marks a run that is not settled, and whose process has ended.
+    /// Marks a run as interrupted if it is not settled and its process has ended.
     pub fn mark_interrupted(&self, summary: &mut RunSummary) {
         summary.interrupted = summary.outcome.is_none() && !self.is_attended(summary.run);
     }
 
-    /// Protects a run from being deleted, or no longer.
+    /// Pins or unpins a run. A pinned run is never deleted.
     pub fn pin(&self, run: RunId, pinned: bool) -> io::Result<()> {
         let file = self.pin_file(run);
         if pinned { fs::write(file, "") } else { unless_missing(fs::remove_file(file)).map(drop) }
@@ -191,12 +193,13 @@ impl History {
     }
 }
 
-/// Whether a process holds a file's lock. Asks for a shared one: several who look at once do not take each other for it.
+/// Whether a process holds a file's lock. The check takes a shared lock, so that concurrent checks do not mistake each
+/// other for the holder.
 fn is_locked(file: &Path) -> bool {
     File::open(file).is_ok_and(|file| file.try_lock_shared().is_err())
 }
 
-/// The runs after which the files of a directory are named, with this ending.
+/// Parses run ids from the names of the files in `dir` that end with `ending`.
 fn runs_in(dir: &Path, ending: &str) -> io::Result<impl Iterator<Item = RunId>> {
     let entries = unless_missing(fs::read_dir(dir))?.into_iter().flatten();
     Ok(entries.filter_map(move |entry| entry.ok()?.file_name().to_str()?.strip_suffix(ending)?.parse().ok()))

@@ -12,13 +12,13 @@ use crate::blobs::{link_all, unless_missing};
 use crate::store::batch::Batch;
 use crate::store::{Store as _, StoreError};
 
-/// The caller has the lock of `longshore up` for as long as it has this.
+/// The store of a `longshore up` that is not running. The caller must hold that command's lock while this value exists.
 #[derive(Debug)]
 pub struct StoppedUp(History);
 
 impl StoppedUp {
-    /// Shares the blobs, pins and cache records that `longshore up` had for itself before format 6. If that breaks off,
-    /// the next call does it again.
+    /// Moves the blobs, pins and cache records that were private to `longshore up` before format 6 into the shared
+    /// directories. If the move is interrupted, the next call repeats it.
     pub async fn open(history: &History) -> Result<Self, StoreError> {
         let old = history.up_dir().join(".old-blobs");
         if let Some(blobs) = history.blobs_of_format_4() {
@@ -28,7 +28,7 @@ impl StoppedUp {
             blocking(move || {
                 link_all(&blobs, &shared)?;
                 remove_dir(&old)?;
-                // In one step: readers use this directory for as long as it exists.
+                // Rename atomically, because readers use this directory for as long as it exists.
                 fs::rename(blobs, old)
             })
             .await?;
@@ -61,7 +61,7 @@ impl UpWriter {
         Ok(!self.store.is_known(run).await?)
     }
 
-    /// Lets the next writer begin at once.
+    /// Closes the store, so that the next writer can start at once.
     pub async fn close(self) {
         if let Err(error) = self.store.release_epoch(self.epoch).await {
             tracing::warn!(%error, "cannot release the epoch; it lapses by itself");

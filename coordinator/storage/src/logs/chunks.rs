@@ -16,18 +16,18 @@ use crate::blobs::{Bucket, Incoming, unless_missing};
 use crate::store::batch::ChunkRow;
 use crate::store::{Store, StoreError};
 
-/// About the size of a chunk before it is compressed. It unpacks in a few milliseconds, and a log of 1 GiB has a
-/// thousand.
+/// The approximate size of a chunk before it is compressed. It unpacks in a few milliseconds, and a log of 1 GiB has a
+/// thousand chunks.
 pub const CHUNK_BYTES: u64 = 1024 * 1024;
 
-/// Logs sealed at once. Each holds its open end in memory, and one of the store's connections while it reads. Hundreds
-/// of logs of a fleet may be due at the same time.
+/// How many logs are sealed concurrently. Each holds its open end in memory, and one of the store's connections while
+/// it reads. Hundreds of logs of a fleet may be due at the same time.
 const SEALS_MAX: usize = 2;
 
 /// The folder of all chunks.
 const LOGS: &str = "logs";
 
-/// An order to seal saved lines of one log.
+/// A request to seal saved lines of one log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealOrder {
     /// The attempt whose log it is.
@@ -40,12 +40,12 @@ pub struct SealOrder {
     pub before: Offsets,
 }
 
-/// What a chunk took out of the open end.
+/// Describes the output that was moved from a log's open end into a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sealed {
-    /// Offsets after its last line.
+    /// Offsets after the chunk's last line.
     pub after: Offsets,
-    /// Size of its output, by [its weight](Segment::weight).
+    /// Size of the chunk's output, by [its weight](Segment::weight).
     pub raw_bytes: u64,
 }
 
@@ -68,7 +68,7 @@ pub enum ChunkError {
     Lost {
         /// The chunk's file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// What is wrong with the file.
         why: String,
     },
 }
@@ -102,8 +102,8 @@ impl ChunkFiles {
         blocking(move || unless_missing(std::fs::remove_dir_all(dir))).await.map(drop)
     }
 
-    /// Seals as many whole chunks as there are; the rest stays open. Chunks count once their rows are saved. After a
-    /// crash in between, sealing again writes the same files.
+    /// Seals as many whole chunks as there are; the rest stays open. A chunk takes effect once its index row is saved.
+    /// After a crash in between, sealing again writes the same files.
     pub async fn seal(&self, store: &dyn Store, order: &SealOrder) -> Result<Vec<(ChunkRow, Sealed)>, ChunkError> {
         // Nobody closes the semaphore. Without a permit there would only be one more seal at once.
         let _permit = self.seals.acquire().await.ok();
@@ -136,8 +136,8 @@ impl ChunkFiles {
         Ok(chunks)
     }
 
-    /// Writes a file and returns its size once it is on disk, with its name. It gets its name when it is complete,
-    /// because a leader that was deposed and does not know it yet may write it again.
+    /// Writes a chunk's file, syncs it and returns its size. The file is renamed into place when complete, because a
+    /// deposed leader that has not noticed yet may write the same file.
     async fn write(&self, name: &str, packed: Vec<u8>) -> Result<u64, ChunkError> {
         let written = async {
             if let Some(bucket) = &self.bucket {
@@ -151,7 +151,7 @@ impl ChunkFiles {
         Ok(packed.len() as u64)
     }
 
-    /// A chunk's place, for messages.
+    /// A chunk's path or URL, for messages.
     fn shown(&self, name: &str) -> PathBuf {
         self.bucket.as_ref().map_or(self.blob_dir.as_path(), |bucket| Path::new(bucket.url())).join(name)
     }
@@ -176,7 +176,8 @@ impl ChunkFiles {
         first_line: u64,
         lines: u64,
     ) -> Result<Vec<u8>, ChunkError> {
-        // The client must be able to unpack it. Damage is found here, so that the log can show a gap in its place.
+        // The client must be able to unpack the chunk. Damage is found here, so that the log can show a gap in its
+        // place.
         let check = move |packed: Vec<u8>| match count(&packed)? {
             found if found == lines => Ok(packed),
             found => Err(StoreError::Unreadable { what: "a log", why: format!("{found} lines, not {lines}") }),
@@ -211,7 +212,7 @@ impl ChunkFiles {
             };
             decode(packed).map_err(|error| ChunkError::Lost { file, why: error.to_string() })
         };
-        // Unpacking takes milliseconds of processor time, so it runs on a thread that no other task waits for.
+        // Unpacking takes milliseconds of CPU time, so it runs on a thread that no other task waits for.
         blocking(read).await
     }
 }

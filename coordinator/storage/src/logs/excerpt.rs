@@ -1,4 +1,4 @@
-//! What people need of a failed step's log: its first error, and its last lines.
+//! The excerpt of a failed step's log: its first error, and its last lines.
 
 use indexmap::IndexMap;
 use longshore_protocol::{Attempt, ExecutionId};
@@ -12,25 +12,26 @@ use super::plain::plain;
 use super::reader::LogReader;
 use super::scan;
 
-/// The error is looked for among so many last lines. At 60 bytes each, that is what one scan reads.
+/// How many lines at the end of a log are searched for the error. At 60 bytes per line, one scan covers them.
 const SEARCHED_LINES: u64 = 500_000;
 
-/// If those are longer, also among so many.
+/// If the lines are too long for one scan to reach the end, this many last lines are searched too.
 const END_LINES: u64 = 10_000;
 
-/// Last lines of a log without a cause, and of one with.
+/// How many last lines an excerpt shows if no error was found.
 const LAST_LINES: usize = 15;
+/// How many last lines it shows after an error.
 const LAST_LINES_AFTER_CAUSE: usize = 8;
 
-/// Logs whose excerpts are kept: those of ten pages, in a few megabytes at most.
+/// How many excerpts are cached. This is enough for ten web pages, and takes a few megabytes at most.
 const KEPT_MAX: usize = 500;
 
-/// Those of closed logs, the oldest first. A live page asks for them again and again.
+/// A cache of the excerpts of closed logs, oldest first. The web UI requests them again on every live update.
 #[derive(Default)]
 pub struct Excerpts(Mutex<IndexMap<(ExecutionId, Attempt), LogExcerpt>>);
 
 impl Excerpts {
-    /// That of the log which each `reader` reads from its beginning.
+    /// Returns the excerpt of an attempt's log. Each call of `reader` must return a reader at the start of that log.
     pub async fn of(
         &self,
         key: (ExecutionId, Attempt),
@@ -41,7 +42,7 @@ impl Excerpts {
             return Ok(known.clone());
         }
         let found = find_cause(&reader).await;
-        // The last lines can do without it.
+        // If the search for the error fails, the excerpt still shows the last lines.
         let is_final = is_closed && found.is_ok();
         let cause = found.ok().flatten();
         let count = if cause.is_some() { LAST_LINES_AFTER_CAUSE } else { LAST_LINES };
@@ -75,7 +76,7 @@ async fn last_lines(reader: LogReader, count: usize) -> Result<Vec<ExcerptLine>,
     Ok(lines.take(count + 1).collect())
 }
 
-/// Each line once.
+/// Joins the error's context with the last lines, without duplicates.
 fn joined(cause: Option<Cause>, last: Vec<ExcerptLine>) -> LogExcerpt {
     let Some(Cause { line, is_certain, mut context }) = cause else {
         return LogExcerpt { lines: last, ..LogExcerpt::default() };

@@ -12,10 +12,11 @@ use super::chunks::{CHUNK_BYTES, SealOrder, Sealed};
 use crate::store::batch::{Batch, ChunkRow, LogEnd, LogRow, RowContent};
 use crate::store::recover::OpenLog;
 
-/// About the largest row: readers load a page of rows at once, and a chunk ends between two rows.
+/// The approximate maximum size of a row. Rows are small because readers load a page of rows at once, and a chunk ends
+/// between two rows.
 const ROW_BYTES: usize = 256 * 1024;
 
-/// What is kept of a last line: enough to tell errors apart.
+/// How many bytes of a log's last line are kept: enough to tell errors apart.
 const LAST_LINE_BYTES: usize = 200;
 
 type Key = (RunId, ExecutionId, Attempt);
@@ -36,14 +37,14 @@ pub struct OpenLogs {
     closed: BTreeMap<Key, OpenEnd>,
     /// Logs with lines that are in no batch yet.
     unwritten: BTreeSet<Key>,
-    /// Logs long enough for a chunk, until [`OpenLogs::to_seal`] orders it.
+    /// Logs that are long enough for a chunk, until [`OpenLogs::to_seal`] requests their sealing.
     due: BTreeSet<Key>,
 }
 
 /// The end of one log.
 #[derive(Debug, Default)]
 struct OpenEnd {
-    /// INVARIANT: without gaps from 0, and never less than the store has.
+    /// INVARIANT: all output from 0 up to these offsets has arrived, and the store never has more.
     stored: Offsets,
     lines: u64,
     /// Output that is in no batch yet.
@@ -55,24 +56,24 @@ struct OpenEnd {
     sealed: Offsets,
     /// Size of the open end's rows.
     open_bytes: u64,
-    /// Whether a task is sealing it.
+    /// Whether a task is sealing this log.
     sealing: bool,
     /// The beginning of the line that has not ended, for each stream. INVARIANT: it begins at the stream's `stored`.
     partial: Vec<Segment>,
-    /// The last line that is not blank, of stderr once that has one. A new term starts without it.
+    /// The last non-blank line of stderr, or of stdout if stderr has none. It is lost when the leader changes.
     last_line: Option<(Stream, Vec<u8>)>,
 }
 
 /// The result of adding output to a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Added {
-    /// What the log has now, without gaps from 0.
+    /// The offsets up to which the log is now complete.
     pub stored: Offsets,
     /// How many bytes of each stream were new.
     pub new: Offsets,
-    /// Whether output before one of the runs is missing (P14).
+    /// Whether output before one of the segments is missing (P14).
     pub gap: bool,
-    /// Whether it ended a line whose beginning was shown.
+    /// Whether the output completed a partial line that readers have already seen.
     pub ended_partial: bool,
 }
 
@@ -103,7 +104,7 @@ impl OpenLogs {
         self.open.get(&key(claim)).map(|end| end.stored)
     }
 
-    /// Adds output that continues the log. Cuts what the log has already, and skips what comes too early (P14). `None`
+    /// Adds output that continues the log. Drops duplicate bytes, and skips output that would leave a gap (P14). `None`
     /// if the log cannot grow. The caller has checked who sent it (P12).
     pub fn add(&mut self, claim: &AttemptId, runs: Vec<Segment>) -> Option<Added> {
         let end = self.open.get_mut(&key(claim))?;
@@ -151,7 +152,7 @@ impl OpenLogs {
         self.open.get(&key(claim)).map_or(&[], |end| &end.partial)
     }
 
-    /// The last line of an open log that is not blank: of stderr if that has one.
+    /// The last non-blank line of an open log: from stderr if there is one, and otherwise from stdout.
     pub fn last_line(&self, claim: &AttemptId) -> Option<String> {
         let (_, line) = self.open.get(&key(claim))?.last_line.as_ref()?;
         Some(String::from_utf8_lossy(line).into_owned())
@@ -193,8 +194,8 @@ impl OpenLogs {
         }
     }
 
-    /// Orders to seal the logs whose open end is long enough for a chunk, one order at a time for each. Call this after
-    /// the batch is saved: sealing reads the rows.
+    /// Returns requests to seal the logs whose open end is long enough for a chunk, at most one at a time for each log.
+    /// Call this after the batch is saved: sealing reads the rows.
     pub fn to_seal(&mut self) -> Vec<SealOrder> {
         let mut orders = Vec::new();
         for due in std::mem::take(&mut self.due) {
@@ -218,7 +219,7 @@ impl OpenLogs {
             end.sealed = sealed.after;
             end.open_bytes = end.open_bytes.saturating_sub(sealed.raw_bytes);
         }
-        // After a failure there are no chunks. Then the next line orders it again, which avoids a tight loop.
+        // After a failure there are no chunks. Then the next line triggers the retry, which avoids a tight loop.
         if !chunks.is_empty() && end.open_bytes >= CHUNK_BYTES {
             self.due.insert(key);
         } else {
@@ -237,7 +238,7 @@ impl OpenLogs {
 }
 
 impl OpenEnd {
-    /// Adds a run that begins where its stream ends.
+    /// Adds a segment that begins where its stream ends.
     fn add(&mut self, run: Segment) {
         *self.stored.of_mut(run.stream) = run.end();
         self.lines += run.count();

@@ -13,7 +13,7 @@ pub(super) struct Screen {
     rows: VecDeque<u64>,
     /// The row on which the next line begins.
     cursor: usize,
-    /// The first and the last line of each run of them that is gone.
+    /// The first and last line of each range of overwritten lines.
     pub(super) overwritten: Vec<(u64, u64)>,
 }
 
@@ -22,7 +22,7 @@ impl Screen {
         Self { rows: VecDeque::new(), cursor: 0, overwritten: Vec::new() }
     }
 
-    /// Takes some lines, and the number of the first.
+    /// Processes some lines. `first` is the number of the first one.
     pub(super) fn read(&mut self, first: u64, bytes: &[u8]) {
         if self.rows.is_empty() {
             if !sequences(bytes).any(|(command, _)| matches!(command, b'A' | b'F')) {
@@ -53,7 +53,7 @@ impl Screen {
             let gone = std::mem::replace(&mut self.rows[self.cursor], n);
             self.hide(gone);
         } else {
-            // It only passes that row.
+            // This line only moves the cursor past the row, without overwriting it.
             self.hide(n);
         }
         if self.rows.len() > HEIGHT {

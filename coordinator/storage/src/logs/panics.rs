@@ -1,4 +1,4 @@
-//! Tells the panic of a failed Rust test from one that a test has expected or caught.
+//! Distinguishes the panic of a failed Rust test from one that a test has expected or caught.
 //!
 //! Panics go to standard error and verdicts to standard output, so either may come first in a log.
 
@@ -10,7 +10,7 @@ use super::cause::Cause;
 pub(super) const LINES: &str =
     r"^ *(thread '.*' (\(\d+\) )?panicked at|test .* \.\.\.|test result: |running \d+ tests?$|(ok|FAILED)$)";
 
-/// Panics whose tests have no verdict yet. Each has some lines of context.
+/// How many panics are kept while their tests have no verdict. Each has some lines of context.
 const SUSPECTS_MAX: usize = 200;
 
 #[derive(Default)]
@@ -26,13 +26,13 @@ pub(super) struct Panics {
 
 struct Suspect {
     thread: String,
-    /// As in [`Panics::program`].
+    /// The line at which the test program that panicked began.
     program: Option<u64>,
     cause: Cause,
 }
 
 impl Panics {
-    /// Takes the line with the number `n`. `cause` is called if that is a panic.
+    /// Processes the line with the number `n`. `cause` is called if the line is a panic.
     pub(super) fn read(&mut self, n: u64, line: &str, cause: impl FnOnce() -> Cause) {
         let line = line.trim();
         if let Some((thread, _)) = line.strip_prefix("thread '").and_then(|rest| rest.split_once("' ")) {
@@ -65,12 +65,12 @@ impl Panics {
         }
     }
 
-    /// For adding their context.
+    /// The candidate causes, so that the caller can add context lines to them.
     pub(super) fn causes(&mut self) -> impl Iterator<Item = &mut Cause> {
         self.suspects.iter_mut().map(|suspect| &mut suspect.cause)
     }
 
-    /// Whether a panic stands before this line.
+    /// Whether a panic occurred before this line.
     pub(super) fn any_before(&self, line: u64) -> bool {
         self.suspects.first().is_some_and(|suspect| suspect.cause.line < line)
     }

@@ -1,4 +1,4 @@
-//! Output without what a terminal would not show.
+//! Strips terminal escape sequences from output.
 
 /// Output as text, without the escape sequences of colours and cursors. Every newline stays.
 pub fn plain(bytes: &[u8]) -> String {

@@ -3,19 +3,20 @@
 use longshore_wire::logs::parts::LogPart;
 use longshore_wire::logs::{LogMark, LogMatches, LogOutline};
 
-use super::cause::{Cause, Finder};
+use super::cause::Cause;
 use super::chunks::ChunkError;
+use super::finder::Finder;
 use super::overwritten::Screen;
 use super::plain::plain;
 use super::reader::LogReader;
 
-/// What one call reads: a fraction of a second, and a million short lines.
+/// How many bytes one call reads. This is a million short lines, and takes a fraction of a second.
 const SCAN_BYTES: usize = 32 * 1024 * 1024;
 
-/// A call ends once it has found about so many.
+/// A call ends once it has found about this many results.
 const FOUND_MAX: usize = 2_000;
 
-/// More does not fit into a line.
+/// Longer group titles are truncated, because they would not fit on a line.
 const TITLE_CHARS_MAX: usize = 200;
 
 /// Finds the lines with this text, whatever its case and its colours. `reader` is at line `from`.
@@ -71,7 +72,7 @@ fn group_mark(line: u64, text: &str) -> Option<LogMark> {
     }
 }
 
-/// Passes the log to `found`, some lines at a time, with the number of the first; that returns whether it wants
+/// Passes the log to `found`, some lines at a time, with the number of the first line. `found` returns whether it wants
 /// more. Returns the line after the last one that was read, and whether the log may have more.
 async fn scan(
     mut reader: LogReader,

@@ -20,13 +20,14 @@ use super::row_journal::RowJournal;
 pub struct Batch {
     /// Journal entries, in order.
     pub entries: Vec<EntryRow>,
-    /// The numbers of entries that leave the journal, because their rows are closed (P32). Some may be among those above.
+    /// The numbers of entries that leave the journal, because their rows are closed (P32). Some may be in `entries` of
+    /// this same batch.
     pub archived: BTreeSet<u64>,
     /// Runs that changed.
     pub runs: Vec<RunRow>,
     /// Steps that changed.
     pub steps: Vec<StepRow>,
-    /// Steps of rows that changed. None comes twice.
+    /// The changed steps of data rows, without duplicates.
     pub results: Vec<ResultRow>,
     /// Messages to publish.
     pub outbox: Vec<OutboxRow>,
@@ -42,34 +43,35 @@ pub struct Batch {
     pub chunks: Vec<ChunkRow>,
     /// Cache records that are new or changed.
     pub cache: BTreeMap<CacheKey, CacheRecord>,
-    /// Runs that are pinned (`true`) or no longer.
+    /// Runs to pin (`true`) or unpin (`false`).
     pub pins: BTreeMap<RunId, bool>,
     /// Secrets by tenant and name; `None` removes one.
     pub secrets: BTreeMap<(String, String), Option<SecretRow>>,
     /// Documents that are new, changed or removed.
     pub documents: DocumentChanges,
-    /// Deletes documents that have expired at this time, or many of them, before those above are written.
+    /// Deletes a limited number of the documents that have expired by this time, before `documents` is written.
     pub expire_documents: Option<Millis>,
-    /// Runs that are deleted, after all of the above: journal entries, views, results, logs, and the cache records of those
-    /// logs. A very large one may lose only a part, its records first: delete it again until it is unknown.
+    /// Runs that are deleted, after all of the above: journal entries, views, results, logs, and the cache records of
+    /// those logs. A very large run may be deleted only in part, cache records first. Repeat the deletion until the run
+    /// is unknown.
     pub deleted: Vec<RunId>,
 }
 
 /// A secret as it is stored.
 #[derive(Clone, Debug)]
 pub struct SecretRow {
-    /// Its value, encrypted.
+    /// The secret's value, encrypted.
     pub sealed: Sealed,
-    /// When it was set.
+    /// When the secret was set.
     pub set_at_ms: Millis,
 }
 
 /// A journal entry.
 #[derive(Debug)]
 pub struct EntryRow {
-    /// Its number in the journal.
+    /// The entry's number in the journal.
     pub seq: u64,
-    /// When it was appended.
+    /// When the entry was appended.
     pub at_ms: Millis,
     /// The entry.
     pub entry: Entry,
@@ -96,7 +98,7 @@ pub struct StepRow {
     pub change: u64,
     /// The run.
     pub run: RunId,
-    /// Its index in the pipeline.
+    /// The step's index in the pipeline.
     pub index: usize,
     /// The step as people see it.
     pub view: StepView,
@@ -109,22 +111,22 @@ pub struct ResultRow {
     pub run: RunId,
     /// The step as people see it.
     pub view: RowView,
-    /// Only with the head's step, once the row is closed.
+    /// The journal entries of the data row. Set only for the row's head step, once the row is closed.
     pub journal: Option<RowJournal>,
-    /// Whether that names blobs or snapshots.
+    /// Whether `journal` refers to blobs or snapshots.
     pub keeps: bool,
 }
 
 /// A message to publish.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutboxRow {
-    /// Its number: messages are published in this order.
+    /// The message's number; messages are published in this order.
     pub id: i64,
-    /// What it is, which decides what to do if it is returned.
+    /// The kind of message, which decides what happens if the broker returns it.
     pub about: OutboxAbout,
-    /// Its destination.
+    /// The message's destination.
     pub to: Address,
-    /// Its encoded body.
+    /// The message's encoded body.
     pub body: Vec<u8>,
 }
 
@@ -132,14 +134,14 @@ pub struct OutboxRow {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum OutboxAbout {
-    /// A job. If it is returned, its attempt is gone.
+    /// A job. If the broker returns the message, the attempt is lost.
     Job {
-        /// Its queue. A pool's queue is declared before the job is published.
+        /// The job's queue. A pool's queue is declared before the job is published.
         queue: JobQueue,
-        /// Its attempt.
+        /// The job's attempt.
         claim: AttemptId,
     },
-    /// A control message. If it is returned, its worker is gone for good.
+    /// A control message. If the broker returns it, its worker is gone for good.
     Control,
 }
 
@@ -159,18 +161,18 @@ pub struct LogRow {
     pub change: u64,
     /// The attempt whose log it is.
     pub claim: AttemptId,
-    /// The number of its first line, from 1.
+    /// The number of the row's first line, from 1.
     pub first_line: u64,
-    /// Its content.
+    /// The row's content.
     pub content: RowContent,
 }
 
 /// The content of a log's row.
 #[derive(Debug)]
 pub enum RowContent {
-    /// Lines as they came.
+    /// Lines as the worker sent them.
     Lines {
-        /// How many.
+        /// The number of lines.
         lines: u64,
         /// The lines, [packed](longshore_wire::logs::packed::pack).
         data: Vec<u8>,
@@ -184,11 +186,11 @@ pub enum RowContent {
 pub struct LogEnd {
     /// The attempt whose log it is.
     pub claim: AttemptId,
-    /// Stored output, without gaps from 0.
+    /// The offsets up to which the output is stored without gaps.
     pub stored: Offsets,
-    /// Its number of lines.
+    /// The log's number of lines.
     pub lines: u64,
-    /// Whether it will not grow any more.
+    /// Whether the log will not grow any more.
     pub closed: bool,
 }
 
@@ -197,11 +199,11 @@ pub struct LogEnd {
 pub struct ChunkRow {
     /// The attempt whose log it is.
     pub claim: AttemptId,
-    /// The number of its first line.
+    /// The number of the chunk's first line.
     pub first_line: u64,
-    /// How many lines it has.
+    /// How many lines the chunk has.
     pub lines: u64,
-    /// Offsets of the streams before its first line.
+    /// Offsets of the streams before the chunk's first line.
     pub before: Offsets,
     /// Size of the file.
     pub bytes: u64,

@@ -2,22 +2,22 @@
 
 use longshore_core::view::RunSummary;
 
-/// A whole database in short.
+/// A summary of a whole database.
 #[derive(Clone, Debug)]
 pub struct Contents {
-    /// The same in a database and in its backups.
+    /// The database's id, which its backups share.
     pub id: String,
     /// The last epoch that was taken.
     pub epoch: u64,
-    /// How many runs it has.
+    /// How many runs the database has.
     pub runs: u64,
-    /// Those that are not settled.
+    /// The runs that are not settled.
     pub open: Vec<RunSummary>,
     /// Who may do what, and with which secrets.
     pub credentials: Credentials,
 }
 
-/// Rows as they are stored.
+/// The database rows that hold credentials, exactly as they are stored.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     /// Tokens, sessions, webhooks, repositories and the limits of secrets: kind, id, expiry and content.
@@ -29,8 +29,8 @@ pub struct Credentials {
 /// What changes in a backup as it is restored.
 #[derive(Clone, Debug)]
 pub struct Adjustment {
-    /// Its new epoch.
+    /// The epoch of the restored database.
     pub epoch: u64,
-    /// Its new credentials.
+    /// The credentials of the restored database.
     pub credentials: Credentials,
 }

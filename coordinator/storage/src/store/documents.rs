@@ -1,4 +1,4 @@
-//! What the service keeps beside runs: small JSON documents, by kind and id. The core knows none of them, so they are
+//! Small JSON documents, stored by kind and id, for all state other than runs. The core does not use them, so they are
 //! not in the journal.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Answer, Store, StoreError, from_json};
 
-/// What a document is.
+/// The kind of a document. Each kind has one [`Collection`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub enum Kind {
@@ -19,31 +19,31 @@ pub enum Kind {
     Session,
     /// The run that an idempotency key stands for.
     SubmitKey,
-    /// A receiver of events.
+    /// An outgoing webhook.
     Webhook,
     /// One event for one webhook, in the log of deliveries.
     Delivery,
-    /// The same in the webhook's queue, until its last try.
+    /// A delivery in a webhook's queue, until its last try.
     DueDelivery,
-    /// A worker's key for which a token has vouched.
+    /// A worker's public key that was authenticated with a token.
     WorkerPass,
-    /// The operator's rules for pools. There is one.
+    /// The operator's rules for pools. There is only one such document.
     Policy,
     /// An entry of the audit log.
     Audit,
-    /// The same for a cancel, under its run.
+    /// The audit entry of a cancellation, stored under its run.
     Cancel,
     /// A sandbox, from its start until a while after its end.
     Sandbox,
-    /// The answer to a request of E2B's API that had an idempotency key.
+    /// The response to a request of E2B's API that had an idempotency key.
     SandboxAnswer,
-    /// What sandboxes start from, under one name and tag.
+    /// A template that sandboxes start from, under one name and tag.
     Template,
     /// The build of a template.
     TemplateBuild,
-    /// Files for such builds, by the name that their client has given them.
+    /// Files for template builds, by the name that their client has given them.
     BuildFiles,
-    /// The permission to upload those.
+    /// The permission to upload files for a template build.
     BuildUpload,
     /// A snapshot of a sandbox that is to be removed.
     UnwantedSnapshot,
@@ -53,36 +53,36 @@ pub enum Kind {
     RemovedRepository,
     /// Whether the deliveries of a repository's webhook arrive.
     HookState,
-    /// What its default branch has.
+    /// An overview of a repository's default branch.
     Overview,
-    /// Where one of its refs was last.
+    /// The last known commit of one of a repository's refs.
     Tip,
-    /// What its forge has delivered, until that is worked on.
+    /// A webhook delivery from a Git host that is waiting to be processed.
     ForgeDelivery,
-    /// The hash of such a delivery, by which a replay is known.
+    /// The hash of a delivery from a Git host, which is used to detect replays.
     SeenDelivery,
-    /// One of its events, in the log.
+    /// An event in a repository's event log.
     Trigger,
-    /// The same in the queue.
+    /// A repository's event that is queued for processing.
     DueTrigger,
-    /// The same while it waits for an approval.
+    /// A repository's event that is waiting for approval.
     WaitingTrigger,
-    /// The status of one of its commits, in the outbox.
+    /// A commit status that is waiting to be sent to the Git host.
     DueStatus,
-    /// What each ref at one of its commits has reported under one status's name.
+    /// What each ref that points to a commit has reported under one status name.
     StatusClaims,
-    /// The counter that orders its events.
+    /// The counter that orders a repository's events.
     EventOrder,
-    /// What went wrong with it.
+    /// A note about a problem with a repository.
     Note,
-    /// Our application at a forge, with which people sign in.
+    /// The OAuth application at a Git host with which people sign in.
     SignInApp,
     /// The branches and tags that a secret is limited to.
     SecretRule,
 }
 
 impl Kind {
-    /// Its name in the store.
+    /// The kind's name in the store.
     pub fn word(self) -> &'static str {
         self.into()
     }
@@ -124,12 +124,20 @@ impl dyn Store + '_ {
         )
     }
 
+    /// Reads one document on the writer's connection, so that the writer never waits behind other readers.
+    pub fn get_for_writer<C: Collection>(&self, key: C::Key<'_>) -> Answer<'_, Option<C::Value>> {
+        let id = C::id(key);
+        Box::pin(async move {
+            self.document_for_writer(C::KIND, &id).await?.map(|json| from_json(C::KIND.word(), &json)).transpose()
+        })
+    }
+
     /// Reads all documents whose ids start with `prefix`, sorted by id.
     pub async fn list<C: Collection>(&self, prefix: &str) -> Result<Vec<C::Value>, StoreError> {
         self.page::<C>(prefix, "", u32::MAX).await
     }
 
-    /// Reads up to `limit` documents whose ids start with `prefix` and continue with more than `after`.
+    /// Reads up to `limit` documents whose ids start with `prefix` and whose remainder sorts after `after`.
     pub async fn page<C: Collection>(
         &self,
         prefix: &str,
@@ -144,14 +152,14 @@ impl dyn Store + '_ {
 /// A document as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
-    /// Its content.
+    /// The document's content.
     pub json: String,
-    /// From when on it may be deleted. Readers get it until that has happened.
+    /// When the document expires. Readers still get an expired document until it is deleted.
     pub expires_at_ms: Option<Millis>,
 }
 
 impl Document {
-    /// The document of a value.
+    /// Serializes a value as a document.
     pub fn of<T: Serialize>(value: &T, expires_at_ms: Option<Millis>) -> Self {
         Self { json: serde_json::to_string(value).expect("our types have no failing serializers"), expires_at_ms }
     }
@@ -163,13 +171,13 @@ pub type DocumentChanges = BTreeMap<(Kind, String), Option<Document>>;
 /// Which documents to read.
 #[derive(Clone, Copy, Debug)]
 pub struct DocumentRange<'a> {
-    /// Those of this kind.
+    /// Only documents of this kind.
     pub kind: Kind,
-    /// Those whose id begins like this.
+    /// Only documents whose id starts with this prefix.
     pub prefix: &'a str,
-    /// Those whose id has more than this after the prefix, in the order of bytes.
+    /// Only documents whose id, without the prefix, sorts after this text in byte order.
     pub after: &'a str,
-    /// At most so many.
+    /// The maximum number of documents.
     pub limit: u32,
 }
 
@@ -179,7 +187,7 @@ impl DocumentRange<'_> {
         Self { kind, prefix: "", after: "", limit }
     }
 
-    /// The ids lie between these two, which are not included.
+    /// The exclusive lower and upper bounds of the ids.
     pub fn bounds(&self) -> (String, String) {
         (format!("{}{}", self.prefix, self.after), format!("{}~", self.prefix))
     }

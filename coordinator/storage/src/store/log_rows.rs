@@ -1,4 +1,4 @@
-//! What readers get of logs: rows in the order of storing, which is one order for all logs of a run.
+//! The types for reading logs. Rows are read in the order in which they were stored, across all logs of a run.
 
 use longshore_core::journal::LogGap;
 use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
@@ -8,55 +8,55 @@ use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 pub struct Selection {
     /// Logs of this run.
     pub run: RunId,
-    /// Only those of this step, rebuild or data row. `None`: those of all steps and their rebuilds, and of no data row.
+    /// Only the logs of this step, rebuild or data row. `None` selects all steps and their rebuilds, but no data rows.
     pub execution: Option<ExecutionId>,
-    /// Only the one of this attempt.
+    /// Only the log of this attempt.
     pub attempt: Option<Attempt>,
 }
 
 /// A row of a log: some lines, or the gap at its end.
 #[derive(Debug)]
 pub struct StoredRow {
-    /// The number of its change: its place in the order of storing.
+    /// The row's change number, which gives the order in which rows were stored.
     pub change: u64,
     /// The name of the step or rebuild.
     pub step: StepName,
-    /// Its execution.
+    /// The execution that wrote the log.
     pub execution: ExecutionId,
     /// The attempt.
     pub attempt: Attempt,
-    /// The number of its first line, from 1.
+    /// The number of the row's first line, from 1.
     pub first_line: u64,
-    /// How many lines it has; 0 for a gap.
+    /// How many lines the row has; 0 for a gap.
     pub lines: u64,
-    /// Its content.
+    /// The row's content.
     pub content: StoredContent,
 }
 
 /// The content of a row.
 #[derive(Debug)]
 pub enum StoredContent {
-    /// Its lines, [packed](longshore_wire::logs::packed::pack).
+    /// The row's lines, [packed](longshore_wire::logs::packed::pack).
     Open(Vec<u8>),
-    /// Its lines are in a chunk.
+    /// The row's lines are in a chunk.
     Sealed {
         /// The number of the chunk's first line.
         chunk: u64,
     },
     /// Bytes that never arrived.
     Gap(LogGap),
-    /// It is the run's newest, and belongs to the log of a data row. A follower continues after it, and so does not
-    /// pass the same million rows at every change.
+    /// A placeholder for the run's newest log row, if that belongs to a data row and so is not selected. A follower
+    /// continues after the placeholder, and does not scan the same million rows again at every change.
     LeftOut,
 }
 
 /// A row without its lines, to find a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowPlace {
-    /// The number of its change.
+    /// The row's change number.
     pub change: u64,
-    /// The number of its first line.
+    /// The number of the row's first line.
     pub first_line: u64,
-    /// How many lines it has; 0 for a gap.
+    /// How many lines the row has; 0 for a gap.
     pub lines: u64,
 }

@@ -1,7 +1,8 @@
-//! The steps that bring a database's tables up to date, in their order. What was released never changes: a database
-//! holds the hash of each step that it took.
+//! The schema migrations, in order. A released migration must never change, because a database records the hash of each
+//! migration that it has applied.
 //!
-//! Listed here and not found by sqlx's macro, which would compile both databases' drivers a second time for itself.
+//! The migrations are listed by hand, because sqlx's macro would compile both databases' drivers a second time for
+//! itself.
 
 use sqlx::SqlSafeStr as _;
 use sqlx::migrate::{Migration, MigrationType, Migrator};

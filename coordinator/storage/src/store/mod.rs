@@ -2,12 +2,12 @@
 //!
 //! [`Store`] is the contract. [`sqlite`] keeps everything in one file, [`postgres`] on a server. By concern:
 //!
-//! * [`epoch`] who leads (P21): a row that is taken by compare-and-set, and renewed by every transaction;
-//! * [`batch`] the only way to write: everything that follows from a batch of inputs, in one transaction (P3);
-//! * [`recover`] what a new leader reads: entries of open runs, messages in the outbox, open logs;
-//! * [`runs`], [`results`] and [`log_rows`] what the API reads; [`packed`] how lines are stored;
-//! * [`row_journal`] the entries of rows that have left the journal (P32);
-//! * [`documents`] what the service keeps beside runs.
+//! * [`epoch`] decides who leads (P21). It is a row that is taken by compare-and-set and renewed by every transaction.
+//! * [`batch`] is the only way to write: everything that follows from a batch of inputs, in one transaction (P3).
+//! * [`recover`] has what a new leader reads: entries of open runs, messages in the outbox, and open logs.
+//! * [`runs`], [`results`] and [`log_rows`] have the types that the API reads.
+//! * [`row_journal`] keeps the entries of data rows that have left the journal (P32).
+//! * [`documents`] holds the state that does not belong to a run.
 //!
 //! All databases share the SQL statements in `sql/`. Each has a folder of migrations.
 
@@ -81,15 +81,15 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// (P21). Called by the one writer of a term, one batch at a time.
     fn save<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()>;
 
-    /// Whether a run exists. For the writer, which must not wait for readers.
+    /// Whether a run exists. Used by the writer, which must not wait for readers.
     fn is_known(&self, run: RunId) -> Answer<'_, bool>;
 
     /// The entries of the workers and of every run that is not done, in order. Of a worker's
     /// `heard` entries only the newest matters, because each replaces the one before.
     fn entries_to_replay(&self) -> Answer<'_, Vec<JournalRow>>;
 
-    /// What restores a run that is done: its own entries and those of the workers, in order, without `heard`, which no
-    /// longer matters.
+    /// The entries that restore a run that is done: its own entries and those of the workers, in order, without
+    /// `heard`, which no longer matters.
     fn entries_to_recall(&self, run: RunId) -> Answer<'_, Vec<(Millis, Entry)>>;
 
     /// The journal's entries about workers, in order.
@@ -109,7 +109,7 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     fn open_logs(&self) -> Answer<'_, Vec<OpenLog>>;
 
     /// The rows of one log from line `from` to before line `before` that are in no chunk, each
-    /// [packed](packed::pack).
+    /// [packed](longshore_wire::logs::packed::pack).
     fn open_rows<'a>(&'a self, claim: &'a AttemptId, from: u64, before: u64) -> Answer<'a, Vec<Vec<u8>>>;
 
     /// At most `limit` runs, newest first.
@@ -127,24 +127,26 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// One step of a run by its name, which may be that of a row.
     fn step<'a>(&'a self, run: RunId, step: &'a StepName) -> Answer<'a, Option<StepView>>;
 
-    /// One page of the rows of a step that have begun. Not for a store of a format before 7, which has no step with rows.
+    /// One page of the rows of a step that have begun. Do not call this on a store older than format 7, which has no
+    /// steps with rows.
     fn results<'a>(&'a self, run: RunId, query: ResultQuery<'a>) -> Answer<'a, Vec<RowView>>;
 
-    /// The changes of a run after this number, in order, each with its own; and whether the run is done. As of one
-    /// moment.
+    /// The changes of a run after this change number, in order and with their numbers, and whether the run is done.
+    /// Both are read from one snapshot.
     fn changes_after(&self, run: RunId, change: u64) -> Answer<'_, (Vec<(u64, Changed)>, bool)>;
 
-    /// At most `limit` rows of logs from change `from` on, in order. Of a whole run it leaves out the logs of
-    /// data rows, but for a [mark](log_rows::StoredContent::LeftOut) at the end.
+    /// At most `limit` rows of logs from change `from` on, in order. If a whole run is selected, the logs of data rows
+    /// are left out, except for a [mark](log_rows::StoredContent::LeftOut) at the end.
     fn log_rows<'a>(&'a self, of: &'a Selection, from: u64, limit: u32) -> Answer<'a, Vec<StoredRow>>;
 
     /// The row that holds a line of one log. If the log is shorter, its last row.
     fn row_of_line(&self, execution: ExecutionId, attempt: Attempt, line: u64) -> Answer<'_, Option<RowPlace>>;
 
-    /// At most `limit` rows before a change, newest first, without their lines. It leaves out the same logs.
+    /// At most `limit` rows before a change, newest first, without their lines. Leaves out the same logs as
+    /// [`log_rows`](Self::log_rows).
     fn rows_before<'a>(&'a self, of: &'a Selection, before: u64, limit: u32) -> Answer<'a, Vec<RowPlace>>;
 
-    /// Whether another selected log has rows between two changes of this log.
+    /// Whether any selected log other than `log` has rows between the two change numbers.
     fn is_mixed<'a>(&'a self, of: &'a Selection, log: (ExecutionId, Attempt), between: (u64, u64)) -> Answer<'a, bool>;
 
     /// The chunks of one log: first line and number of lines of each.
@@ -153,7 +155,7 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The whole journal of one run, for tests and for people.
     fn entries_of(&self, run: RunId) -> Answer<'_, Vec<Entry>>;
 
-    /// The records of those keys that have one, in any order. For the writer, which must not wait for readers.
+    /// The cache records that exist for these keys, in any order. For the writer, which must not wait for readers.
     fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>>;
 
     /// At most `limit` records whose snapshots were pushed, in the order of their keys.
@@ -171,16 +173,16 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The content of a document.
     fn document<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>>;
 
-    /// The same for the writer, which must not wait for readers.
+    /// Like [`document`](Self::document), but for the writer, which must not wait for readers.
     fn document_for_writer<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>>;
 
-    /// The contents of some documents, by id.
+    /// The contents of some documents, sorted by id.
     fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>>;
 
     /// One row of a step, if it has opened.
     fn result<'a>(&'a self, run: RunId, step: &'a StepName, id: RowId) -> Answer<'a, Option<StoredResult>>;
 
-    /// At most `limit` closed rows that name blobs or snapshots, in order.
+    /// At most `limit` closed rows that refer to blobs or snapshots, in order.
     fn rows_keeping<'a>(
         &'a self,
         run: RunId,
@@ -201,8 +203,8 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// How many messages are in the outbox.
     fn outbox_rows(&self) -> Answer<'_, u64>;
 
-    /// Who leads: the `holder` of the epoch, or `None` if it was released or has lapsed. Also a cheap check that the store
-    /// answers.
+    /// Who leads: the `holder` of the epoch, or `None` if it was released or has lapsed. Also a cheap check that the
+    /// store answers.
     fn leader(&self) -> Answer<'_, Option<String>>;
 
     /// Closes the store. Its methods fail afterwards.
@@ -245,7 +247,7 @@ pub enum StoreError {
     /// The database cannot be reached or migrated.
     #[error("cannot use the database at {address}: {error}")]
     Unusable {
-        /// Its address, without a password.
+        /// The database's address, without a password.
         address: String,
         /// The reason.
         error: Box<StoreError>,
@@ -288,14 +290,17 @@ pub fn count(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
+/// Serializes a value for storage.
 pub fn to_json<T: serde::Serialize>(value: &T) -> String {
     serde_json::to_string(value).expect("our types have string keys and no failing serializers")
 }
 
+/// Parses stored JSON. `what` names the kind of data in the error.
 pub fn from_json<T: DeserializeOwned>(what: &'static str, text: &str) -> Result<T, StoreError> {
     serde_json::from_str(text).map_err(|error| StoreError::Unreadable { what, why: error.to_string() })
 }
 
+/// Parses a stored text, such as an id. `what` names the kind of data in the error.
 pub fn from_text<T: std::str::FromStr<Err: std::fmt::Display>>(
     what: &'static str,
     text: &str,

@@ -30,8 +30,8 @@ const BEGIN_READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY";
 /// `lock_not_available`: the holder of the lock on the epoch's row leads.
 const LOCKED: &str = "55P03";
 
-/// How long a leader or a standby waits for an answer. Another may lead after 3 s without a renewal (P21). The rest is
-/// for the largest run, which takes two seconds to write.
+/// How long a leader or a standby waits for an answer. Another coordinator may lead after 3 s without a renewal (P21).
+/// The remaining time is for the largest run, which takes two seconds to write.
 const WRITE_MAX: Option<Duration> = Some(Duration::from_secs(10));
 
 /// How long a read waits. The journal of a million steps takes a fraction of that. A host that is gone never answers,
@@ -50,11 +50,11 @@ macro_rules! now_ms {
 #[allow(clippy::duplicate_mod)] // intended: the same SQL is compiled for each database
 mod sql;
 
-/// One for the transaction of the writer (P21), and a spare one while a lost connection is cleaned up.
+/// One connection for the transaction of the writer (P21), and a spare one while a lost connection is cleaned up.
 const WRITERS: u32 = 2;
 
-/// More connections than the server has cores would only queue there. Two coordinators and other clients share its
-/// hundred.
+/// More connections than the server has cores would only queue there. Two coordinators and other clients share the
+/// server's 100 connections.
 const READERS: u32 = 8;
 
 /// How long a request waits for a connection while the server is away. The client can retry.
@@ -84,7 +84,7 @@ const READER_SESSION: &str = "SET idle_in_transaction_session_timeout = '60s'; S
 pub struct PostgresAddress(Box<PgConnectOptions>);
 
 impl PostgresAddress {
-    /// One connection, without limits of time.
+    /// Opens a single connection without timeouts.
     pub(crate) async fn connect(&self) -> Result<PgConnection, StoreError> {
         let connected = PgConnection::connect_with(&self.0).await;
         connected.map_err(|error| StoreError::Unusable { address: self.to_string(), error: Box::new(error.into()) })
@@ -131,7 +131,7 @@ impl PostgresStore {
     pub async fn open(address: &PostgresAddress) -> Result<Self, StoreError> {
         let opening = async {
             check_sessions(address).await?;
-            // Without the timeouts of the other sessions, because a migration may take long.
+            // Connect without the timeouts of the other sessions, because a migration may take long.
             let one = PgPoolOptions::new().max_connections(1).connect_with((*address.0).clone()).await?;
             // Takes an advisory lock, so that two coordinators migrate one after the other.
             migrator(POSTGRES).run(&one).await?;
@@ -143,7 +143,7 @@ impl PostgresStore {
         Ok(Self::as_it_is(address))
     }
 
-    /// Connects with the first query, and migrates nothing.
+    /// Opens the database without migrating it. The first query connects.
     pub(crate) fn as_it_is(address: &PostgresAddress) -> Self {
         Self { writer: pool(address, WRITERS, WRITER_SESSION), readers: pool(address, READERS, READER_SESSION) }
     }
@@ -214,6 +214,6 @@ fn pool(address: &PostgresAddress, connections: u32, session: &'static str) -> P
             Ok(true)
         })
     });
-    // The ping above has checked it. Another one before each use would cost a round trip.
+    // The ping above has checked the connection. Another ping before each use would cost a round trip.
     options.test_before_acquire(false).connect_lazy_with((*address.0).clone())
 }

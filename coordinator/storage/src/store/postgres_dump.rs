@@ -1,5 +1,5 @@
-//! Copies our tables of a Postgres database to files and back, by `COPY`. `pg_dump` would have to be installed, and as new
-//! as the server.
+//! Copies our tables of a Postgres database to files and back, by `COPY`. `pg_dump` would have to be installed, and as
+//! new as the server.
 
 use std::path::Path;
 
@@ -39,7 +39,7 @@ pub(crate) async fn dump(address: &PostgresAddress, dir: &Path) -> Result<usize,
     Ok(version)
 }
 
-/// Replaces our tables by those of a [`dump`], all or nothing. Returns what the dump had.
+/// Replaces Longshore's tables with those of a [`dump`], in one transaction. Returns a summary of the dump's contents.
 pub(crate) async fn restore(
     address: &PostgresAddress,
     dir: &Path,
@@ -61,7 +61,7 @@ pub(crate) async fn restore(
         rows.finish().await?;
     }
     migrator(POSTGRES).run(&mut *database).await?;
-    // The files may be in another place now. The first coordinator says where.
+    // The state directory may have moved. The first coordinator that starts registers its directory again.
     sqlx::query("DELETE FROM directory").execute(&mut *database).await?;
     let contents = PostgresStore::adjust(&mut database, decide).await?;
     database.commit().await?;
@@ -72,7 +72,7 @@ fn migrations(version: usize) -> Result<&'static [(&'static str, &'static str)],
     POSTGRES.get(..version).ok_or_else(|| failed("its tables are those of a newer Longshore"))
 }
 
-/// The database may have others, which are not ours.
+/// The tables that these migrations create. The database may also have tables of other programs.
 fn tables(migrations: &'static [(&str, &str)]) -> impl Iterator<Item = &'static str> {
     migrations
         .iter()

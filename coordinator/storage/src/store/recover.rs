@@ -1,4 +1,4 @@
-//! What a new leader reads.
+//! The state that a new leader reads from the store when its term starts.
 
 use longshore_core::journal::{Entry, Millis};
 use longshore_protocol::event::AttemptId;
@@ -7,20 +7,20 @@ use longshore_protocol::output::Offsets;
 /// The last numbers that were assigned. The writer continues after them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Counters {
-    /// Of the journal's entries.
+    /// The number of the last journal entry.
     pub seq: u64,
-    /// Of the changes.
+    /// The last change number.
     pub change: u64,
-    /// Of the messages that are still in the outbox.
+    /// The highest id among the messages that are still in the outbox.
     pub outbox: i64,
 }
 
 /// A row of the journal.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JournalRow {
-    /// Its number.
+    /// The entry's number.
     pub seq: u64,
-    /// When it was appended.
+    /// When the entry was appended.
     pub at_ms: Millis,
     /// The entry.
     pub entry: Entry,
@@ -31,13 +31,13 @@ pub struct JournalRow {
 pub struct OpenLog {
     /// The attempt whose log it is.
     pub claim: AttemptId,
-    /// Stored output, without gaps from 0.
+    /// The offsets up to which the output is stored without gaps.
     pub stored: Offsets,
-    /// Its number of lines.
+    /// The log's number of lines.
     pub lines: u64,
     /// The first line that is in no chunk.
     pub open_from: u64,
-    /// Offsets before that line.
+    /// Offsets before the line `open_from`.
     pub open_before: Offsets,
     /// Size of the rows that are in no chunk.
     pub open_bytes: u64,

@@ -1,5 +1,5 @@
-//! What readers get of rows: pages of one step's results. Each query reads one range of an index, so its cost does not
-//! depend on the number of rows.
+//! The types for reading data rows: pages of one step's results. Each query reads one range of an index, so its cost
+//! does not depend on the number of rows.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 /// One page of the rows of a step that have begun.
 #[derive(Clone, Copy, Debug)]
 pub struct ResultQuery<'a> {
-    /// The step that stands for the rows.
+    /// The step whose rows are read.
     pub step: &'a StepName,
-    /// Which of them, and in which order.
+    /// Which rows to read, and in which order.
     pub rows: Rows<'a>,
-    /// Whether that order is reversed.
+    /// Whether the order is reversed.
     pub descending: bool,
-    /// Those that come after this place.
+    /// Only rows after this cursor.
     pub after: Option<&'a RowCursor>,
-    /// At most so many.
+    /// The maximum number of rows.
     pub limit: u32,
 }
 
@@ -35,13 +35,14 @@ impl<'a> ResultQuery<'a> {
 /// Which rows, and in which order. Keys are ordered by their bytes.
 #[derive(Clone, Copy, Debug)]
 pub enum Rows<'a> {
-    /// All, or those in one state, by number and repeat.
+    /// All rows, or the rows in one state, sorted by number and repeat.
     ByNumber(Option<RowState>),
-    /// The same by how long their command ran, then by number and repeat. Those that did not run come first.
+    /// All rows, or the rows in one state, sorted by how long their command ran, then by number and repeat. Rows that
+    /// did not run come first.
     ByDuration(Option<RowState>),
-    /// Those whose key begins like this, by key and repeat.
+    /// The rows whose key has this prefix, sorted by key and repeat.
     ByKey(&'a str),
-    /// Those with one of these keys, of all repeats or of one, by key and repeat. At most 1,000 keys.
+    /// The rows with one of these keys, of all repeats or of one, sorted by key and repeat. At most 1,000 keys.
     WithKeys(&'a [&'a str], Option<u32>),
 }
 
@@ -92,30 +93,30 @@ impl RowState {
         }
     }
 
-    /// As in JSON, and in the store.
+    /// The state's name in JSON and in the store.
     pub fn word(self) -> &'static str {
         self.into()
     }
 }
 
-/// A place in any order of rows. It stays valid when its row changes.
+/// A pagination cursor that works for every sort order of rows. It stays valid when its row changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RowCursor {
-    /// Its number and repeat.
+    /// The row's number and repeat.
     pub id: RowId,
-    /// How long its command ran, ms.
+    /// How long the row's command ran, in milliseconds.
     pub exec_ms: Option<u64>,
-    /// Its key.
+    /// The row's key.
     pub key: String,
 }
 
 impl RowCursor {
-    /// The place of a row.
+    /// The cursor that points at a row.
     pub fn at(row: &RowView) -> Self {
         Self { id: row.id, exec_ms: row.exec_ms(), key: row.key.clone() }
     }
 
-    /// A place in the order of numbers.
+    /// A cursor for rows that are sorted by number.
     pub fn at_id(id: RowId) -> Self {
         Self { id, ..Self::default() }
     }

@@ -10,7 +10,7 @@ use longshore_protocol::{RunId, StepName};
 use super::recover::JournalRow;
 use super::{Store, StoreError, from_json, to_json};
 
-/// The one writer packs each row, so speed counts. Higher levels gain little on two kilobytes.
+/// The zstd level. The single writer compresses each row, so speed counts. Higher levels gain little on two kilobytes.
 const LEVEL: i32 = 1;
 
 /// The entries of one row with all its members, from its opening to before its closing.
@@ -20,9 +20,9 @@ pub struct RowJournal(pub Vec<u8>);
 /// A row's step as it is stored.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoredResult {
-    /// What people see.
+    /// The row as the API shows it.
     pub view: RowView,
-    /// Only with the head's step, once the row is closed.
+    /// The journal entries of the data row. Set only for the row's head step, once the row is closed.
     pub journal: Option<RowJournal>,
 }
 
@@ -48,7 +48,7 @@ impl dyn Store + '_ {
     /// include its own, and end with them.
     pub async fn entries_of_step(&self, run: RunId, step: &StepName) -> Result<Vec<(Millis, Entry)>, StoreError> {
         let Some((member, id)) = RowId::of_name(step.as_str()) else { return self.entries_to_recall(run).await };
-        // The journal first: a row that closes meanwhile is then in both, not in neither.
+        // Read the journal first. A row that closes in between then appears in both reads instead of in neither.
         let Some((rows, shown)) = self.journal_and_view(run).await? else { return Ok(Vec::new()) };
         let head = shown.view.steps.into_iter().find(|view| view.step == member).and_then(|view| view.rows);
         let stored = match head {

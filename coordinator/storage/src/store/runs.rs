@@ -1,4 +1,4 @@
-//! What readers get of runs.
+//! The types for listing and reading runs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,17 +12,17 @@ use serde::{Deserialize, Serialize};
 /// Which runs to list. The default is all.
 #[derive(Clone, Debug, Default)]
 pub struct RunFilter {
-    /// Those of this tenant.
+    /// Only runs of this tenant.
     pub tenant: Option<String>,
-    /// Those of this name.
+    /// Only runs with this name.
     pub name: Option<String>,
-    /// Those that have this in their name, their id, their branch, their tag or their commit, in either case of A to Z.
+    /// Only runs whose name, id, branch, tag or commit contains this text, ignoring ASCII case.
     pub search: Option<String>,
-    /// Those in this state.
+    /// Only runs in this state.
     pub state: Option<RunPhase>,
-    /// Those with all of these labels, each `key=value`.
+    /// Only runs with all of these labels, each `key=value`.
     pub labels: Vec<String>,
-    /// Those that come after this place in a list: older ones.
+    /// Only runs that are older than this cursor.
     pub before: Option<Cursor>,
 }
 
@@ -35,7 +35,7 @@ impl RunFilter {
         Self { labels: labels.into_iter().map(|(key, value)| format!("{key}={value}")).collect(), ..Self::default() }
     }
 
-    /// What [`Store::list_runs`](super::Store::list_runs) asks the database.
+    /// Applies the filter in memory, as [`Store::list_runs`](super::Store::list_runs) does in the database.
     pub(crate) fn matches(&self, run: &RunSummary) -> bool {
         let Self { tenant, name, search, state, labels, before } = self;
         let has = |part: String| {
@@ -85,13 +85,13 @@ impl RunPhase {
         }
     }
 
-    /// As in JSON, and in the store.
+    /// The state's name in JSON and in the store.
     pub fn word(self) -> &'static str {
         self.into()
     }
 }
 
-/// A place in the list of runs. It stays valid when its run is deleted.
+/// A pagination cursor for the list of runs. It stays valid when its run is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cursor {
     /// When the run was submitted.
@@ -101,7 +101,7 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// The place of a run.
+    /// The cursor that points at a run.
     pub fn at(run: &RunSummary) -> Self {
         Self { submitted_at_ms: run.submitted_at_ms, run: run.run }
     }
@@ -128,9 +128,9 @@ impl FromStr for Cursor {
 pub struct RunState {
     /// The run with its steps.
     pub view: RunView,
-    /// The number of its newest change.
+    /// The number of the run's newest change.
     pub change: u64,
-    /// Whether it is settled and all its logs are closed.
+    /// Whether the run is settled and all its logs are closed.
     pub done: bool,
 }
 
@@ -139,7 +139,7 @@ pub struct RunState {
 pub enum Changed {
     /// The run itself.
     Run(RunSummary),
-    /// One of its steps.
+    /// One of the run's steps.
     Step(StepView),
 }
 

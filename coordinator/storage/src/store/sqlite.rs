@@ -25,7 +25,7 @@ const BEGIN_READING: &str = "BEGIN";
 /// `SQLITE_BUSY`: another process writes, so it leads.
 const LOCKED: &str = "5";
 
-/// A file answers or fails, so no wait needs a limit.
+/// Operations on a local file either finish or fail, so they need no timeout.
 const WRITE_MAX: Option<Duration> = None;
 const READ_MAX: Option<Duration> = None;
 
@@ -107,7 +107,7 @@ impl SqliteStore {
         Ok(())
     }
 
-    /// Makes a copy of a [dump](Self::dump) fit for use. Returns what it had.
+    /// Makes a copy of a [dump](Self::dump) ready for use. Returns a summary of its contents.
     pub(crate) async fn restore(
         file: &Path,
         decide: impl FnOnce(&Contents) -> Adjustment,

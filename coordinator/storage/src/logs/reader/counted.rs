@@ -1,10 +1,10 @@
-//! Output in which any line is found without counting again.
+//! Output with line counts, so that any line can be found without counting newlines again.
 
 use longshore_protocol::output::{Line, Segment};
 
 #[derive(Debug)]
 pub(super) struct CountedRuns {
-    /// Each run with the number of lines before it.
+    /// Each segment with the number of lines before it.
     runs: Vec<(u64, Segment)>,
     /// How many lines there are.
     pub(super) count: u64,
@@ -21,7 +21,7 @@ impl CountedRuns {
         Self { runs: counted.collect(), count }
     }
 
-    /// `count` lines after the first `skip`, as runs.
+    /// `count` lines after the first `skip`, as segments.
     pub(super) fn part(&self, skip: u64, count: u64) -> Vec<Segment> {
         let wanted = self.runs.iter().skip(self.index_of(skip)).take_while(|(before, _)| *before < skip + count);
         let part = |(before, run): &(u64, Segment)| {
@@ -39,7 +39,7 @@ impl CountedRuns {
         lines.skip(usize::try_from(within).unwrap_or(usize::MAX))
     }
 
-    /// The run that holds the line after the first `skip`.
+    /// The index of the segment that holds the line after the first `skip`.
     fn index_of(&self, skip: u64) -> usize {
         self.runs.partition_point(|(before, _)| *before <= skip).saturating_sub(1)
     }

@@ -9,8 +9,8 @@ use super::{LogName, LogReader, PAGE_ROWS, Position};
 use crate::logs::chunks::ChunkError;
 use crate::store::log_rows::{RowPlace, StoredContent, StoredRow};
 
-/// About the largest number of lines in a page. A row may hold some hundred thousand empty lines, and each takes a
-/// hundred bytes as an event.
+/// The approximate maximum number of lines in a page. A row may hold some hundred thousand empty lines, and each takes
+/// a hundred bytes as an event.
 const PAGE_LINES: usize = 8 * 1024;
 
 type Page = Vec<(Position, LogEvent)>;
@@ -40,7 +40,7 @@ impl LogReader {
             return Ok(());
         }
         let at = RowPlace { change: row.change, first_line: row.first_line, lines: row.lines };
-        let log = (&row.step, row.attempt);
+        let log = LogName { step: &row.step, attempt: row.attempt };
         match row.content {
             StoredContent::LeftOut => self.position = Position { change: row.change, lines: row.lines.max(1) },
             StoredContent::Gap(gap) => {
@@ -71,7 +71,7 @@ impl LogReader {
 /// Adds the lines of a row after its first `skip`. In `runs`, `before` lines of other rows come first.
 fn push_lines(
     row: RowPlace,
-    (step, attempt): LogName<'_>,
+    LogName { step, attempt }: LogName<'_>,
     runs: &CountedRuns,
     before: u64,
     skip: u64,
@@ -100,7 +100,8 @@ fn push_lost(row: RowPlace, log: LogName<'_>, skip: u64, page: &mut Page) {
     let mut count = row.lines - skip;
     if let Some((_, LogEvent::Gap { step, attempt, gap: Missing::Lines { first: from, count: before }, .. })) =
         page.last()
-        && (step, *attempt) == log
+        && step == log.step
+        && *attempt == log.attempt
         && from + before == first
     {
         first = *from;
@@ -111,6 +112,6 @@ fn push_lost(row: RowPlace, log: LogName<'_>, skip: u64, page: &mut Page) {
     page.push((position, gap_event(log, Missing::Lines { first, count })));
 }
 
-fn gap_event((step, attempt): LogName<'_>, gap: Missing) -> LogEvent {
+fn gap_event(LogName { step, attempt }: LogName<'_>, gap: Missing) -> LogEvent {
     LogEvent::Gap { step: step.clone(), attempt, gap, text: gap.log_text() }
 }

@@ -16,7 +16,7 @@ use super::chunks::{ChunkError, ChunkFiles};
 use crate::store::log_rows::Selection;
 use crate::store::{Store, StoreError};
 
-/// Rows of a page. With up to 256 KiB each, a reader holds a few MiB.
+/// How many rows are read for one page. With up to 256 KiB each, a reader holds a few MiB.
 const PAGE_ROWS: u32 = 16;
 
 /// Rows read at a time to find the last lines, without their bytes.
@@ -26,7 +26,7 @@ const TAIL_ROWS: u32 = 256;
 /// a few milliseconds.
 const CHUNKS_CACHED: usize = 8;
 
-/// A position in the order of storing: the id of an SSE event. The client has everything up to it.
+/// A position in the order in which lines were stored: the id of an SSE event. The client has everything up to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The change number of the row.
@@ -80,7 +80,7 @@ impl LogReader {
         Self { store, files, selection, position: Position::default(), chunks: VecDeque::new(), index: None }
     }
 
-    /// How far it has read.
+    /// How far the reader has read.
     pub fn position(&self) -> Position {
         self.position
     }
@@ -92,7 +92,7 @@ impl LogReader {
         self
     }
 
-    /// The same in place.
+    /// Moves the reader, so that it continues after `position`.
     pub fn seek(&mut self, position: Position) {
         self.position = position;
     }
@@ -163,4 +163,8 @@ fn log_lost_chunk(error: &ChunkError) {
 }
 
 /// The log that a row belongs to, as readers name it.
-type LogName<'a> = (&'a StepName, Attempt);
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct LogName<'a> {
+    step: &'a StepName,
+    attempt: Attempt,
+}

@@ -42,7 +42,7 @@ impl LogReader {
             return Ok(None);
         }
         let log = (row.execution, row.attempt);
-        let Some(lines) = self.lines_of_chunk(log, first).await? else { return Ok(None) };
+        let Some(lines) = self.lines_of_chunk(row.execution, row.attempt, first).await? else { return Ok(None) };
         let Some(last) = self.store.row_of_line(row.execution, row.attempt, first + lines - 1).await? else {
             return Ok(None);
         };
@@ -51,7 +51,7 @@ impl LogReader {
         {
             return Ok(None);
         }
-        let name = (&row.step, row.attempt);
+        let name = LogName { step: &row.step, attempt: row.attempt };
         let part = match self.files.packed(self.selection.run, row.execution, row.attempt, first, lines).await {
             Err(error @ ChunkError::Lost { .. }) => {
                 log_lost_chunk(&error);
@@ -63,15 +63,21 @@ impl LogReader {
     }
 
     /// The number of lines in the chunk that begins with line `first`.
-    async fn lines_of_chunk(&mut self, log: (ExecutionId, Attempt), first: u64) -> Result<Option<u64>, ChunkError> {
+    async fn lines_of_chunk(
+        &mut self,
+        execution: ExecutionId,
+        attempt: Attempt,
+        first: u64,
+    ) -> Result<Option<u64>, ChunkError> {
+        let log = (execution, attempt);
         if let Some(index) = &self.index
             && index.log == log
             && let Some(lines) = index.lines(first)
         {
             return Ok(Some(lines));
         }
-        // The index is that of another log, or the chunk was sealed since.
-        let index = ChunkIndex { log, chunks: self.store.chunks(log.0, log.1).await? };
+        // The cached index belongs to another log, or is older than this chunk.
+        let index = ChunkIndex { log, chunks: self.store.chunks(execution, attempt).await? };
         let lines = index.lines(first);
         self.index = Some(index);
         Ok(lines)
@@ -79,7 +85,7 @@ impl LogReader {
 
     /// Adds what a row holds after its first `skip` lines.
     async fn push_part(&mut self, row: StoredRow, skip: u64, page: &mut Page) -> Result<(), ChunkError> {
-        let log = (&row.step, row.attempt);
+        let log = LogName { step: &row.step, attempt: row.attempt };
         let first = row.first_line + skip;
         let lines = row.lines.saturating_sub(skip);
         let position = Position { change: row.change, lines: row.lines.max(1) };
@@ -118,11 +124,11 @@ impl ChunkIndex {
     }
 }
 
-fn packed_lines((step, attempt): LogName<'_>, n: u64, lines: u64, packed: Vec<u8>) -> LogPart {
+fn packed_lines(LogName { step, attempt }: LogName<'_>, n: u64, lines: u64, packed: Vec<u8>) -> LogPart {
     LogPart::Lines(PackedLines { step: step.clone(), attempt, n, lines, packed: packed.into() })
 }
 
-fn gap((step, attempt): LogName<'_>, gap: Missing) -> LogPart {
+fn gap(LogName { step, attempt }: LogName<'_>, gap: Missing) -> LogPart {
     LogPart::Gap { step: step.clone(), attempt, gap, text: gap.log_text() }
 }
 
@@ -130,7 +136,8 @@ fn gap((step, attempt): LogName<'_>, gap: Missing) -> LogPart {
 fn lost_lines(log: LogName<'_>, first: u64, count: u64, page: &mut Page) -> LogPart {
     if let Some((_, LogPart::Gap { step, attempt, gap: Missing::Lines { first: from, count: before }, .. })) =
         page.last()
-        && (step, *attempt) == log
+        && step == log.step
+        && *attempt == log.attempt
         && from + before == first
     {
         let missing = Missing::Lines { first: *from, count: before + count };

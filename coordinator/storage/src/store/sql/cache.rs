@@ -34,7 +34,7 @@ impl SqlStore {
             let rows: Vec<(String, String)> =
                 query.bind(&after).bind(i64::from(limit)).fetch_all(&self.readers).await?;
             let (mut keys, records): (Vec<_>, Vec<_>) = rows.into_iter().map(|(key, record)| (key, (record,))).unzip();
-            // An empty page is the last, so one of damaged records is passed over.
+            // Callers treat an empty page as the last one, so skip a page that has only damaged records.
             match (readable(&records), keys.pop()) {
                 (records, Some(last)) if records.is_empty() => after = last,
                 (records, _) => return Ok(records),

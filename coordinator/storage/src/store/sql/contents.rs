@@ -1,10 +1,11 @@
-//! Reads a whole database in short, and adjusts one that is being restored.
+//! Summarizes a database, and adjusts one that is being restored.
 
 use super::{Connection, SqlStore};
 use crate::store::contents::{Adjustment, Contents, Credentials};
 use crate::store::{StoreError, count, from_json, sql};
 
-// A repository keeps its tips and timers, or its pushes and schedules would start their runs again.
+// The kinds of documents that a restore treats as credentials. They include a repository's ref tips and timers, because
+// otherwise past pushes and schedules would start runs again.
 macro_rules! credentials {
     () => {
         "FROM documents WHERE kind IN
@@ -13,7 +14,7 @@ macro_rules! credentials {
 }
 
 impl SqlStore {
-    /// Its id, unless its tables are older than that. Closes the store.
+    /// Returns the database's id, or `None` if the schema is too old to have one. Closes the store.
     pub(crate) async fn id_if_any(self) -> Result<Option<String>, StoreError> {
         let has_id = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations WHERE description = 'cache and pins'");
         let has_id: i64 = has_id.fetch_one(&self.readers).await?;
@@ -22,12 +23,13 @@ impl SqlStore {
         Ok(id)
     }
 
-    /// As of one moment.
+    /// Summarizes the database from one consistent snapshot.
     pub(crate) async fn contents(&self) -> Result<Contents, StoreError> {
         Self::contents_in(&mut *self.reading().await?).await
     }
 
-    /// Changes a restored database by what `decide` makes of its contents, and returns those. Call it in a transaction.
+    /// Passes the contents of a restored database to `decide`, applies the adjustment, and returns the contents. Call
+    /// this in a transaction.
     pub(in crate::store) async fn adjust(
         database: &mut Connection,
         decide: impl FnOnce(&Contents) -> Adjustment,

@@ -1,4 +1,4 @@
-//! Tokens, sessions, webhooks and their like.
+//! Reads and writes documents, such as tokens, sessions and webhooks.
 
 use sqlx::Pool;
 
@@ -9,7 +9,8 @@ use crate::store::batch::Batch;
 use crate::store::documents::{DocumentRange, Kind};
 use crate::store::{StoreError, sql};
 
-/// A part at a time, so that the transaction stays short (P21). No batch adds more, unless it settles a huge run.
+/// Deletes a limited number of expired documents, so that the transaction stays short (P21). No batch adds more
+/// documents than this limit, unless it settles a huge run.
 const DELETE_EXPIRED: &str = "DELETE FROM documents WHERE (kind, id) IN \
                               (SELECT kind, id FROM documents WHERE expires_at_ms < $1 LIMIT 5000)";
 

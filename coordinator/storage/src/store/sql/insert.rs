@@ -10,8 +10,8 @@ use crate::store::StoreError;
 /// Rows in one statement. SQLite allows 32,766 bound values in one, Postgres 65,535. The widest row has 10.
 pub(super) const ROWS: usize = 500;
 
-/// Statements with at most so many rows, as for a single event, are kept prepared. Those of the kinds that a fleet uses all
-/// the time are fewer than the hundred that a connection keeps.
+/// Statements with at most this many rows, as for a single event, stay prepared. The frequently used ones then fit into
+/// a connection's cache of 100 statements.
 pub(super) const ROWS_PREPARED: usize = 8;
 
 /// Inserts many rows with one statement. A statement for each row means a round trip to the database's thread for each,

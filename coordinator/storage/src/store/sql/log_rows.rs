@@ -1,4 +1,4 @@
-//! What readers get of logs.
+//! The queries that read logs.
 
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Attempt, ExecutionId, StepName};
@@ -9,8 +9,8 @@ use crate::store::{StoreError, count, from_json, from_text, sql};
 
 type RawRow = (i64, String, String, i64, i64, i64, Option<Vec<u8>>, Option<String>, Option<i64>, bool);
 
-/// Whether the log `l` is that of a data row (`solve#17.2`) or of its rebuild (`solve#17~1`). A step may have such a name
-/// too.
+/// Whether the log `l` is that of a data row (`solve#17.2`) or of its rebuild (`solve#17~1`). A step may have such a
+/// name too.
 macro_rules! is_of_data_row {
     () => {
         "(rtrim(l.step, '0123456789.~') LIKE '%#' AND NOT EXISTS (SELECT 1 FROM steps s WHERE s.run = l.run \

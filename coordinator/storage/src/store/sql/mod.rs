@@ -47,9 +47,9 @@ type Row = <Db as Database>::Row;
 /// A database. Clones share its connections.
 #[derive(Clone, Debug)]
 pub struct SqlStore {
-    /// Connections of the writer.
+    /// The connections that are reserved for the writer.
     pub(super) writer: Pool<Db>,
-    /// Connections of everybody else.
+    /// The connections for all other reads.
     pub(super) readers: Pool<Db>,
 }
 

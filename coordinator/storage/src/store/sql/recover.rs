@@ -1,4 +1,4 @@
-//! What a new leader reads.
+//! The queries with which a new leader recovers its state.
 
 use longshore_core::journal::{Entry, Millis};
 use longshore_protocol::event::AttemptId;

@@ -34,7 +34,7 @@ fn id_of(number: i64, repeat: i64) -> RowId {
 }
 
 impl SqlStore {
-    /// The store of a past `longshore run` is read as it is, so it may be older than the table.
+    /// The store of a past `longshore run` is read without migration, so it may lack the results table.
     async fn has_results(&self) -> Result<bool, StoreError> {
         let query = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations WHERE description = 'results'");
         let count: i64 = query.fetch_one(&self.readers).await?;
@@ -45,13 +45,13 @@ impl SqlStore {
         if !self.has_results().await? {
             return Ok(0);
         }
-        // Ids and indexes take about 400 bytes for each.
+        // Ids and indexes take about 400 bytes for each row.
         let query = "SELECT CAST(COALESCE(SUM(LENGTH(view) + COALESCE(LENGTH(journal), 0) + 400), 0) AS BIGINT) \
                      FROM results WHERE run = $1";
         Ok(count(sqlx::query_scalar(query).bind(run.to_string()).fetch_one(&self.readers).await?))
     }
 
-    /// The step of a row, for a name that anybody may have typed.
+    /// Looks up the step of a data row by a name that may be arbitrary user input.
     pub(super) async fn step_of_row(
         &self,
         run: RunId,

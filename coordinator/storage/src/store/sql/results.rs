@@ -1,4 +1,4 @@
-//! What readers get of rows.
+//! The queries that read the results of data rows.
 
 use longshore_core::view::RowView;
 use longshore_protocol::RunId;
@@ -17,7 +17,8 @@ impl SqlStore {
         }
         let mut query = QueryBuilder::<Db>::new("");
         if let Rows::ByDuration(None) = wanted.rows {
-            // The index begins with the verdict, so that it also serves one alone. This merges a page of each.
+            // The index starts with the verdict, so that it also serves queries for one verdict. This query merges one
+            // page for each verdict.
             query.push("SELECT view FROM (");
             for (at, state) in RowState::VARIANTS.iter().enumerate() {
                 query.push(if at == 0 { "" } else { " UNION ALL " }).push("SELECT * FROM (");
@@ -78,7 +79,8 @@ fn select(query: &mut QueryBuilder<Db>, columns: &'static str, run: RunId, wante
         }
     }
     if let Some(after) = wanted.after {
-        // An expression has no index. SQLite would else read on from the cursor, and not look the keys up.
+        // The expression keeps SQLite from using the index for the cursor. Otherwise it would scan from the cursor
+        // instead of looking up the keys.
         let columns = if let Rows::WithKeys(..) = wanted.rows { &["key || ''", "repeat"] } else { order(wanted.rows) };
         query.push(" AND (").push(columns.join(", ")).push(if wanted.descending { ") < (" } else { ") > (" });
         let mut values = query.separated(", ");

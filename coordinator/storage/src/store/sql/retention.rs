@@ -9,7 +9,7 @@ use crate::store::{StoreError, count, from_text};
 /// Rows of one table that a transaction deletes: far less than a second, so that the epoch does not lapse (P21).
 const PAGE_ROWS: u32 = 10_000;
 
-/// The tables in which a run may have millions. Cache records go first: none may outlive its log.
+/// The tables in which a run may have millions of rows. Cache records go first: none may outlive its log.
 const DELETE_PAGE: [&str; 4] = [
     "DELETE FROM cache WHERE key IN (SELECT key FROM cache WHERE run = $1 LIMIT $2)",
     "DELETE FROM log_rows WHERE change IN (SELECT change FROM log_rows WHERE run = $1 LIMIT $2)",
@@ -49,7 +49,7 @@ pub(super) async fn write(batch: &Batch, to: &mut Connection) -> Result<(), Stor
 }
 
 impl SqlStore {
-    /// A random text that this database got with its tables.
+    /// The random id that this database got when its tables were created.
     pub async fn id(&self) -> Result<String, StoreError> {
         Ok(sqlx::query_scalar("SELECT id FROM store_id").fetch_one(&self.writer).await?)
     }

@@ -1,4 +1,4 @@
-//! What readers get of runs.
+//! The queries that read runs.
 
 use longshore_core::journal::Entry;
 use longshore_core::view::{RunSummary, RunView, StepView};
@@ -12,7 +12,8 @@ use crate::store::runs::{Changed, RunFilter, RunState, Submitted};
 use crate::store::{StoreError, count, from_json, sql};
 
 impl SqlStore {
-    /// Without a name, a state and a label it also reads the files of older formats, which nobody migrates.
+    /// If the filter has no name, state or label, this query also works on files of older formats, which are never
+    /// migrated.
     pub(super) async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
         let RunFilter { tenant, name, search, state, labels, before } = filter;
         if [tenant, name, search].into_iter().flatten().chain(labels).any(|text| text.contains('\0')) {
@@ -55,7 +56,7 @@ impl SqlStore {
     }
 
     pub(super) async fn run(&self, run: RunId) -> Result<Option<RunState>, StoreError> {
-        // One transaction, so that the steps are those of the summary.
+        // Use one transaction, so that the steps are consistent with the summary.
         let mut reading = self.reading().await?;
         let found = Self::run_in(&mut reading, run).await?;
         reading.commit().await?;
