@@ -211,17 +211,6 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 
-impl dyn Store + '_ {
-    /// A document as the type of its kind.
-    pub async fn read<T: DeserializeOwned>(&self, kind: Kind, id: &str) -> Result<Option<T>, StoreError> {
-        self.document(kind, id).await?.map(|json| from_json(kind.word(), &json)).transpose()
-    }
-
-    /// Some documents as the type of their kind.
-    pub async fn read_all<T: DeserializeOwned>(&self, range: DocumentRange<'_>) -> Result<Vec<T>, StoreError> {
-        self.documents(range).await?.iter().map(|json| from_json(range.kind.word(), json)).collect()
-    }
-}
 
 /// Why the store could not do something.
 #[derive(Debug, thiserror::Error)]

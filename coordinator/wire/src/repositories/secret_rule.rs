@@ -25,10 +25,6 @@ pub struct SecretRule {
 }
 
 impl SecretRule {
-    /// The id of the document that stores a secret's rule.
-    pub fn id(tenant: &str, name: &str) -> String {
-        blake3::keyed_hash(blake3::hash(tenant.as_bytes()).as_bytes(), name.as_bytes()).to_string()
-    }
 
     /// Checks the number and the syntax of the patterns. The error is a message for the user.
     pub fn check(&self) -> Result<(), String> {

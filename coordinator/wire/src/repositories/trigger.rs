@@ -131,15 +131,7 @@ impl Trigger {
         RunId(uuid::Builder::from_unix_timestamp_millis(self.at_ms, random).into_uuid())
     }
 
-    /// The event's document id in the repository's event log. Newer events sort first.
-    pub fn id_in_log(repository: &str, id: Uuid) -> String {
-        format!("{repository}/{:032x}", !id.as_u128())
-    }
 
-    /// The id prefix of a commit's events that are waiting for approval.
-    pub fn waiting_prefix(repository: &str, commit: &str) -> String {
-        format!("{repository}/{commit}")
-    }
 
     /// Marks the event as done without starting a run.
     #[must_use]
