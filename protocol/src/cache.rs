@@ -13,32 +13,32 @@ use crate::job::{Command, Network, StepSpec};
 /// Everything that determines a step's files, except the image that they start from. The hash of this record is the
 /// first half of a cached snapshot's name, the [hash of the image](crate::ImageHash) the second.
 ///
-/// Add every new field that changes a step's files. Omit an absent one from the JSON, so that snapshots of older
+/// Add every new field that changes a step's files. Omit an unset field from the JSON, so that snapshots of older
 /// versions are still found.
 #[derive(Clone, Debug, Serialize)]
 pub struct Recipe<'a> {
-    /// Tenants do not share files.
+    /// The tenant is part of the key, because tenants must not share files.
     tenant: &'a str,
     /// The user's own key. It replaces the hashes of the step's sources.
     key: Option<&'a str>,
     /// The recipe of the parent's files; `None` for a step on an image.
     parent: Option<&'a RecipeHash>,
     command: &'a Command,
-    /// Sorted by name: the order does not matter to a command.
+    /// The environment, sorted by name, because the order does not matter to a command.
     env: BTreeMap<&'a str, &'a str>,
     workdir: Option<&'a str>,
     user: Option<&'a str>,
-    /// Content and target of each source. With a key, only the target.
+    /// The content hash and target of each source. If the user gave a key, only the target is included.
     sources: Vec<(&'a str, &'a str)>,
-    /// The hash of the files that the user named. It replaces the hashes of the sources too.
+    /// The hash of the files that `cache.files` names. Like `key`, it replaces the hashes of the sources.
     #[serde(skip_serializing_if = "Option::is_none")]
     files: Option<&'a BlobHash>,
     #[serde(skip_serializing_if = "Option::is_none")]
     network: Option<Network>,
-    /// A test that passed on one kind of host says nothing about another.
+    /// The pool is part of the key, because a test that passed on one kind of host says nothing about another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pool: Option<&'a PoolName>,
-    /// Secrets count by their names. Inputs and values of other steps come later: see [`RecipeHash::with`].
+    /// Secrets are included by name only. Inputs and values of other steps are added later: see [`RecipeHash::with`].
     #[serde(rename = "extras", skip_serializing_if = "Features::is_empty")] // released cache keys hash this name
     features: Features,
 }
@@ -69,7 +69,7 @@ impl<'a> Recipe<'a> {
         }
     }
 
-    /// The same with the hash of the files that `cache.files` names, if it names any.
+    /// Adds the hash of the files that `cache.files` names, if it names any.
     #[must_use]
     pub fn with_files(mut self, files: Option<&'a BlobHash>) -> Self {
         if files.is_some() {
@@ -84,7 +84,8 @@ impl<'a> Recipe<'a> {
     }
 }
 
-/// Without limits and without builds' packs, whose times differ in every checkout.
+/// The features that belong in a cache key. Limits are left out. So are packed build contexts, whose timestamps differ
+/// in every checkout.
 fn deciding(features: &Features) -> Features {
     let mut features = Features { build: None, ..features.clone() }; // the build counts as the image
     features.fresh = false;
@@ -166,7 +167,7 @@ mod tests {
         assert_ne!(with(None, b"a", "/src"), with(None, b"b", "/src"));
     }
 
-    /// Snapshots outlive versions. If the record were written differently, none of them would be found.
+    /// Snapshots outlive upgrades. If the recipe were serialized differently, no existing snapshot would be found.
     #[test]
     fn a_recipe_keeps_its_hash_across_versions() {
         assert_eq!(hash(Some("k"), &spec("make")).to_string(), "21f035182c1f29cd0e336586a0613c3af59350a4");

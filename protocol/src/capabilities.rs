@@ -1,8 +1,8 @@
 //! What a worker can do, and what a job needs (P28).
 //!
-//! A worker ignores the fields that it does not know, so it would run a newer job wrongly and pass it. A feature that
-//! workers must know gets a [`Capability`], and [`Features::needs`](crate::features::Features::needs) says when
-//! it is used.
+//! A worker ignores the fields that it does not know, so it would run a newer job wrongly and report it as passed. A
+//! feature that workers must know gets a [`Capability`], and [`Features::needs`](crate::features::Features::needs) says
+//! when it is used.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -17,37 +17,38 @@ use crate::capacity::Capacity;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray)]
 #[serde(rename_all = "snake_case")]
 pub enum Capability {
-    /// It understands `push`, `fetch`, `resolve` and `evict`. Since 0.2.0.
+    /// The worker understands `push`, `fetch`, `resolve` and `evict`. Since 0.2.0.
     Transfers,
-    /// It understands a job's `extras` and `keep_failed`, and `drain` and `debug`. Since 0.2.0.
+    /// The worker understands a job's `extras` and `keep_failed`, and `drain` and `debug`. Since 0.2.0.
     Features,
-    /// It builds an image that begins with another built one. Since 0.3.0.
+    /// The worker builds an image that is based on another built image. Since 0.3.0.
     ChainedBuilds,
-    /// It gives a command its row. Since 0.3.0.
+    /// The worker gives a command its row. Since 0.3.0.
     Rows,
-    /// It knows `fresh`. Since 0.3.0.
+    /// The worker supports `fresh`. Since 0.3.0.
     Fresh,
-    /// It has devices for `resources.gpus`. Since 0.3.0. Only the steps that use them need it, not their whole run.
+    /// The worker has devices for `resources.gpus`. Since 0.3.0. Only the steps that use GPUs need this capability, not
+    /// their whole run.
     Gpus,
-    /// It knows `sudo`, `resources.disk`, and the networks `internet` and `allow`. Since 0.3.0.
+    /// The worker supports `sudo`, `resources.disk`, and the networks `internet` and `allow`. Since 0.3.0.
     Guards,
-    /// It serves sandboxes. Since 0.3.0.
+    /// The worker serves sandboxes. Since 0.3.0.
     Sandboxes,
-    /// It reads a step's `reports`. Since 0.3.0.
+    /// The worker reads a step's `reports`. Since 0.3.0.
     Reports,
-    /// It gives a secret under the name in its `env`. Since 0.3.0.
+    /// The worker passes a secret under the variable name in the secret's `env`. Since 0.3.0.
     RenamedSecrets,
-    /// It applies the deltas of sources, and updates the sources in a cached snapshot. Since 0.4.0.
+    /// The worker applies the deltas of sources, and updates the sources in a cached snapshot. Since 0.4.0.
     SourceUpdates,
-    /// It follows a pull policy. Since 0.4.0.
+    /// The worker follows a pull policy. Since 0.4.0.
     Pull,
-    /// A name from a later version. No worker of this one has it.
+    /// A capability from a later version. No worker of this version has it.
     #[serde(other)]
     Unknown,
 }
 
 impl Capability {
-    /// What a pipeline has that needs it, for people.
+    /// A human-readable description of the pipeline features that need this capability.
     fn used_by(self) -> &'static str {
         match self {
             Self::Transfers => "snapshots that move between hosts",
@@ -73,7 +74,7 @@ impl Capability {
 pub struct Capabilities(u32);
 
 impl Capabilities {
-    /// What every worker can do.
+    /// The empty set, which every worker satisfies.
     pub const NONE: Self = Self(0);
 
     /// What a worker of this version can do.
@@ -86,45 +87,45 @@ impl Capabilities {
         Self::of_this_version().without(Self::NONE.with_if(capacity.gpus == 0, Capability::Gpus))
     }
 
-    /// What a worker of 0.2.0 can do. The pool's second queue is for jobs that need no more.
+    /// What a worker of 0.2.0 can do. The pool's second queue is for jobs that need only these capabilities.
     pub fn of_second_queue() -> Self {
         [Capability::Transfers, Capability::Features].into_iter().collect()
     }
 
-    /// The same with one more, if `is_wanted`.
+    /// Returns the set with `capability` added if `is_wanted`.
     #[must_use]
     pub fn with_if(self, is_wanted: bool, capability: Capability) -> Self {
         Self(self.0 | u32::from(is_wanted) << capability as u32)
     }
 
-    /// Those that either has.
+    /// The capabilities that are in either set.
     #[must_use]
     pub fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Those that `other` lacks.
+    /// The capabilities of this set that are not in `other`.
     #[must_use]
     pub fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
-    /// Whether it has this one.
+    /// Whether the set contains `capability`.
     pub fn has(self, capability: Capability) -> bool {
         self.0 >> capability as u32 & 1 == 1
     }
 
-    /// Whether it has all of these.
+    /// Whether the set contains every capability in `needs`.
     pub fn covers(self, needs: Self) -> bool {
         needs.without(self).is_empty()
     }
 
-    /// Whether it has none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         *self == Self::NONE
     }
 
-    /// Each one.
+    /// Iterates over the capabilities in the set.
     pub fn each(self) -> impl Iterator<Item = Capability> {
         Capability::VARIANTS.iter().copied().filter(move |capability| self.has(*capability))
     }
@@ -154,14 +155,14 @@ impl fmt::Debug for Capabilities {
     }
 }
 
-/// What a pipeline has that needs these, for people.
+/// Describes the pipeline features that need these capabilities.
 impl fmt::Display for Capabilities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.each().map(Capability::used_by).collect::<Vec<_>>().join(" and "))
     }
 }
 
-/// Any texts, since later versions add names.
+/// The schema allows any strings, because later versions add names.
 impl JsonSchema for Capabilities {
     fn inline_schema() -> bool {
         true

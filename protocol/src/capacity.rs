@@ -1,5 +1,5 @@
-//! What a step needs of its host, and what a host has. The core places steps by this, and the worker admits them by it
-//! (`docs/internals/decisions/capacity.md`).
+//! The resources that a step needs and that a host has. The core uses them to place steps, and the worker to admit
+//! steps (`docs/internals/decisions/capacity.md`).
 
 use std::fmt;
 use std::iter::Sum;
@@ -8,51 +8,52 @@ use std::ops::Add;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What steps need of their host while they run. What has no limit counts as nothing.
+/// The resources that steps need while they run. A resource without a limit counts as zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Size {
-    /// Memory.
+    /// Memory, in bytes.
     pub memory_bytes: u64,
-    /// Thousandths of a core, so that sums are exact.
+    /// CPU in thousandths of a core, so that sums are exact.
     pub millicpus: u64,
-    /// Devices.
+    /// The number of GPUs.
     pub gpus: u64,
 }
 
-/// What a worker has for all its steps together. Workers before 0.3.0 report none, which is the default.
+/// The resources that a worker has for all its steps together. Workers before 0.3.0 report no capacity, which is the
+/// default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Capacity {
-    /// Memory. `None`: not known, so not counted.
+    /// Memory, in bytes. `None` if the amount is unknown, in which case memory is not counted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
-    /// Thousandths of a core. `None`: not known, so not counted.
+    /// CPU in thousandths of a core. `None` if the amount is unknown, in which case CPU is not counted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub millicpus: Option<u64>,
-    /// Devices.
+    /// The number of GPUs.
     pub gpus: u32,
 }
 
-/// So many cores in thousandths.
+/// Converts cores to thousandths of a core.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
 pub fn millicpus(cores: f64) -> u64 {
     (cores * 1000.0).round() as u64
 }
 
 impl Size {
-    /// That of a step without limits.
+    /// The size of a step without limits.
     pub const NONE: Self = Self { memory_bytes: 0, millicpus: 0, gpus: 0 };
 
-    /// The [charge](Capacity::charge) of a step that runs alone, and every sum that has one.
+    /// The [charge](Capacity::charge) of a step that runs alone, and of every sum that includes such a step.
     pub const ALL: Self = Self { memory_bytes: u64::MAX, millicpus: u64::MAX, gpus: u64::MAX };
 
-    /// That of so many such steps.
+    /// The total size of `count` steps of this size.
     #[must_use]
     pub fn times(self, count: usize) -> Self {
         self.map(|amount| amount.saturating_mul(count as u64))
     }
 
-    /// Rounded up to powers of two, so that steps of many sizes form few groups.
+    /// The size rounded up to powers of two, so that steps of many sizes form few groups.
     #[must_use]
     pub fn class(self) -> Self {
         self.map(|amount| if amount == 0 { 0 } else { amount.checked_next_power_of_two().unwrap_or(u64::MAX) })
@@ -91,18 +92,19 @@ impl Capacity {
         *self == Self::default()
     }
 
-    /// Whether a step fits into the empty host.
+    /// Whether a step fits on the host when nothing else is running there.
     pub fn holds(self, size: Size) -> bool {
         self.exceeded_by(size).0 == Size::NONE
     }
 
-    /// What a step takes of the host: all of it, if it is larger.
+    /// The resources that a step reserves. A step that is larger than the host reserves the whole host.
     pub fn charge(self, size: Size) -> Size {
         if self.holds(size) { size } else { Size::ALL }
     }
 
-    /// Whether a step fits beside the charges that are `taken`: those of the steps that run, and of those that wait before
-    /// it. Only what it needs itself counts, so it passes a step that waits for something else, and never delays it.
+    /// Whether a step fits in addition to `taken`, the resources reserved by running steps and by steps waiting ahead
+    /// of it. Only the resources that the step itself needs are checked. So it can overtake a step that is waiting for
+    /// a different resource, and never delays that step.
     pub fn admits(self, taken: Size, size: Size) -> bool {
         if !self.holds(size) {
             return taken == Size::NONE;
@@ -110,13 +112,14 @@ impl Capacity {
         self.holds(size.zip(taken, |own, taken| if own == 0 { 0 } else { own.saturating_add(taken) }))
     }
 
-    /// How many such steps run at once; at least one.
+    /// How many steps of this size can run at once. The result is at least one.
     pub fn places_for(self, size: Size) -> usize {
         let each = self.limits().zip(size, |has, needs| has.checked_div(needs).unwrap_or(u64::MAX));
         usize::try_from(each.memory_bytes.min(each.millicpus).min(each.gpus)).unwrap_or(usize::MAX).max(1)
     }
 
-    /// The parts of a size that are more than the host has, and what it has of these.
+    /// For the resources in which `size` exceeds the host, returns the amounts needed and the amounts that the host
+    /// has.
     pub fn exceeded_by(self, size: Size) -> (Size, Size) {
         let needs = size.zip(self.limits(), |needs, has| if needs > has { needs } else { 0 });
         (needs, needs.zip(self.limits(), |needs, has| if needs > 0 { has } else { 0 }))
@@ -128,11 +131,11 @@ impl Capacity {
     }
 }
 
-/// For people: `1.5 GiB of memory, 2 CPUs and 1 GPU`.
+/// Formats the size, for example as `1.5 GiB of memory, 2 CPUs and 1 GPU`.
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (unit, bytes) = if self.memory_bytes >= 1 << 30 { ("GiB", 1 << 30) } else { ("MiB", 1 << 20) };
-        // Rounded down: a host with nearly 16 GiB must not read as having the 16 that a step needs.
+        // Rounded down: a host with nearly 16 GiB must not appear to have the 16 that a step needs.
         let memory = (self.memory_bytes as f64 / f64::from(bytes) * 100.0).floor() / 100.0;
         let plural = |is_one| if is_one { "" } else { "s" };
         let parts = [

@@ -15,7 +15,7 @@ use crate::transfer::{Fetch, Push};
 /// ignores messages of a lower epoch, and those for another incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ControlMessage {
-    /// The sender's term.
+    /// The sender's term as leader.
     pub epoch: Epoch,
     /// The receiver.
     pub worker: WorkerId,
@@ -29,61 +29,63 @@ pub struct ControlMessage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Control {
-    /// The worker does not own the attempt, or no longer (P5, P12). It kills the container, deletes record and spool,
-    /// and reports nothing.
+    /// The worker does not own the attempt, or no longer owns it (P5, P12). It kills the container, deletes the
+    /// attempt's record and spool, and reports nothing.
     Abandon {
-        /// Which attempt.
+        /// The attempt to abandon.
         claim: AttemptId,
     },
     /// The worker owns this exclusive attempt and may start its command (P18). The lease counts from when the worker
-    /// sent the `accepted`, `hello` or `records` that this answers; [`VOID_BEFORE_END`] before its end the permission
-    /// is void.
+    /// sent the `accepted`, `hello` or `records` that this message responds to. The permission expires
+    /// [`VOID_BEFORE_END`] before the lease ends.
     ///
     /// [`VOID_BEFORE_END`]: crate::lease::VOID_BEFORE_END
     Go {
-        /// Which attempt.
+        /// The attempt that may start.
         claim: AttemptId,
     },
-    /// The coordinator received a heartbeat and renewed the worker's lease, counted from when the worker sent it (P18).
-    /// The worker extends the timers of these exclusive attempts.
+    /// The coordinator received a heartbeat and renewed the worker's lease, counted from when the worker sent the
+    /// heartbeat (P18). The worker extends the timers of these exclusive attempts.
     Heard {
         /// The heartbeat's own [`stamp_ms`](crate::heartbeat::Heartbeat::stamp_ms).
         stamp_ms: u64,
         /// The exclusive attempts that the heartbeat listed and that the worker owns.
         claims: Vec<AttemptId>,
     },
-    /// The worker owns this attempt, whose step has secrets (P29). It keeps them in memory only.
+    /// The worker owns this attempt, whose step has secrets (P29). The worker keeps the secrets in memory only.
     Secrets {
-        /// Which attempt.
+        /// The attempt that needs the secrets.
         claim: AttemptId,
         /// The secrets, or why there are none.
         answer: SecretsAnswer,
-        /// There are none because the worker has no pass (P33). One that can get a pass asks again.
+        /// Whether the secrets are withheld because the worker has no pass to prove its identity (P33). A worker that
+        /// can get a pass asks again.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         lacks_pass: bool,
     },
     /// The attempt is no longer wanted. The worker ends it (TERM, grace, KILL) and reports `finished` as cancelled. It
     /// ignores this for an attempt that has ended.
     Cancel {
-        /// Which attempt.
+        /// The attempt to cancel.
         claim: AttemptId,
-        /// Who or what cancelled it.
+        /// Who or what cancelled the attempt.
         by: CancelledBy,
-        /// After a second cancel: what the command has left is not collected.
+        /// Set after a second cancel. The worker then does not collect what the command has produced.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         at_once: bool,
     },
-    /// The coordinator has appended `finished` to its journal and stored the whole log. The worker deletes record and
-    /// spool (P9, P14).
+    /// The coordinator has appended `finished` to its journal and stored the whole log. The worker deletes the
+    /// attempt's record and spool (P9, P14).
     Settled {
-        /// Which attempt.
+        /// The attempt that is settled.
         claim: AttemptId,
     },
-    /// An event's number is missing. The worker answers with [`Records`](crate::event::Event::Records) (P9).
+    /// There is a gap in the sequence numbers of the worker's events. The worker answers with
+    /// [`Records`](crate::event::Event::Records) (P9).
     Sync,
     /// Output is missing (P14). The worker sends it again from these offsets on.
     Resend {
-        /// Which attempt.
+        /// The attempt whose output is missing.
         claim: AttemptId,
         /// How many bytes of each stream the coordinator has, without a gap.
         stored: Offsets,
@@ -92,7 +94,7 @@ pub enum Control {
     /// these offsets. Sent after every [`STORED_EVERY_BYTES`](crate::output::STORED_EVERY_BYTES), at most once a
     /// transaction, and to each new incarnation.
     Stored {
-        /// Which attempt.
+        /// The attempt whose output was stored.
         claim: AttemptId,
         /// How many bytes of each stream the coordinator has, without a gap.
         stored: Offsets,
@@ -100,51 +102,54 @@ pub enum Control {
     /// No step needs the attempt's files any more. The worker removes its parked container and its ephemeral snapshot.
     /// A container in which a child continues belongs to the child, and stays (P19).
     Release {
-        /// Which attempt.
+        /// The attempt whose files are released.
         claim: AttemptId,
     },
     /// No step needs a snapshot any more. The worker removes it.
     RemoveSnapshot {
-        /// Which one.
+        /// The snapshot to remove.
         snapshot: SnapshotId,
     },
     /// Other hosts need a snapshot (P23). The worker answers with [`Transfer`](crate::event::Event::Transfer).
     Push(Push),
-    /// Steps that start from a snapshot shall run on this host too (P23). The worker answers likewise.
+    /// Tells the worker to fetch a snapshot, so that steps that start from it can run on this host too (P23). The
+    /// worker responds with [`Transfer`](crate::event::Event::Transfer).
     Fetch(Fetch),
-    /// A run needs to know what an image's name stands for (P24). The worker answers with
+    /// A run needs to know which image a name resolves to (P24). The worker answers with
     /// [`Resolved`](crate::event::Event::Resolved).
     Resolve {
-        /// The run.
+        /// The run that needs the image.
         run: RunId,
-        /// As the user wrote it.
+        /// The image reference as the user wrote it.
         reference: String,
-        /// Whether to pull the image if the Engine lacks it, or has a copy that `images` does not accept.
+        /// Whether to pull the image if the Docker Engine lacks it, or has a copy that `images` does not accept.
         pull: bool,
         /// Which copy of the image the run accepts. Workers before 0.4.0 ignore this.
         #[serde(default, skip_serializing_if = "ImageRules::is_empty")]
         images: ImageRules,
     },
-    /// No run needs these of the [`evictable`](crate::heartbeat::Heartbeat::evictable) snapshots (P27). The worker removes
-    /// them in this order, until its disk is below the low mark.
+    /// No run needs these [`evictable`](crate::heartbeat::Heartbeat::evictable) snapshots (P27). The worker removes
+    /// them in this order, until its disk usage is below the low watermark.
     Evict {
-        /// Least recently used first.
+        /// The snapshots to remove, least recently used first.
         snapshots: Vec<SnapshotId>,
     },
-    /// An operator drains the worker, or no longer (P30). The worker keeps this on its disk, and its heartbeats say it.
+    /// An operator has started or stopped draining the worker (P30). The worker stores this state on its disk, and
+    /// reports it in its heartbeats.
     Drain {
-        /// Whether it takes no more jobs.
+        /// Whether the worker takes no more jobs.
         draining: bool,
     },
-    /// A user waits for a [debug session](crate::debug) (P31). The worker attaches to it over HTTP, which works once.
+    /// A user is waiting for a [debug session](crate::debug) (P31). The worker attaches to the session over HTTP, which
+    /// is possible only once.
     Debug {
-        /// Its id, which nobody can guess. Its containers are named after it.
+        /// The session's unguessable id. The session's containers are named after it.
         session: ExecutionId,
     },
-    /// The coordinator rejects the incarnation, because another one has the same start number and another nonce: a
-    /// cloned disk (P10). The worker stops.
+    /// The coordinator rejects the incarnation, because another incarnation has the same start number and a different
+    /// nonce, which indicates a cloned disk (P10). The worker stops.
     Refused {
-        /// For people, with a hint.
+        /// A human-readable reason, with a hint.
         reason: String,
     },
 }

@@ -1,4 +1,4 @@
-//! Debug sessions (P31): a shell among the files of a step. The coordinator relays them over HTTP.
+//! Debug sessions (P31): a shell in a container with a step's files. The coordinator relays the sessions over HTTP.
 //!
 //! ```text
 //! client                       coordinator                        worker
@@ -9,7 +9,7 @@
 //!   |-- POST [DebugInput] --------->|-- stream: DebugInput* --------->|
 //! ```
 //!
-//! A stream has one JSON value per line, and empty lines while there is nothing to say. When one ends, so does the session.
+//! A stream has one JSON value per line, and empty lines as keep-alives. When either stream ends, so does the session.
 
 use std::io;
 use std::time::Duration;
@@ -27,33 +27,33 @@ use crate::ids::{AttemptId, ExecutionId, RunId, StepName, WorkerId};
 use crate::job::StepSpec;
 use crate::snapshot::SnapshotId;
 
-/// Of both streams.
+/// The media type of both the client's and the worker's stream.
 pub const MEDIA_TYPE: &str = "application/x-ndjson";
 
 /// The longest pause in a stream. Proxies close connections after a minute of silence.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// After such a silence the other side is gone.
+/// The peer is considered gone after it has been silent for this long.
 pub const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// Most bytes of one [`Data`].
+/// The maximum size of one [`Data`].
 pub const DATA_BYTES_MAX: usize = 32 * 1024;
 
-/// Most inputs or outputs in one request.
+/// The maximum number of inputs or outputs in one request.
 pub const BATCH_MAX: usize = 16;
 
-/// An order has the steps of a whole chain.
+/// The line limit is large, because a [`DebugOrder`] contains a step and all its ancestors.
 const LINE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// What a user wants to run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DebugRequest {
-    /// A program and its arguments. Empty: bash, or else sh.
+    /// A program and its arguments. If the list is empty, bash runs, or sh if there is no bash.
     pub command: Vec<String>,
-    /// Without a terminal the command gets pipes.
+    /// The user's terminal. Without a terminal the command gets pipes.
     pub terminal: Option<Terminal>,
-    /// Do not run ancestors again whose files are gone.
+    /// If set, ancestor steps whose files are gone are not run again.
     pub no_rebuild: bool,
 }
 
@@ -62,41 +62,41 @@ pub struct DebugRequest {
 pub struct Terminal {
     /// The value of `TERM`.
     pub name: String,
-    /// Its size at the start.
+    /// The terminal's size at the start.
     pub size: TerminalSize,
 }
 
 /// The size of a terminal, in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TerminalSize {
-    /// Its height.
+    /// The terminal's height.
     pub rows: u16,
-    /// Its width.
+    /// The terminal's width.
     pub columns: u16,
 }
 
 /// All that a worker needs for a session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DebugOrder {
-    /// The user's part.
+    /// What the user asked for.
     pub request: DebugRequest,
-    /// The journal's part.
+    /// The step and its ancestors, as the journal records them.
     pub lineage: Lineage,
 }
 
-/// A step, and how its files came about.
+/// A step, and how its files were produced.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Lineage {
-    /// Its run.
+    /// The step's run.
     pub run: RunId,
     /// The run's tenant.
     pub tenant: String,
-    /// The image that its files start from, as the user wrote it.
+    /// The image that the step's files start from, as the user wrote it.
     pub image: String,
-    /// What the run has resolved that name to (P24).
+    /// The image that the run resolved the name `image` to (P24).
     pub pinned: Option<ImageHash>,
-    /// The steps whose files it continues with, from the image on. The last one is the step itself if that is a cache hit
-    /// whose sources need an update.
+    /// The steps whose files the step continues with, oldest first. The last entry is the step itself if the step was a
+    /// cache hit whose sources need an update.
     pub ancestors: Vec<PastStep>,
     /// The step itself.
     pub step: PastStep,
@@ -105,17 +105,17 @@ pub struct Lineage {
 /// One step of a [`Lineage`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PastStep {
-    /// Its name.
+    /// The step's name.
     pub name: StepName,
-    /// As in its job.
+    /// The step's specification, as it was in the step's job.
     pub spec: StepSpec,
-    /// Its last attempt. The number is 0 if it had none.
+    /// The step's last attempt. The number is 0 if it had none.
     pub attempt: AttemptId,
-    /// The owner of that attempt.
+    /// The worker that owned the last attempt.
     pub worker: Option<WorkerId>,
-    /// Whether it has passed.
+    /// Whether the step has passed.
     pub passed: bool,
-    /// The name that a snapshot of its files has, if a host still has one.
+    /// The name that a snapshot of the step's files has, if a host still has one.
     pub snapshot: Option<SnapshotId>,
 }
 
@@ -126,24 +126,24 @@ impl Lineage {
     }
 }
 
-/// From the user, once the session is `ready`.
+/// A message from the user, sent once the session is `ready`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum DebugInput {
-    /// For the command's standard input.
+    /// Data for the command's standard input.
     Stdin {
         /// The bytes.
         data: Data,
     },
-    /// The standard input has ended. Only without a terminal.
+    /// The standard input has ended. Sent only in a session without a terminal.
     StdinEnd,
-    /// The terminal has another size.
+    /// The terminal was resized.
     Resize(TerminalSize),
-    /// SIGINT for the command. A terminal makes its signals from keys.
+    /// Sends SIGINT to the command. With a terminal, key presses generate the signals instead.
     Interrupt,
 }
 
-/// To the user. `exit` or `failed` is the last one.
+/// A message to the user. `exit` or `failed` is the last message of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum DebugOutput {
@@ -151,15 +151,15 @@ pub enum DebugOutput {
     Opened {
         /// The session's id.
         session: ExecutionId,
-        /// The worker that was asked.
+        /// The worker that was asked to run the session.
         worker: WorkerId,
     },
-    /// For people: which files the container gets.
+    /// A note that tells the user which files the container gets.
     Note {
-        /// One sentence.
+        /// The note, as one sentence.
         text: String,
     },
-    /// The command runs.
+    /// The command is running.
     Ready,
     /// The command's standard output, or all that its terminal shows.
     Stdout {
@@ -173,17 +173,17 @@ pub enum DebugOutput {
     },
     /// The command has ended, and its container is removed.
     Exit {
-        /// As a shell reports it: `128 + n` for signal n.
+        /// The exit status as a shell reports it: `128 + n` for signal n.
         code: u8,
     },
     /// The session could not begin, or broke off.
     Failed {
-        /// For people.
+        /// A human-readable reason for the failure.
         reason: String,
     },
 }
 
-/// At most 32 KiB, in base64.
+/// A chunk of at most 32 KiB, encoded in base64.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Data(
@@ -193,7 +193,7 @@ pub struct Data(
 );
 
 impl std::fmt::Debug for Data {
-    /// Without the bytes: people type passwords.
+    /// Omits the bytes, because they may contain a password that the user typed.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} bytes", self.0.len())
     }
@@ -213,7 +213,7 @@ mod in_base64 {
     }
 }
 
-/// Values as a part of a stream. None are an empty line.
+/// Encodes values as lines of a stream. An empty slice becomes an empty line.
 pub fn lines<T: Serialize>(values: &[T]) -> Bytes {
     let lines: Vec<String> = values.iter().map(|value| serde_json::to_string(value).expect("plain data")).collect();
     (lines.join("\n") + "\n").into()
@@ -223,7 +223,7 @@ pub fn lines<T: Serialize>(values: &[T]) -> Bytes {
 pub struct LineReader(BoxStream<'static, io::Result<String>>);
 
 impl LineReader {
-    /// From the body of a response.
+    /// Creates a reader from the body of a response.
     pub fn new(body: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Self {
         let timed = stream::unfold(body.boxed(), async |mut body| {
             let silent = || io::Error::other(format!("it was silent for {} s", SILENCE_MAX.as_secs()));

@@ -6,33 +6,34 @@ use std::{fs, io};
 /// Why a file cannot be decoded without guessing.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
-    /// An old code page, or no text.
+    /// The file uses a legacy code page, or is not text.
     #[error("line {line} is not UTF-8 text (byte 0x{byte:02X})")]
     NotUtf8 {
-        /// From 1.
+        /// The line number, counted from 1.
         line: usize,
-        /// The first wrong one.
+        /// The first invalid byte.
         byte: u8,
     },
-    /// It was cut, or something else was appended.
+    /// The UTF-16 file was truncated, or data in another encoding was appended.
     #[error("it begins as UTF-16 text, but line {line} is not UTF-16")]
     NotUtf16 {
-        /// From 1.
+        /// The line number, counted from 1.
         line: usize,
     },
 }
 
-/// The hint for all of them. Notepad and others offer it under "Save as".
+/// The hint for every encoding error. Notepad and other editors offer this encoding under "Save as".
 pub const SAVE_AS_UTF8: &str = "save it with the encoding UTF-8";
 
 /// Decodes UTF-8, and UTF-16 as Windows writes it, and removes the byte-order mark.
 ///
-/// Refuses old code pages: the bytes do not say which one it is.
+/// Rejects legacy code pages, because the bytes do not reveal which code page was used.
 pub fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
     let to_u16: Option<fn([u8; 2]) -> u16> = match *bytes {
         [0xff, 0xfe, ..] => Some(u16::from_le_bytes),
         [0xfe, 0xff, ..] => Some(u16::from_be_bytes),
-        // No mark, but our files begin with ASCII and hold no NUL. YAML detects UTF-16 in the same way.
+        // There is no byte-order mark, but our files begin with ASCII and hold no NUL. YAML detects UTF-16 in the same
+        // way.
         [first, 0, ..] if first != 0 => Some(u16::from_le_bytes),
         [0, second, ..] if second != 0 => Some(u16::from_be_bytes),
         _ => None,
@@ -51,12 +52,13 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
     Ok(text)
 }
 
-/// As [`decode`], for a file of lines: each ends with `\n`, and none begins with the mark of a file that was appended.
+/// Like [`decode`], but also normalizes line endings to `\n`, and removes the byte-order marks that concatenating files
+/// leaves at the start of a line.
 pub fn decode_lines(bytes: Vec<u8>) -> Result<String, EncodingError> {
     Ok(decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n"))
 }
 
-/// Reads a text file. One that cannot be decoded is [`io::ErrorKind::InvalidData`].
+/// Reads a text file. A file that cannot be decoded gives [`io::ErrorKind::InvalidData`].
 pub fn read(path: &Path) -> io::Result<String> {
     decode_lines(fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

@@ -1,30 +1,32 @@
-//! Whether a step may run in a container that was made for another one. The coordinator plans commits by this, and the
-//! worker decides by it.
+//! Decides whether a step may run in a container that was created for another step. The coordinator uses this to plan
+//! commits, and the worker to decide whether to reuse a container.
 
 use serde::{Deserialize, Serialize};
 
 use crate::features::Shape;
 use crate::job::{Network, StepSpec};
 
-/// What a container is made with for life. Its limits are not among these: they change with each step.
+/// The settings that are fixed for a container's lifetime. Resource limits are not among them, because they change with
+/// each step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MadeWith {
-    /// Whose steps run in it.
+    /// The tenant whose steps run in the container.
     pub tenant: String,
-    /// Its network.
+    /// The container's network.
     pub network: Network,
-    /// Its mounts and ulimits.
+    /// The container's mounts and ulimits.
     #[serde(default, skip_serializing_if = "Shape::is_empty")]
     pub shape: Shape,
 }
 
 impl MadeWith {
-    /// That of a new container for a tenant's step.
+    /// The settings of a new container for a tenant's step.
     pub fn of(tenant: &str, step: &StepSpec) -> Self {
         Self { tenant: tenant.to_owned(), network: step.network, shape: step.features.shape.clone() }
     }
 
-    /// Why a tenant's step cannot run in the container, although that has its parent's files. For the step's log.
+    /// Why a tenant's step cannot run in the container, even though the container has the files of the step's parent.
+    /// The reason is written to the step's log.
     pub fn misfit(&self, tenant: &str, step: &StepSpec) -> Option<&'static str> {
         let misfits = [
             (step.features.fresh, "the step has `fresh: true`"),

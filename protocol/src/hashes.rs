@@ -1,4 +1,4 @@
-//! Names that follow from content: of a blob, of an image, and of the recipe of a step's files.
+//! Content hashes of blobs, of images, and of the recipe of a step's files.
 
 use std::fmt;
 use std::str::FromStr;
@@ -28,7 +28,7 @@ impl BlobHash {
         Self(hasher.finalize().to_hex().to_string())
     }
 
-    /// 64 hex digits.
+    /// The hash as 64 hex digits.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -66,8 +66,8 @@ impl fmt::Display for BlobHash {
     }
 }
 
-/// The hash of an image's layers and configuration, 32 hex digits. Two Engines may give one image different ids; this
-/// hash is the same on both.
+/// The hash of an image's layers and configuration, 32 hex digits. Two Docker Engines may give one image different ids;
+/// this hash is the same on both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct ImageHash(
@@ -77,18 +77,18 @@ pub struct ImageHash(
 );
 
 impl ImageHash {
-    /// The hash of an image's description by its Engine, which must be the same bytes for equal images.
+    /// Hashes the Docker Engine's description of an image. Equal images must have byte-identical descriptions.
     pub fn of(description: &[u8]) -> Self {
         let hash = blake3::hash(description);
         Self(Uuid::from_slice(&hash.as_bytes()[..16]).expect("a UUID has 16 bytes"))
     }
 
-    /// Reads it as it is displayed.
+    /// Parses the hex form that `Display` writes.
     pub fn from_hex(text: &str) -> Option<Self> {
         Uuid::try_parse(text).ok().map(Self)
     }
 
-    /// Stands for an image that can no longer be determined. Equal to no other.
+    /// A placeholder for an image that can no longer be determined. It differs from every other image hash.
     pub fn unknown(fence: &Fence) -> Self {
         Self::of(format!("unknown {fence}").as_bytes())
     }
@@ -114,7 +114,8 @@ impl RecipeHash {
         Self(hasher.finalize().to_hex()[..40].to_owned())
     }
 
-    /// The hash with something that was not known at submission: the inputs of a step, or values in its command.
+    /// Combines the hash with something that was not known at submission: the inputs of a step, or values in its
+    /// command.
     #[must_use]
     pub fn with(&self, later: &BlobHash) -> Self {
         Self::of(format!("{self} {later}").as_bytes())

@@ -18,20 +18,20 @@ use crate::snapshot::SnapshotId;
 #[serde(tag = "type", rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "nearly all of them are heartbeats, and few are in memory at once")]
 pub enum HeartbeatMessage {
-    /// A worker sends it six times in a lease.
+    /// A worker sends a heartbeat six times per lease period.
     Heartbeat(Heartbeat),
-    /// The leader sends it to itself once a second. It measures a worker's silence in ticks that it
-    /// received, so whatever delays the queue also stops the clock (P8).
+    /// The leader sends a tick to itself once a second. It measures a worker's silence in ticks that it received, so
+    /// whatever delays the queue also stops the clock (P8).
     Tick {
         /// The sender's term: ticks of an earlier leader do not count.
         epoch: Epoch,
-        /// Counts from 1 in each epoch.
+        /// The tick's sequence number, which counts from 1 in each epoch.
         number: u64,
     },
 }
 
 /// The current state of one worker. The coordinator renews the worker's lease, and answers with a
-/// [`ControlMessage`](crate::control::ControlMessage) where the state should be another.
+/// [`ControlMessage`](crate::control::ControlMessage) if the desired state differs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Heartbeat {
@@ -39,22 +39,22 @@ pub struct Heartbeat {
     pub worker: WorkerId,
     /// The sender's incarnation.
     pub incarnation: Incarnation,
-    /// The Engine beside the worker.
+    /// The Docker Engine that the worker uses.
     pub engine: EngineId,
-    /// The pool whose queue it consumes.
+    /// The pool whose queue the worker consumes.
     pub pool: PoolName,
-    /// How many steps it runs at once.
+    /// How many steps the worker runs at once.
     pub slots: u32,
     /// How many of the slots are free.
     pub slots_free: u32,
-    /// Every attempt of which it has a record.
+    /// Every attempt of which the worker has a record.
     pub attempts: Vec<AttemptRecord>,
-    /// The newest committed snapshots on its Engine, at most [`SNAPSHOTS_MAX`], newest first.
+    /// The newest committed snapshots on the worker's Docker Engine, at most [`SNAPSHOTS_MAX`], newest first.
     pub snapshots: Vec<SnapshotId>,
     /// Attempts whose containers are parked. A child can continue in each.
     #[serde(default)]
     pub parked: Vec<AttemptId>,
-    /// When it was sent, by a monotonic clock of the worker. The coordinator returns it in
+    /// When the heartbeat was sent, by a monotonic clock of the worker. The coordinator returns it in
     /// [`Control::Heard`](crate::control::Control::Heard) (P18).
     #[serde(default)]
     pub stamp_ms: u64,
@@ -62,44 +62,44 @@ pub struct Heartbeat {
     /// has stored more (P15).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub full: Vec<AttemptId>,
-    /// The number of the last event sent before this. The coordinator concludes that the worker does not hold an
-    /// attempt only after it has received all events up to this number.
+    /// The number of the last event sent before this heartbeat. The coordinator concludes that the worker does not hold
+    /// an attempt only after it has received all events up to this number.
     pub last_event: u64,
-    /// Free bytes on the Engine's disk, if the worker can see it.
+    /// Free bytes on the Docker Engine's disk, if the worker can see it.
     pub disk_free_bytes: Option<u64>,
     /// The disk is nearly full, so the worker takes no jobs and fetches nothing (P27).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
-    /// An operator has drained it, so it takes no jobs (P30).
+    /// An operator has drained the worker, so it takes no jobs (P30).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
-    /// The coordinator's API refuses its token, so it takes no jobs.
+    /// The coordinator's API refuses the worker's token, so it takes no jobs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub token_refused: bool,
-    /// From when the disk passes its high mark until it is below the low one: the snapshots that were used least
-    /// recently, in that order, at most [`EVICTABLE_MAX`]. The coordinator answers with
+    /// The least recently used snapshots, least recent first, at most [`EVICTABLE_MAX`]. They are listed from when disk
+    /// usage passes the high watermark until it falls below the low watermark. The coordinator responds with
     /// [`Control::Evict`](crate::control::Control::Evict) (P27).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evictable: Vec<SnapshotId>,
-    /// Whether it understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
+    /// Whether the worker understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub transfers: bool,
-    /// As in its [`Hello`](crate::event::Hello::key), which may be lost.
+    /// The worker's public key. It repeats [`Hello::key`](crate::event::Hello::key), because the `hello` may be lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PublicKey>,
-    /// Likewise.
+    /// The worker's capabilities, repeated in case its `hello` was lost.
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub capabilities: Capabilities,
-    /// Likewise.
+    /// The worker's capacity, repeated in case its `hello` was lost.
     #[serde(default, skip_serializing_if = "Capacity::is_unknown")]
     pub capacity: Capacity,
     /// Repeats [`Hello::pull`](crate::event::Hello::pull).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull: Option<PullPolicy>,
-    /// Attempts that wait until others leave memory, processors or devices.
+    /// Attempts that are waiting for other attempts to free memory, CPUs or GPUs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs_room: Vec<AttemptId>,
-    /// Attempts whose secrets it lacks. The coordinator sends them (again) (P29).
+    /// Attempts whose secrets the worker lacks. The coordinator sends or resends the secrets (P29).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs_secrets: Vec<AttemptId>,
 }
@@ -107,5 +107,5 @@ pub struct Heartbeat {
 /// Keeps a heartbeat below 256 KiB: each entry has about 100 bytes.
 pub const SNAPSHOTS_MAX: usize = 2_000;
 
-/// More than an Engine removes between two heartbeats.
+/// More snapshots than a Docker Engine can remove between two heartbeats.
 pub const EVICTABLE_MAX: usize = 256;

@@ -1,4 +1,4 @@
-//! HTTP clients. Every one begins here: by itself, reqwest has no TLS provider and panics.
+//! Builds HTTP clients. Every client must be created here, because reqwest by itself has no TLS provider and panics.
 
 use std::io;
 use std::net::IpAddr;
@@ -17,23 +17,23 @@ pub fn percent_encoded(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-/// A client for `http://`. It reads no certificates, so it starts fast, also on a system that has none.
+/// A client for `http://`. It reads no certificates, so it starts fast, and works on a system that has none.
 pub fn plain() -> ClientBuilder {
     ClientBuilder::new().tls_backend_preconfigured(tls::trusting(RootCertStore::empty()))
 }
 
-/// A client for `https://` too. It trusts the system's authorities and those in `pem`. Reads files, for some
-/// milliseconds.
+/// A client that also supports `https://`. It trusts the system's certificate authorities and those in `pem`. Reading
+/// the certificate files takes a few milliseconds.
 pub fn with_tls(pem: &[u8]) -> io::Result<ClientBuilder> {
     Ok(ClientBuilder::new().tls_backend_preconfigured(tls::trusting_also(pem)?))
 }
 
-/// Whichever of the two an address needs.
+/// A client with or without TLS, depending on the address's scheme.
 pub fn for_address(address: &str) -> io::Result<ClientBuilder> {
     if Url::parse(address).is_ok_and(|url| url.scheme() == "https") { with_tls(&[]) } else { Ok(plain()) }
 }
 
-/// A client for another service. It follows no redirects: only an admin says where requests go.
+/// A client for an external service. It follows no redirects, because only an admin may decide where requests go.
 pub fn outgoing(url: &Url, timeout: Duration) -> io::Result<Client> {
     let mut builder = for_address(url.as_str())?;
     if is_loopback(url) {
@@ -50,7 +50,8 @@ pub fn is_loopback(url: &Url) -> bool {
     host == "localhost" || literal.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// The first cause says most: `Connection refused`, where the outer errors say that a request failed.
+/// The root cause of an error, which is the most informative part. It says `Connection refused`, for example, while the
+/// outer errors say only that a request failed.
 pub fn first_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(next) = cause.source() {

@@ -1,7 +1,7 @@
 //! The names of runs, executions, attempts, workers and queues' shards.
 //!
-//! An [`ExecutionId`] and an [`Attempt`] say which try of which command; with the run it is an [`AttemptId`], with the
-//! worker that owns it a [`Fence`].
+//! An [`ExecutionId`] and an [`Attempt`] identify one try of one command. Adding the run gives an [`AttemptId`]. Adding
+//! the worker that owns the attempt gives a [`Fence`].
 
 use std::fmt;
 use std::str::FromStr;
@@ -54,8 +54,8 @@ macro_rules! text_type {
     };
 }
 
-/// Defines a newtype for a text of a few allowed characters, because it becomes part of queue names, container names
-/// and paths.
+/// Defines a newtype for a name with a restricted character set, because the name becomes part of queue names,
+/// container names and paths.
 macro_rules! name_type {
     ($(#[$doc:meta])* $name:ident, $what:literal, $max:literal) => {
         $(#[$doc])*
@@ -133,8 +133,8 @@ macro_rules! ordered_as_number {
     };
 }
 
-/// One submitted pipeline. The client chooses the id (UUID v7) and sends the same one when it repeats the request, so
-/// that one submission is one run.
+/// The id of one submitted pipeline. The client chooses the id (UUID v7) and sends the same one when it retries the
+/// request, so that submitting is idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct RunId(pub Uuid);
@@ -168,9 +168,10 @@ impl FromStr for RunId {
     }
 }
 
-/// One step's command on one parent's files. Attempts, output and snapshots belong to it.
+/// The id of an execution: one step's command, run on one parent's files. Attempts, output and snapshots belong to an
+/// execution.
 ///
-/// Each step of each run has its own, also a step that follows an equal one (P26).
+/// Each step of each run has its own execution, even a step that shares the result of an identical step (P26).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct ExecutionId(pub Uuid);
@@ -201,13 +202,13 @@ impl ExecutionId {
         Self(uuid::Builder::from_custom_bytes(bytes).into_uuid())
     }
 
-    /// A step's instance for the row that opened as the `n`-th. Those of one step follow each other, so that a store appends
-    /// a million of them to its indexes, and does not scatter them.
+    /// The execution of a step for the `n`-th row that was opened. The ids of one step are consecutive, so that a store
+    /// appends a million of them to its indexes instead of scattering them.
     pub fn of_row(step: Self, n: u64) -> Self {
         Self(Uuid::from_u128(Self::of_rebuild(step, 0).first_of_rows().0.as_u128() | u128::from(n)))
     }
 
-    /// For the execution of a row: [that of](Self::of_row) the same step with `n` = 0.
+    /// Given the execution of a row, returns the id that [`of_row`](Self::of_row) gives for the same step with `n` = 0.
     #[must_use]
     pub fn first_of_rows(self) -> Self {
         Self(Uuid::from_u128(self.0.as_u128() >> 48 << 48))
@@ -294,7 +295,7 @@ impl StepName {
 pub struct Incarnation {
     /// Counts the starts from this disk, from 1.
     pub start: u64,
-    /// Random at each start.
+    /// A random number that is drawn at each start.
     pub nonce: u64,
 }
 
@@ -339,14 +340,14 @@ impl fmt::Display for Shard {
     }
 }
 
-/// One attempt, as its worker reports it. The sender completes it to a [`Fence`].
+/// One attempt, as its worker reports it. Together with the sender's worker id, it forms a [`Fence`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AttemptId {
     /// The run, which gives the shard.
     pub run: RunId,
     /// The execution that the attempt belongs to.
     pub execution: ExecutionId,
-    /// Which attempt of it.
+    /// The number of the attempt within the execution.
     pub attempt: Attempt,
 }
 
@@ -357,13 +358,13 @@ impl AttemptId {
     }
 }
 
-/// One attempt and the worker that owns it (P12). Only what carries the current attempt's fence changes anything; all
-/// else is stale.
+/// One attempt and the worker that owns it (P12). Only messages that carry the current attempt's fence have an effect.
+/// All others are stale.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Fence {
     /// The execution that the attempt belongs to.
     pub execution: ExecutionId,
-    /// Which attempt of it.
+    /// The number of the attempt within the execution.
     pub attempt: Attempt,
     /// The worker whose `accepted` the coordinator appended to its journal (P5).
     pub owner: WorkerId,

@@ -8,20 +8,21 @@
 //! | [`Heartbeat`](heartbeat::Heartbeat) | worker | coordinator | every few seconds: its current state |
 //! | [`ControlMessage`](control::ControlMessage) | coordinator | worker | the worker's state should change |
 //!
-//! The modules in layers, each of which imports only those above it:
+//! The modules form layers. Each layer imports only the layers that are listed before it:
 //!
 //! 1. [`ids`], [`hashes`], [`snapshot`]: the names of runs, attempts, workers, images and snapshots. [`outcome`]: how
-//!    an attempt ended. [`features`]: what a step has beside its command. [`secret`]: how secrets are sealed.
-//!    [`dockerfile`]: the images that a build starts from. [`capabilities`]: what a worker can do.
-//!    [`pull`]: when images are pulled.
-//! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. Beside them [`cache`],
-//!    the keys of cached snapshots; [`fit`], whether a container serves a step; and [`lease`], how much of a lease an
-//!    exclusive step may use (P18). [`debug`] is what a debug session sends over HTTP. [`sources`] compares manifests.
+//!    an attempt ended. [`features`]: what a step has in addition to its command. [`secret`]: how secrets are sealed.
+//!    [`dockerfile`]: the images that a build starts from. [`capabilities`]: what a worker can do. [`pull`]: when
+//!    images are pulled.
+//! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. This layer also has
+//!    [`cache`], the keys of cached snapshots; [`fit`], whether a step can reuse a container; and [`lease`], how much
+//!    of a lease an exclusive step may use (P18). [`debug`] is what a debug session sends over HTTP. [`sources`]
+//!    compares manifests.
 //! 3. [`wire`]: messages as versioned JSON (P1). [`topology`]: the queues.
 //! 4. [`broker`]: the trait that moves messages, over RabbitMQ or in memory.
 //!
-//! Coordinator and worker also share [`process`], their access to tasks, time and random numbers; [`metric`], the
-//! table of their metrics; [`http`], where their HTTP clients begin; [`encoding`], how they read text files; and their
+//! Coordinator and worker also share [`process`], their access to tasks, time and random numbers; [`metric`], the table
+//! of their metrics; [`http`], which builds their HTTP clients; [`encoding`], how they read text files; and their
 //! [`version`].
 //!
 //! The rules `P1` … `P31` are numbered in `docs/internals/protocol.md`, the promises 1 to 8 in `docs/internals/architecture.md`.

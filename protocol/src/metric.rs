@@ -3,9 +3,9 @@
 /// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricKind {
-    /// Only grows; its name ends in `_total`.
+    /// A value that only grows. Its name ends in `_total`.
     Counter,
-    /// Goes up and down.
+    /// A value that goes up and down.
     Gauge,
     /// Observations in buckets; in seconds or bytes.
     Histogram,
@@ -14,11 +14,11 @@ pub enum MetricKind {
 /// One metric, as `docs/reference/metrics.md` lists it.
 #[derive(Clone, Copy, Debug)]
 pub struct MetricDoc {
-    /// Ends in the unit, as Prometheus recommends.
+    /// The metric's name. It ends in the unit, as Prometheus recommends.
     pub name: &'static str,
     /// Counter, gauge or histogram.
     pub kind: MetricKind,
-    /// One sentence.
+    /// A description of the metric in one sentence.
     pub help: &'static str,
     /// Each label with its possible values; an empty list if they are not known in advance.
     pub labels: &'static [(&'static str, &'static [&'static str])],

@@ -1,27 +1,28 @@
-//! What a worker has seen of a command beside its outcome: the limits that it hit, and the hosts that it asked for.
+//! What a worker observed about a command in addition to its outcome: the limits that it hit, and the hosts that it
+//! tried to reach.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Results travel in every heartbeat until they are settled (P9).
+/// The host lists are limited, because results are sent in every heartbeat until they are settled (P9).
 pub const HOSTS_MAX: usize = 50;
 
-/// What was seen of one attempt.
+/// What the worker observed during one attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Observed {
-    /// The limits that its command hit, also if it survived that.
+    /// The limits that the attempt's command hit, even if the command survived.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<LimitHit>,
-    /// Whether the kernel killed a process of a command without a memory limit, because its host had no more.
+    /// Whether the kernel killed a process of a command without a memory limit, because its host ran out of memory.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hit_host_memory: bool,
-    /// The first 50 hosts that it reached through its worker's proxy, as `name:port`.
+    /// The first 50 hosts that the attempt reached through its worker's proxy, as `name:port`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reached: Vec<String>,
-    /// Likewise those that it was refused.
+    /// The first 50 hosts that the proxy refused to connect the attempt to, as `name:port`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<String>,
 }
@@ -29,9 +30,9 @@ pub struct Observed {
 /// A limit that a command hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LimitHit {
-    /// Which one.
+    /// The kind of limit.
     pub limit: LimitKind,
-    /// Its value: bytes, processes, or thousandths of a core.
+    /// The limit's value: bytes, processes, or thousandths of a core.
     pub value: u64,
 }
 
@@ -40,23 +41,23 @@ pub struct LimitHit {
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum LimitKind {
-    /// A process was killed.
+    /// A process was killed because of the memory limit.
     Memory,
-    /// The command was slowed down for a second or more.
+    /// The command was throttled for a second or more.
     Cpus,
-    /// A process or a thread could not be made.
+    /// A process or a thread could not be created.
     Pids,
-    /// The command wrote more.
+    /// The command wrote more than the disk limit allows.
     Disk,
-    /// The rest of the output was dropped.
+    /// The output exceeded its limit, and the rest was dropped.
     OutputMax,
-    /// A name from a later version.
+    /// A kind of limit that was added in a later version.
     #[serde(other)]
     Unknown,
 }
 
 impl Observed {
-    /// For people: each list that has something, with its title.
+    /// Each non-empty list with its title, for display.
     pub fn lists(&self) -> Vec<(&'static str, Vec<String>)> {
         let limits = self.limits.iter().map(ToString::to_string).collect();
         let lists = [("limits hit", limits), ("reached", self.reached.clone()), ("refused", self.refused.clone())];
@@ -68,14 +69,14 @@ impl Observed {
         self.hit_host_memory || self.limits.iter().any(|hit| hit.limit == LimitKind::Memory)
     }
 
-    /// `None` if nothing was seen.
+    /// A boxed copy, or `None` if nothing was observed.
     pub fn boxed(&self) -> Option<Box<Self>> {
         (*self != Self::default()).then(|| Box::new(self.clone()))
     }
 }
 
 impl fmt::Display for LimitHit {
-    /// As in a pipeline file: `memory: 512MiB`.
+    /// Formats the limit as in a pipeline file: `memory: 512MiB`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { limit, value } = *self;
         write!(f, "{}: ", <&str>::from(limit))?;

@@ -1,4 +1,5 @@
-//! How a worker proves who it is (P33): it shows its token and its key over HTTP, and gets a pass that only that key opens.
+//! How a worker proves its identity (P33). It presents its token and its public key over HTTP, and receives a *pass*
+//! that only its private key can decrypt.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,15 +16,15 @@ pub const PASS_HEADER: &str = "longshore-pass";
 pub struct PassRequest {
     /// The key in the worker's `hello`.
     pub key: PublicKey,
-    /// Its pool.
+    /// The worker's pool.
     pub pool: PoolName,
 }
 
-/// The answer to that.
+/// The response to `POST /v1/workers/{worker}/pass`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PassAnswer {
-    /// A text, sealed to the key. `None` from a coordinator that asks for no token.
+    /// The pass, a string sealed to the worker's key. `None` if the coordinator does not require a token.
     pub pass: Option<Sealed>,
-    /// What the policy allows in its pool. `None`: everything.
+    /// What the policy allows in the worker's pool. `None` means that everything is allowed.
     pub rules: Option<PoolRules>,
 }

@@ -1,4 +1,5 @@
-//! Who may use a pool, and what its steps may ask for. The coordinator checks a run by this, and the worker each job again.
+//! Who may use a pool, and what its steps may ask for. The coordinator checks each run against the policy, and the
+//! worker checks each job again.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +11,17 @@ use crate::features::Egress;
 use crate::ids::PoolName;
 use crate::job::{Network, StepSpec};
 
-/// Among the pools: all that are not named.
+/// The key in `pools` that applies to every pool without an entry of its own.
 pub const OTHER_POOLS: &str = "*";
 
-/// What the tenant of a repository's forks begins with. Only a pool with [`forks`](PoolRules::forks) takes their steps.
+/// The prefix of the tenants that run pull requests from forks. Only a pool with [`forks`](PoolRules::forks) accepts
+/// their steps.
 pub const FORK_TENANTS: &str = "forks/";
 
 /// The operator's rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Policy {
-    /// By the pool's name, or `*` for all others. A pool without rules allows everything.
+    /// The rules by pool name, with `*` for all other pools. A pool without rules allows everything.
     pub pools: BTreeMap<String, PoolRules>,
 }
 
@@ -28,67 +30,67 @@ pub struct Policy {
 #[serde(default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent keys of a file")]
 pub struct PoolRules {
-    /// Who may use it; by default every tenant.
+    /// Who may use the pool; by default every tenant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenants: Option<Vec<String>>,
-    /// Whether pull requests from forks may use it, whatever `tenants` says.
+    /// Whether pull requests from forks may use the pool, whatever `tenants` says.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub forks: bool,
-    /// Patterns of the images of steps and services; by default any. `*` stands for any text without a `/`, `**/` for
-    /// any parts of a path.
+    /// Patterns for the images that steps and services may use; by default any. `*` stands for any text without a `/`,
+    /// `**/` for any parts of a path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub images: Option<Vec<String>>,
-    /// The networks beside `none`. `internet` includes `allow`.
+    /// The networks that are allowed in addition to `none`. `internet` includes `allow`.
     pub networks: Vec<NetworkKind>,
     /// Whether steps may have services.
     pub services: bool,
-    /// Whether those may be privileged.
+    /// Whether services may be privileged.
     pub privileged: bool,
-    /// Whether images may be built. A build has the Engine's network, any base image, and no limits.
+    /// Whether images may be built. A build has the Docker Engine's network, any base image, and no limits.
     pub builds: bool,
     /// Whether steps may have `sudo: true`.
     pub sudo: bool,
 }
 
-/// A step's `network`, without its names.
+/// The kind of a step's `network`, without the list of host names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum NetworkKind {
-    /// Only its own loopback.
+    /// The step can reach only its own loopback interface.
     None,
-    /// The names in its list.
+    /// The step can reach the hosts in its allow list.
     Allow,
-    /// Public addresses.
+    /// The step can reach public addresses.
     Internet,
-    /// Whatever the Engine's bridge reaches.
+    /// The step can reach whatever the Docker Engine's bridge reaches.
     Bridge,
 }
 
 /// One thing that a step asks for and its pool does not allow.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Breach {
-    /// The step's key that asks for it.
+    /// The key of the step that violates the policy.
     pub key: String,
     /// The rule's key in the policy.
     pub rule: String,
-    /// For people.
+    /// A human-readable description of the violation.
     pub message: String,
 }
 
 /// The image that a step starts from.
 #[derive(Clone, Copy, Debug)]
 pub enum StartImage<'a> {
-    /// It has a parent, or builds its image.
+    /// The step has a parent, or builds its image.
     None,
-    /// This one.
+    /// The step starts from the image with this name.
     Named(&'a str),
-    /// Rows or other steps decide all after this beginning.
+    /// Only this prefix of the image's name is known. Rows or other steps determine the rest.
     BeginsWith(&'a str),
 }
 
 impl Policy {
-    /// `None` if the pool allows everything.
+    /// The rules of a pool. `None` if the pool allows everything.
     pub fn of(&self, pool: &PoolName) -> Option<&PoolRules> {
         self.pools.get(pool.as_str()).or_else(|| self.pools.get(OTHER_POOLS))
     }
@@ -100,7 +102,7 @@ impl PoolRules {
         Pattern::new(pattern).map(drop).map_err(|error| format!("`{pattern}` is no pattern: {}", error.msg))
     }
 
-    /// All that a tenant's step may not do here.
+    /// All violations of this pool's rules by a tenant's step.
     pub fn breaches(&self, tenant: &str, step: &StepSpec, image: StartImage<'_>) -> Vec<Breach> {
         let (features, pool, mut found) = (&step.features, &step.pool, Vec::new());
         let mut check = |is_breach: bool, key: &str, rule: &str, what: &dyn Fn() -> String| {
@@ -115,7 +117,7 @@ impl PoolRules {
                 return found;
             }
         } else if self.tenants.as_ref().is_some_and(|tenants| !tenants.iter().any(|it| it == tenant)) {
-            // Its other rules are none of this tenant's business.
+            // Do not reveal the pool's other rules to a tenant that may not use the pool.
             check(true, "pool", "tenants", &|| format!("tenant {tenant}"));
             return found;
         }
@@ -155,13 +157,14 @@ impl PoolRules {
     }
 
     fn allows_image(&self, name: &str) -> bool {
-        // Or `python*` would fit `python.example.org/other`.
+        // `*` must not match `/`, or `python*` would match `python.example.org/other`.
         let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
         let fits = |pattern: &String| Pattern::new(pattern).is_ok_and(|pattern| pattern.matches_with(name, options));
         self.images.as_ref().is_none_or(|patterns| patterns.iter().any(fits))
     }
 
-    /// Only a pattern that ends in `**` fits whatever follows.
+    /// Whether every image whose name begins with `start` is allowed. Only a pattern that ends in `**` matches every
+    /// possible rest.
     fn allows_images_from(&self, start: &str) -> bool {
         let fits = |pattern: &String| pattern.strip_suffix("**").is_some_and(|fixed| start.starts_with(fixed));
         self.images.as_ref().is_none_or(|patterns| patterns.iter().any(fits))

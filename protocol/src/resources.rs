@@ -9,10 +9,10 @@ pub struct Resources {
     /// Memory, swap included.
     #[serde(default)]
     pub memory_bytes: Option<u64>,
-    /// Processor time in cores: 0.5 is half of one.
+    /// CPU time in cores: 0.5 is half a core.
     #[serde(default)]
     pub cpus: Option<f64>,
-    /// Processes and threads.
+    /// The maximum number of processes and threads.
     #[serde(default)]
     pub pids: Option<u32>,
 }

@@ -1,15 +1,16 @@
-//! Whether a row ran in a container that existed, and why not.
+//! Whether a row reused an existing container, and if not, why not.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Where an attempt's container came from. Most names say why the container of an earlier row was not reset for it.
+/// Where an attempt's container came from. Most variants say why the container of an earlier row was not reset and
+/// reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ContainerUse {
-    /// It ran in its parent's container, or in one that was reset after a sibling.
+    /// The attempt ran in its parent's container, or in one that was reset after a sibling.
     Reused,
-    /// No container with its files was waiting.
+    /// No container with the files that the attempt needs was available.
     NoneWaiting,
     /// The step has `fresh: true`.
     Fresh,
@@ -19,33 +20,33 @@ pub enum ContainerUse {
     Disabled,
     /// The worker cannot read the layers of its containers.
     NoLayers,
-    /// A row's files are committed, or wait for a child.
+    /// An earlier row's files are committed, or are kept for a child step.
     FilesKept,
-    /// A row was cancelled or ended as `infra`.
+    /// An earlier row was cancelled or ended as `infra`.
     Interrupted,
-    /// A row changed a file that only its container had.
+    /// An earlier row changed a file that existed only in its container, so there was no original to restore.
     NoOriginal,
-    /// A row changed a file with several names.
+    /// An earlier row changed a file that has several hard links.
     HardLink,
-    /// A row made another change that cannot be undone exactly.
+    /// An earlier row made another change that cannot be undone exactly.
     Irreversible,
-    /// Undoing a row's changes would have taken longer than a new container.
+    /// Undoing a row's changes would have taken longer than creating a new container.
     TooMuch,
-    /// Many rows had left so much to compare that a new container was faster.
+    /// After many rows, a reset had so much to compare that creating a new container was faster.
     Worn,
-    /// A row left a TCP connection that held its port.
+    /// An earlier row left a TCP connection that held its port.
     PortHeld,
     /// Cleaning or resetting a container failed.
     ResetFailed,
-    /// The worker runs steps under another runtime.
+    /// The worker runs steps under a different container runtime.
     Runtime,
-    /// A name from a later version.
+    /// A reason that was added in a later version.
     #[serde(other)]
     Unknown,
 }
 
 impl ContainerUse {
-    /// Why the container was new, for people. `None` if it was reused.
+    /// A human-readable reason why the container was new. `None` if it was reused.
     pub fn why_new(self) -> Option<&'static str> {
         Some(match self {
             Self::Reused => return None,

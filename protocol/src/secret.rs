@@ -10,7 +10,8 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The largest secret: a certificate chain with its key is a tenth of it, and a variable may have twice as much.
+/// The maximum size of a secret. A certificate chain with its key is a tenth of this size, and an environment variable
+/// can hold twice this size.
 pub const SECRET_BYTES_MAX: usize = 64 * 1024;
 
 /// The value of a secret. It is not shown in logs.
@@ -19,7 +20,7 @@ pub const SECRET_BYTES_MAX: usize = 64 * 1024;
 pub struct SecretValue(pub String);
 
 impl SecretValue {
-    /// Checks that a step can get it.
+    /// Checks that the value can be passed to a step.
     pub fn check(&self) -> Result<(), String> {
         match self.0.len() {
             0 => Err("the value is empty".to_owned()),
@@ -36,7 +37,7 @@ impl fmt::Debug for SecretValue {
     }
 }
 
-/// Checks the name of a secret, which is also that of a variable.
+/// Checks the name of a secret, which is also the name of an environment variable.
 pub fn check_secret_name(name: &str) -> Result<(), String> {
     let is_valid = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
@@ -44,7 +45,7 @@ pub fn check_secret_name(name: &str) -> Result<(), String> {
     if is_valid {
         return Ok(());
     }
-    // Not repeated: somebody may have written the value in its place.
+    // The error does not quote the name, because the user may have entered the secret's value by mistake.
     Err("the name of a secret has 1 to 100 letters, digits and `_`, and does not begin with a digit".to_owned())
 }
 
@@ -58,17 +59,17 @@ impl PrivateKey {
         Self::derive(&[(); 6].map(|()| crate::process::random().to_le_bytes()).concat())
     }
 
-    /// The key that follows from these bytes. They must be hard to guess.
+    /// Derives a key from `material`, which must be hard to guess.
     pub fn derive(material: &[u8]) -> Self {
         Self(blake3::derive_key("longshore secrets 1", material).into())
     }
 
-    /// The key to seal with.
+    /// The public key with which others seal data for this private key.
     pub fn public(&self) -> PublicKey {
         PublicKey(STANDARD.encode(self.0.public_key()))
     }
 
-    /// `None` if it was sealed to another key, or was changed.
+    /// Decrypts sealed data. Returns `None` if the data was sealed to another key, or has been modified.
     pub fn open<T: DeserializeOwned>(&self, sealed: &Sealed) -> Option<T> {
         serde_json::from_slice(&self.0.unseal(&STANDARD.decode(&sealed.0).ok()?).ok()?).ok()
     }
@@ -91,7 +92,7 @@ impl PublicKey {
         &self.0
     }
 
-    /// `None` if this is no key.
+    /// Encrypts `content` for this key. Returns `None` if the key is not valid.
     pub fn seal<T: Serialize>(&self, content: &T) -> Option<Sealed> {
         let key = crypto_box::PublicKey::from_slice(&STANDARD.decode(&self.0).ok()?).ok()?;
         Some(Sealed(STANDARD.encode(key.seal(&mut OsRng, &serde_json::to_vec(content).ok()?).ok()?)))
@@ -103,13 +104,13 @@ impl PublicKey {
 #[serde(transparent)]
 pub struct Sealed(pub String);
 
-/// The coordinator's answer to a worker that owns a step with secrets.
+/// The coordinator's response to a worker that owns a step with secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SecretsAnswer {
     /// The values by their names, sealed to the key in the worker's `hello`.
     Sealed(Sealed),
-    /// Why the step cannot have them, for its author.
+    /// A message for the step's author that says why the step cannot get its secrets.
     Missing(String),
 }
 

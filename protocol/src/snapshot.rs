@@ -23,7 +23,7 @@ impl SnapshotId {
         Self(format!("longshore/{owner}:{}-{}", fence.execution.to_hex(), fence.attempt))
     }
 
-    /// The cached snapshot of a recipe, without the image. [`on_image`](Self::on_image) completes the name.
+    /// The name of a recipe's cached snapshot, without the image hash. [`on_image`](Self::on_image) completes the name.
     pub fn cached(recipe: &RecipeHash) -> Self {
         Self(format!("longshore/cache:{recipe}"))
     }
@@ -40,25 +40,26 @@ impl SnapshotId {
         Self(format!("{self}-{image}"))
     }
 
-    /// The name of a base image that came from another host. The user's own name would hide later versions (P24).
+    /// The name of a base image that came from another host. Storing it under the name that the user wrote would hide
+    /// later versions of the image (P24).
     pub fn of_image(image: ImageHash) -> Self {
         Self(format!("longshore/image:{image}"))
     }
 
-    /// Whether a reference names a snapshot or a built image, in any spelling. Those have the files of some tenant.
+    /// Whether a reference names a snapshot or a built image, in any spelling. Such images contain a tenant's files.
     pub fn is_named_by(reference: &str) -> bool {
         let short = ["docker.io/", "index.docker.io/"].iter().find_map(|hub| reference.strip_prefix(hub));
         let tag = short.unwrap_or(reference).strip_prefix("longshore/").and_then(|rest| rest.split_once(':'));
-        // Each has a hash or an id there, and no version does.
+        // The tag of such an image begins with a hash or an id, which a version tag never does.
         tag.is_some_and(|(_, tag)| tag.bytes().take_while(u8::is_ascii_hexdigit).count() >= 32)
     }
 
-    /// Whether it is a [base image](Self::of_image) from another host.
+    /// Whether this id names a [base image](Self::of_image) from another host.
     pub fn is_image(&self) -> bool {
         self.0.starts_with("longshore/image:")
     }
 
-    /// Whether it is an image that a worker has [built](Build).
+    /// Whether this id names an image that a worker has [built](Build).
     pub fn is_built(&self) -> bool {
         self.0.split_once(':').is_some_and(|(repository, _)| repository == Build::REPOSITORY)
     }
@@ -101,7 +102,7 @@ mod tests {
         let recipe = SnapshotId(format!("longshore/cache:{}", "ab".repeat(20)));
         let whole = recipe.on_image(ImageHash::of(b"image"));
         assert!(whole.is_under(&recipe) && whole.is_under(&whole) && !recipe.is_under(&whole));
-        // An ephemeral name ends in the attempt's number: `-1` is no prefix match for `-12`.
+        // An ephemeral name ends in the attempt's number: `-1` must not match as a prefix of `-12`.
         let ephemeral = |n: u32| SnapshotId(format!("longshore/w:{}-{n}", "0a".repeat(16)));
         assert!(ephemeral(1).is_under(&ephemeral(1)) && !ephemeral(12).is_under(&ephemeral(1)));
     }

@@ -1,4 +1,4 @@
-//! Whom TLS clients trust.
+//! The certificate authorities that TLS clients trust.
 
 use std::io;
 use std::sync::Arc;
@@ -8,17 +8,17 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-/// Reads the system's certificates (or those of `SSL_CERT_FILE`) anew, because they may have been renewed.
+/// Reads the system's certificates (or those of `SSL_CERT_FILE`) on every call, because they may have been renewed.
 pub(crate) fn trusting_the_system() -> io::Result<ClientConfig> {
     trusting_also(&[])
 }
 
-/// The same, with further authorities in PEM.
+/// Like [`trusting_the_system`], but also trusts the certificate authorities in `pem`.
 pub(crate) fn trusting_also(pem: &[u8]) -> io::Result<ClientConfig> {
     authorities(pem).map(trusting)
 }
 
-/// Those of the system, and those in PEM.
+/// The system's certificate authorities, plus those in `pem`.
 pub fn authorities(pem: &[u8]) -> io::Result<RootCertStore> {
     let mut found = rustls_native_certs::load_native_certs();
     for certificate in CertificateDer::pem_slice_iter(pem) {

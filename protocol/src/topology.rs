@@ -35,11 +35,11 @@ pub enum QueueKind {
 /// One queue with its exchange and binding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queue {
-    /// Its name.
+    /// The queue's name.
     pub name: String,
-    /// Its kind.
+    /// The queue's kind.
     pub kind: QueueKind,
-    /// The direct exchange that it is bound to.
+    /// The direct exchange that the queue is bound to.
     pub exchange: String,
     /// The key of the binding. It contains the shard.
     pub routing_key: String,
@@ -64,7 +64,7 @@ impl Queue {
 }
 
 impl Topology {
-    /// The queues of the fleet with this prefix. `lease` must be the coordinator's.
+    /// The queues of the fleet with this prefix. `lease` must be the same as the coordinator's lease.
     pub fn new(prefix: impl Into<String>, lease: Duration) -> Self {
         Self { prefix: prefix.into(), lease }
     }
@@ -75,20 +75,20 @@ impl Topology {
         self.queue("jobs", format!("{shard}.pool.{pool}"), kind)
     }
 
-    /// The same for jobs that need [what 0.2.0 can do](crate::capabilities::Capabilities::of_second_queue). Workers of
-    /// 0.1.0 do not read it (P28).
+    /// A pool's second queue, for jobs that need [what 0.2.0 can
+    /// do](crate::capabilities::Capabilities::of_second_queue). Workers of 0.1.0 do not read it (P28).
     pub fn pool2_jobs(&self, shard: Shard, pool: &PoolName) -> Queue {
         let kind = QueueKind::Quorum { delivery_limit: Some(JOB_DELIVERY_LIMIT) };
         self.queue("jobs", format!("{shard}.pool2.{pool}"), kind)
     }
 
-    /// Jobs that need the host of this worker, or more than a shared queue stands for.
+    /// Jobs that need the host of this worker, or more capabilities than a shared queue guarantees.
     pub fn worker_jobs(&self, shard: Shard, worker: &WorkerId) -> Queue {
         let kind = QueueKind::Quorum { delivery_limit: Some(JOB_DELIVERY_LIMIT) };
         self.queue("jobs", format!("{shard}.worker.{worker}"), kind)
     }
 
-    /// Events of all workers. Without a delivery limit, because restarts must never dead-letter a result.
+    /// Events of all workers. The queue has no delivery limit, because restarts must never dead-letter a result.
     pub fn events(&self, shard: Shard) -> Queue {
         self.queue("events", shard.to_string(), QueueKind::Quorum { delivery_limit: None })
     }
@@ -98,7 +98,7 @@ impl Topology {
         self.queue("heartbeats", shard.to_string(), QueueKind::Expiring { ttl: self.lease })
     }
 
-    /// Output of all attempts. Without a delivery limit.
+    /// Output of all attempts. The queue has no delivery limit.
     pub fn output(&self, shard: Shard) -> Queue {
         self.queue("output", shard.to_string(), QueueKind::Quorum { delivery_limit: None })
     }

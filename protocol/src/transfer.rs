@@ -8,8 +8,8 @@
 //!   │                        │ ───────── jobs ─────────▶ │
 //! ```
 //!
-//! A transfer belongs to no attempt and takes no slot, so its failure fails no step. The coordinator repeats an order
-//! until it is answered. A worker ignores an order that it is still working on.
+//! A transfer belongs to no attempt and takes no slot, so its failure fails no step. The coordinator resends an order
+//! until the worker responds. A worker ignores an order that it is still working on.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,28 +17,30 @@ use serde::{Deserialize, Serialize};
 use crate::hashes::BlobHash;
 use crate::snapshot::SnapshotId;
 
-/// Asks a worker to store a snapshot of its Engine where other hosts can fetch it.
+/// Asks a worker to store a snapshot of its Docker Engine where other hosts can fetch it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Push {
-    /// Which one. For [`SnapshotId::of_image`], `base` stands in if it has that content.
+    /// The snapshot to push. For a name from [`SnapshotId::of_image`], the image `base` is used instead if it has the
+    /// same content.
     pub snapshot: SnapshotId,
-    /// The image that its files started from, as the user wrote it.
+    /// The image that the snapshot's files started from, as the user wrote it.
     pub base: String,
     /// Whether the layers of `base` are needed too. Most hosts have them, or pull them.
     pub whole: bool,
 }
 
-/// Asks a worker to load a pushed snapshot into its Engine. It fetches only the layers that the Engine lacks.
+/// Asks a worker to load a pushed snapshot into its Docker Engine. It fetches only the layers that the Engine lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Fetch {
-    /// The name that it gets.
+    /// The name that the snapshot gets.
     pub snapshot: SnapshotId,
-    /// The image that its files started from. The worker pulls it if layers are missing that were not pushed.
+    /// The image that the snapshot's files started from. The worker pulls this image if it lacks layers that were not
+    /// pushed.
     pub base: String,
-    /// If that image was built: the images that it was built from.
+    /// If the image `base` was built, the images that it was built from.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub built_from: Vec<String>,
-    /// Where it was pushed.
+    /// Where the snapshot was pushed.
     pub from: Location,
 }
 
@@ -46,22 +48,22 @@ pub struct Fetch {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Location {
-    /// In the coordinator's blob store.
+    /// The snapshot is in the coordinator's blob store.
     Blobs {
-        /// Its OCI manifest.
+        /// The snapshot's OCI manifest.
         manifest: BlobHash,
         /// The blobs that the manifest names: configuration and layers.
         parts: Vec<BlobHash>,
     },
-    /// In an OCI registry.
+    /// The snapshot is in an OCI registry.
     Registry {
-        /// `host/repository@sha256:…`
+        /// The image reference, as `host/repository@sha256:…`.
         reference: String,
     },
 }
 
 impl Location {
-    /// What it needs of the coordinator's blob store.
+    /// The blobs that the pushed snapshot needs in the coordinator's blob store.
     pub fn blobs(&self) -> Vec<BlobHash> {
         match self {
             Self::Blobs { manifest, parts } => parts.iter().chain([manifest]).cloned().collect(),
@@ -70,18 +72,18 @@ impl Location {
     }
 }
 
-/// A worker's answer to a [`Push`] or a [`Fetch`].
+/// A worker's response to a [`Push`] or a [`Fetch`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Transfer {
-    /// Which snapshot.
+    /// The snapshot that was pushed or fetched.
     pub snapshot: SnapshotId,
-    /// How it ended.
+    /// How the transfer ended.
     pub end: TransferEnd,
     /// The size of the layers that were moved, before compression.
     pub bytes: u64,
-    /// How long it took.
+    /// How long the transfer took.
     pub took_ms: u64,
-    /// For people: the errors after which the worker tried again.
+    /// Human-readable messages for the errors after which the worker retried.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retried: Vec<String>,
 }
@@ -92,16 +94,16 @@ pub struct Transfer {
 pub enum TransferEnd {
     /// Other hosts can fetch the snapshot.
     Pushed {
-        /// From here.
+        /// Where other hosts can fetch the snapshot.
         to: Location,
     },
-    /// The sender's Engine has the snapshot.
+    /// The sender's Docker Engine has the snapshot.
     Fetched,
     /// The worker gave up.
     Failed {
-        /// What the coordinator can do about it.
+        /// The kind of failure, which tells the coordinator what it can do next.
         fault: TransferFault,
-        /// For people.
+        /// A human-readable reason for the failure.
         reason: String,
     },
 }
@@ -110,14 +112,14 @@ pub enum TransferEnd {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TransferFault {
-    /// Push: the Engine does not have the snapshot, or its layers are damaged.
+    /// A push failed because the Docker Engine does not have the snapshot, or its layers are damaged.
     NotHere,
-    /// Push: anything else, such as a full disk or a registry that refuses.
+    /// A push failed for any other reason, such as a full disk or a registry that refused it.
     CannotPush,
-    /// Fetch: the Engine lacks layers that were not pushed, and no registry gave them.
+    /// A fetch failed because the Docker Engine lacks layers that were not pushed, and no registry provided them.
     BaseMissing,
-    /// Fetch: a blob is missing or damaged.
+    /// A fetch failed because a blob is missing or damaged.
     BlobLost,
-    /// Fetch: anything else.
+    /// A fetch failed for any other reason.
     CannotFetch,
 }

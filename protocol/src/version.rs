@@ -1,7 +1,7 @@
-//! Which Longshore this process is.
+//! The version of Longshore that this process is running.
 //!
-//! Only the binary's crate is compiled with the commit, so that a new commit rebuilds no other crate. It hands the
-//! commit over when it starts.
+//! Only the binary's crate is compiled with the commit id, so that a new commit rebuilds no other crate. The binary
+//! passes the id to this module when it starts.
 
 use std::sync::OnceLock;
 
@@ -20,7 +20,7 @@ pub const BUILD_INFO: MetricDoc = MetricDoc {
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 
-/// Names the commit that this program was built from. The first call counts.
+/// Records the commit that this program was built from. Only the first call has an effect.
 pub fn set_commit(commit: &'static str) {
     COMMIT.get_or_init(|| commit);
 }

@@ -96,8 +96,9 @@ pub fn decode_all<M: DeserializeOwned>(body: &[u8]) -> Result<Vec<M>, Unreadable
     body.split(|byte| *byte == SEPARATOR).map(decode).collect()
 }
 
-/// Decodes the messages of one body that can be read, in order, and returns the first error of the others. For messages
-/// that may arrive twice: the readable ones are processed although the body is dead-lettered.
+/// Decodes the messages of one body that can be read, in order, and returns the first error of the others. Use this for
+/// messages that may safely arrive twice, because the readable ones are processed even though the body is
+/// dead-lettered.
 pub fn decode_some<M: DeserializeOwned>(body: &[u8]) -> (Vec<M>, Option<Unreadable>) {
     if body.len() > BODY_BYTES_MAX {
         return (Vec::new(), Some(Unreadable::TooLarge { bytes: body.len() }));

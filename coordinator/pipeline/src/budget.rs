@@ -1,5 +1,5 @@
-//! Bounds the work of one [`Scope`](super::Scope), because the coordinator's one writer does it. A unit is roughly a
-//! nanosecond, but no clock is read: a replay must come to the same result.
+//! Limits the work that one [`Scope`](super::Scope) may do, because that work runs on the coordinator's single writer.
+//! A unit of work is roughly a nanosecond. No clock is read, because a replay must give the same result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use super::tokens::{Token, tokens};
 const UNITS_MAX: usize = 1_000_000_000;
 const PER_EXPRESSION: usize = 2000;
 const PER_CODE_BYTE: usize = 80;
-/// For a byte that is read, and again for each operator that may copy it.
+/// The cost of each byte that an expression reads. It is charged again for each operator that may copy the byte.
 const PER_COPIED_BYTE: usize = 4;
 const PER_FILTERED_BYTE: usize = 16;
-/// For a name of a matrix that is compared, or a variable or a part of a text that is copied.
+/// The cost of comparing one matrix key, or of copying one variable or one part of a string.
 pub(super) const PER_ITEM: usize = 40;
-/// What an entry of a list or a mapping counts as, beside its text.
+/// The bytes that are counted for each entry of a list or a mapping, in addition to the entry's text.
 const ENTRY_BYTES: usize = 4;
 
 /// The work done so far. Atomic only because filters must be `Sync`.
@@ -46,7 +46,7 @@ impl Budget {
         Ok(())
     }
 
-    /// Pays for an expression and for the values that it names, before it is evaluated.
+    /// Charges the budget for an expression and for the values that it names, before the expression is evaluated.
     pub(super) fn begin(&self, code: &str, context: &BTreeMap<&str, Value>) -> Result<(), String> {
         self.spend(PER_EXPRESSION + PER_CODE_BYTE * code.len())?;
         let tokens = tokens(code);
@@ -59,20 +59,20 @@ impl Budget {
         for (at, token) in tokens.iter().enumerate() {
             let Word(word) = token else { continue };
             let Some(root) = context.get(word.as_str()) else { continue };
-            // Tokens do not decode escapes, so a key with one could be any.
+            // The tokenizer does not decode escapes, so a key that contains an escape could be any key.
             let path = if code.contains('\\') { &[] } else { &tokens[at + 1..] };
             self.spend(bytes(&follow(root.clone(), path)).saturating_mul(per_byte))?;
         }
         Ok(())
     }
 
-    /// A filter that pays for what it takes and gives.
+    /// Wraps a filter so that its arguments and its result are charged to the budget.
     pub(super) fn metered(
         self: &Arc<Self>,
         name: &str,
         filter: Value,
     ) -> impl Fn(&mut State<'_, '_>, Rest<ValueOrKwargs>) -> Result<Value, Error> + use<> {
-        // `trim` compares each character with each of its argument.
+        // `trim` compares each character of its input with each character of its argument.
         let (budget, is_product) = (Arc::clone(self), name == "trim");
         move |state, arguments| {
             let arguments = arguments.into_values();
@@ -88,7 +88,7 @@ impl Budget {
     }
 }
 
-/// The part of a mapping that the `.key` and `["key"]` at the beginning of `path` lead to.
+/// Follows the `.key` and `["key"]` accesses at the start of `path`, and returns that part of the mapping.
 fn follow(mut value: Value, mut path: &[Token]) -> Value {
     while let [Sign('.'), Word(key), rest @ ..] | [Sign('['), Quoted(key), Sign(']'), rest @ ..] = path
         && value.kind() == ValueKind::Map

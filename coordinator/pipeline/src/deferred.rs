@@ -1,5 +1,5 @@
-//! The parts of a step that depend on other steps or on a row. They stay parsed until the core [evaluates](super::Scope) them, so a
-//! value that looks like a template is never taken for one.
+//! The parts of a step that depend on other steps or on a row. They are kept in parsed form until the core
+//! [evaluates](super::Scope) them, so a value that looks like a template is never mistaken for one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,73 +15,77 @@ use super::row_limits::Limit;
 use super::row_value::{used_paths, uses_row};
 use super::tokens::{Token, tokens};
 
-/// The coordinator's one writer evaluates expressions, and their cost grows with their length.
+/// The maximum length of a deferred expression. The coordinator's single writer evaluates expressions, and their cost
+/// grows with their length.
 const CODE_CHARS_MAX: usize = 1000;
 
-/// What is evaluated when a step is ready.
+/// The parts of a step that are evaluated only when the step is ready.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Deferred {
     /// The step is skipped if this expression is false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
-    /// Set if `paths` has made the condition false: a commit with the same files at which the step is known to pass.
+    /// Set if the step is skipped because of `paths`. It names a commit with the same files at which the step is known
+    /// to pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unchanged_since: Option<String>,
     /// The steps whose outcome the condition asks for. They need not pass.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_fail: Vec<StepName>,
-    /// Replaces the script, or each word of the command.
+    /// Templates that replace the step's script, or each word of its command.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<Template>,
-    /// Replaces these variables.
+    /// Templates that replace the step's environment variables of the same names.
     #[serde(skip_serializing_if = "IndexMap::is_empty")]
     pub env: IndexMap<String, Template>,
-    /// Replaces the image, in each instance of `matrix` or for each row.
+    /// A template that replaces the step's image, in each instance of `matrix` or for each row.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<Template>,
-    /// Replaces these limits for each row.
+    /// Templates that replace the step's limits for each row.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<Limit, Template>,
-    /// The step does not run itself. It stands for the instances of this matrix, and passes if they all do.
+    /// If set, the step itself does not run. It is a placeholder for the instances of this matrix, and passes if they
+    /// all pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub matrix: Option<ComputedMatrix>,
-    /// The steps that expressions name, by what is written there. The step waits for all of them.
+    /// The steps that the expressions refer to, keyed by the name as written in the expression. The step waits for all
+    /// of them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub steps: BTreeMap<String, Vec<StepName>>,
-    /// What expressions use of `matrix`, `parameters`, `run`, `git` and `event`.
+    /// The values from `matrix`, `parameters`, `run`, `git` and `event` that the expressions use.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub known: Known,
 }
 
-/// Values by their group and their name, as in `matrix.cc`.
+/// Values keyed by group and then by name. In `matrix.cc`, the group is `matrix` and the name is `cc`.
 pub type Known = BTreeMap<String, BTreeMap<String, serde_json::Value>>;
 
 /// A matrix with a list that a step computes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ComputedMatrix {
-    /// The values that each instance has from the step's parent.
+    /// The values that each instance inherits from the step's parent.
     pub inherited: Values,
-    /// Its names, in order.
+    /// The keys of the matrix with their values, in order.
     pub axes: IndexMap<String, Axis>,
-    /// As in the file.
+    /// The matrix's `include` entries from the pipeline file.
     pub include: Vec<Values>,
-    /// As in the file.
+    /// The matrix's `exclude` entries from the pipeline file.
     pub exclude: Vec<Values>,
 }
 
-/// The values of one name of a matrix.
+/// The values of one matrix key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Axis {
-    /// These.
+    /// A fixed list of values.
     Values(Vec<String>),
-    /// The result of this expression.
+    /// An expression that computes the list of values.
     Computed(String),
 }
 
-/// A text with expressions.
+/// A string that may contain expressions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Template(pub Vec<Part>);
@@ -90,26 +94,26 @@ pub struct Template(pub Vec<Part>);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Part {
-    /// Stays as it is.
+    /// Literal text, which is left unchanged.
     Text(String),
-    /// Is replaced by its result.
+    /// An expression, which is replaced by its result.
     Expression(String),
 }
 
 impl Template {
-    /// Its expressions.
+    /// The source code of each expression in the template.
     pub fn codes(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|part| if let Part::Expression(code) = part { Some(code.as_str()) } else { None })
     }
 
-    /// Whether it is only a text.
+    /// Whether the template is plain text, without expressions.
     pub fn is_plain(&self) -> bool {
         self.codes().next().is_none()
     }
 }
 
 impl fmt::Display for Template {
-    /// As in a file. For people only: nothing parses this again.
+    /// Formats the template as in a pipeline file. The result is only for display and is never parsed again.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|part| match part {
             Part::Text(text) => f.write_str(text),
@@ -119,7 +123,7 @@ impl fmt::Display for Template {
 }
 
 impl Deferred {
-    /// All its expressions.
+    /// The source code of every deferred expression of the step.
     pub(super) fn codes(&self) -> impl Iterator<Item = &str> {
         let templates = self.command.iter().chain(self.env.values()).chain(&self.image).chain(self.limits.values());
         let axes = self.matrix.iter().flat_map(|matrix| matrix.axes.values());
@@ -127,18 +131,18 @@ impl Deferred {
         self.condition.as_deref().into_iter().chain(templates.flat_map(Template::codes)).chain(computed)
     }
 
-    /// The parts of a row that its expressions may read, each as the names that lead to it.
+    /// The parts of a row that the deferred expressions may read, each as a path of field names.
     pub fn row_paths(&self) -> impl Iterator<Item = Vec<String>> {
         self.codes().flat_map(used_paths)
     }
 }
 
-/// What messages call a deferred expression.
+/// The phrase that error messages use for a deferred expression.
 pub(super) fn subject_of(code: &str) -> &'static str {
     if uses_row(code) { "an expression that uses `row`" } else { "an expression that depends on steps" }
 }
 
-/// Checks that the coordinator can afford an expression.
+/// Checks that an expression is cheap enough for the coordinator to evaluate.
 pub(super) fn check_code(code: &str) -> Result<(), String> {
     let subject = subject_of(code);
     if code.chars().count() > CODE_CHARS_MAX {

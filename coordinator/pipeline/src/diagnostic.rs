@@ -11,7 +11,7 @@ use crate::file::texts::Texts;
 /// A range of bytes in the file.
 pub(super) type Span = Range<usize>;
 
-/// Most errors that are shown. Nobody reads more, and most of the rest follow from the first ones.
+/// The maximum number of errors that are shown. Nobody reads more, and most of the rest follow from the first ones.
 const SHOWN_MAX: usize = 20;
 
 /// An error in a pipeline file.
@@ -20,7 +20,7 @@ pub struct Diagnostic {
     message: String,
     labels: Vec<(Span, String)>,
     hint: Option<String>,
-    /// Something is missing, perhaps only because of another error.
+    /// Whether the error reports something missing, which may be only a consequence of another error.
     may_follow: bool,
 }
 
@@ -29,13 +29,13 @@ impl Diagnostic {
         Self { message: message.into(), labels: Vec::new(), hint: None, may_follow: false }
     }
 
-    /// Adds a place. The first one is the place of the error.
+    /// Adds a labelled span. The first span is the location of the error.
     pub(super) fn at(mut self, span: Span, label: impl Into<String>) -> Self {
         self.labels.push((span, label.into()));
         self
     }
 
-    /// Says what to do about it.
+    /// Adds a hint on how to fix the error.
     pub(super) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
@@ -55,7 +55,7 @@ impl Diagnostic {
         self
     }
 
-    /// Its place as a byte offset from 0; `None` if it is about the whole file.
+    /// The error's location as a byte offset from 0. `None` if the error is about the whole file.
     pub fn offset(&self) -> Option<usize> {
         self.labels.first().map(|(span, _)| span.start)
     }
@@ -63,7 +63,8 @@ impl Diagnostic {
 
 /// The known word that is most similar to `word`, if one is similar enough.
 pub(super) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    // No known word is that long, and comparing takes time and memory by the product of the lengths.
+    // Skip very long words: no known word is that long, and a comparison takes time and memory proportional to the
+    // product of the two lengths.
     let lower = Some(word).filter(|word| word.len() <= 300)?.to_lowercase();
     known
         .into_iter()
@@ -106,14 +107,15 @@ impl miette::Diagnostic for Diagnostic {
 #[derive(Debug, Default)]
 pub(super) struct Diagnostics {
     found: Vec<Diagnostic>,
-    /// Message and offset of each.
+    /// The message and offset of each error, used to drop duplicates.
     seen: HashSet<(String, Option<usize>)>,
-    /// Whether a part of the file was not understood. What is missing may be in that part.
+    /// Whether a part of the file was not understood. Anything that seems to be missing may be in that part.
     incomplete: bool,
 }
 
 impl Diagnostics {
-    /// Adds an error once. One in `defaults` or in a matrix step would otherwise repeat for each instance.
+    /// Adds an error unless it is a duplicate. An error in `defaults` or in a matrix step would otherwise be repeated
+    /// for each instance.
     pub(super) fn add(&mut self, diagnostic: Diagnostic) {
         let dropped = self.incomplete && diagnostic.may_follow;
         if !dropped && self.seen.insert((diagnostic.message.clone(), diagnostic.offset())) {
@@ -121,7 +123,7 @@ impl Diagnostics {
         }
     }
 
-    /// Adds those of a file that begins at this offset.
+    /// Adds the errors of another file, shifting their spans by the `offset` at which that file begins.
     pub(super) fn add_moved(&mut self, others: Self, offset: usize) {
         for mut other in others.found {
             for (span, _) in &mut other.labels {
@@ -131,8 +133,8 @@ impl Diagnostics {
         }
     }
 
-    /// Ends the stage that reads keys and values. If it found errors, this drops those that may follow from others,
-    /// also from later stages.
+    /// Ends the stage that reads keys and values. If the stage found errors, all errors that may be mere consequences
+    /// of others are dropped, both now and in later stages.
     pub(super) fn end_of_shape(&mut self) {
         self.incomplete = self.found.iter().any(|diagnostic| !diagnostic.may_follow);
         if self.incomplete {
@@ -158,7 +160,7 @@ impl Diagnostics {
     }
 }
 
-/// The part of a span in its first line, so that a whole block is not underlined.
+/// Cuts a span off at the end of its first line, to avoid underlining a whole block.
 fn one_line(text: &str, span: &Span) -> Span {
     let start = text.floor_char_boundary(span.start.min(text.len()));
     let end = text.floor_char_boundary(span.end.clamp(start, text.len()));
@@ -173,7 +175,7 @@ fn one_line(text: &str, span: &Span) -> Span {
 #[derive(Debug)]
 pub struct PipelineErrors {
     source: Texts,
-    /// INVARIANT: at least one, in the order of the file.
+    /// INVARIANT: there is at least one error, and the errors are in file order.
     diagnostics: Vec<Diagnostic>,
     left_out: usize,
 }
@@ -248,7 +250,8 @@ impl fmt::Display for PipelineErrors {
 
 impl std::error::Error for PipelineErrors {}
 
-// The report's first line is the first error, so it has that one's places and hint. The others are related errors.
+// The report's first line is the first error, so the report uses that error's labels and hint. The remaining errors are
+// shown as related errors.
 impl miette::Diagnostic for PipelineErrors {
     fn source_code(&self) -> Option<&dyn SourceCode> {
         Some(&self.source)

@@ -1,4 +1,4 @@
-//! Expressions: where they stand in a text, which steps they name, and what their results are worth.
+//! Finds the expressions in a string and the steps that they refer to, and converts their results.
 
 use indexmap::IndexMap;
 use minijinja::value::ValueKind;
@@ -11,11 +11,11 @@ use super::tokens::{Token, tokens};
 pub(super) const OPEN: &str = "${{";
 pub(super) const CLOSE: &str = "}}";
 
-/// A piece of a text.
+/// A piece of a template string: literal text or an expression.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Piece<'a> {
     Text(&'a str),
-    /// `whole` has the braces too.
+    /// An expression. `code` is the part between the braces, and `whole` includes the braces.
     Expression {
         code: &'a str,
         whole: &'a str,
@@ -24,7 +24,7 @@ pub(super) enum Piece<'a> {
     Unclosed(&'a str),
 }
 
-/// Splits a text at its `${{ … }}`.
+/// Splits a string into literal text and `${{ … }}` expressions.
 pub(super) fn pieces(text: &str) -> Vec<Piece<'_>> {
     let (mut pieces, mut rest) = (Vec::new(), text);
     while let Some(start) = rest.find(OPEN) {
@@ -41,7 +41,7 @@ pub(super) fn pieces(text: &str) -> Vec<Piece<'_>> {
     pieces
 }
 
-/// The code of a text that is one `${{ … }}` and nothing else.
+/// The code between the braces, if the string consists of exactly one `${{ … }}`.
 pub(super) fn only_expression(text: &str) -> Option<&str> {
     match pieces(text.trim())[..] {
         [Piece::Text(""), Piece::Expression { code, .. }, Piece::Text("")] => Some(code),
@@ -70,13 +70,13 @@ fn end_of(text: &str) -> Option<usize> {
 /// A step that an expression names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reference {
-    /// As it is written.
+    /// The step's name as written in the expression.
     pub(super) step: String,
-    /// In `outcome("NAME")`, and not in `steps.NAME`.
+    /// Whether the reference has the form `outcome("NAME")` rather than `steps.NAME`.
     pub(super) is_outcome: bool,
 }
 
-/// The steps that an expression names. They are waited for, so their names cannot be computed.
+/// The steps that an expression refers to. They become dependencies, so their names must be literals.
 pub(super) fn references(code: &str) -> Result<Vec<Reference>, &'static str> {
     use Token::{Quoted, Sign, Word};
     let (tokens, mut found) = (tokens(code), Vec::new());
@@ -97,9 +97,9 @@ pub(super) fn references(code: &str) -> Result<Vec<Reference>, &'static str> {
 /// Why an expression has no result.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// It uses a value that does not exist.
+    /// The expression uses a value that does not exist.
     Undefined,
-    /// The rest of a sentence about the expression.
+    /// Any other failure. The string completes a sentence whose subject is the expression.
     Other(String),
 }
 
@@ -112,7 +112,7 @@ impl Failure {
     }
 }
 
-/// `code` is [translated](super::operators::translate).
+/// Evaluates an expression. `code` must already be [translated](super::operators::translate).
 pub(super) fn evaluate(environment: &Environment<'_>, code: &str, context: Value) -> Result<Value, Failure> {
     let value = environment.compile_expression_owned(code.to_owned()).and_then(|expression| expression.eval(context));
     let value = value.map_err(|bad| match (bad.kind(), bad.detail()) {
@@ -123,7 +123,7 @@ pub(super) fn evaluate(environment: &Environment<'_>, code: &str, context: Value
     if value.is_undefined() { Err(Failure::Undefined) } else { Ok(value) }
 }
 
-/// A result as a text.
+/// Converts an expression's result to a string.
 pub(super) fn text_of(value: &Value) -> Result<String, Failure> {
     match value.kind() {
         ValueKind::Bool => Ok(value.is_true().to_string()),
@@ -135,8 +135,8 @@ pub(super) fn text_of(value: &Value) -> Result<String, Failure> {
     }
 }
 
-/// A result as a condition. Values are texts, so `true` and `false` count in that form too; any other text is more
-/// likely a forgotten comparison.
+/// Converts an expression's result to a boolean. Values are strings, so the strings `true` and `false` are accepted
+/// too. Any other string is an error, because the author has probably forgotten a comparison.
 pub(super) fn truth_of(value: &Value) -> Result<bool, Failure> {
     match (value.kind(), value.as_str()) {
         (ValueKind::Bool, _) => Ok(value.is_true()),
@@ -146,7 +146,7 @@ pub(super) fn truth_of(value: &Value) -> Result<bool, Failure> {
     }
 }
 
-/// A result as texts: a list, or a text that is one in JSON.
+/// Converts an expression's result to a list of strings. The result must be a list, or a string that holds a JSON list.
 pub(super) fn list_of(value: &Value) -> Result<Vec<String>, Failure> {
     let text = |item| match item {
         Item::Text(text) => Ok(text),
@@ -158,15 +158,15 @@ pub(super) fn list_of(value: &Value) -> Result<Vec<String>, Failure> {
 /// An entry of a list.
 pub(super) enum Item {
     Text(String),
-    /// Its fields, but for those that are `null`. One that is a list or an object stays JSON.
+    /// The fields of an object, except those that are `null`. A field that is a list or an object is kept as JSON.
     Object(IndexMap<String, String>),
 }
 
-/// As [`list_of`], but JSON may have objects too.
+/// Like [`list_of`], but a JSON list may also contain objects.
 pub(super) fn items_of(value: &Value) -> Result<Vec<Item>, Failure> {
     let no_list = || Failure::Other(format!("is {}, not a list such as [\"a\", \"b\"]", shown(value)));
     if let Some(text) = value.as_str() {
-        // Raw, so that 3.10 keeps its zero.
+        // Keep the items as raw JSON, so that 3.10 keeps its trailing zero.
         let items: Vec<&RawValue> = serde_json::from_str(text).map_err(|_| no_list())?;
         let text = |raw: &RawValue| serde_json::from_str(raw.get()).unwrap_or_else(|_| raw.get().to_owned());
         let item = |item: &RawValue| match item.get().chars().next() {
@@ -188,8 +188,8 @@ fn no_value() -> Failure {
     Failure::Other("has an entry that is no text, number or boolean".to_owned())
 }
 
-/// Writes `matrix.python-version` as `matrix["python-version"]`. It stays a subtraction if `has` knows `python` of
-/// `matrix`, and no longer name.
+/// Rewrites `matrix.python-version` as `matrix["python-version"]`. The dash stays a subtraction if `has` says that
+/// `matrix.python` exists and the longer name does not.
 pub(super) fn with_dashed_names(code: &str, has: impl Fn(&str, &str) -> bool) -> String {
     let (mut written, mut rest, mut quote) = (String::new(), code, None);
     while let Some(next) = rest.chars().next() {
@@ -200,7 +200,7 @@ pub(super) fn with_dashed_names(code: &str, has: impl Fn(&str, &str) -> bool) ->
             let whole = name_at(tail);
             let mut names = [whole].into_iter().chain(whole.rmatch_indices('-').map(|(at, _)| &whole[..at]));
             let name = names.find(|name| has(group, name)).unwrap_or(whole);
-            // The field of an object.
+            // If the matrix value is an object, a field name may follow.
             let field =
                 tail[name.len()..].strip_prefix('.').filter(|_| group == "matrix").map(name_at).unwrap_or_default();
             if name.contains('-') || field.contains('-') {

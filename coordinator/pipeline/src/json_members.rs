@@ -2,7 +2,8 @@
 
 use serde_json::value::RawValue;
 
-/// The name and the JSON of each member of a valid object, in order and with repeated names. Anything else has none.
+/// The name and the JSON of each member of a valid object, in order and including duplicate names. Yields nothing if
+/// the input is not an object.
 pub fn json_members(object: &str) -> impl Iterator<Item = (String, &str)> {
     let mut parts = parts(object.strip_prefix('{').unwrap_or_default());
     std::iter::from_fn(move || {
@@ -13,7 +14,7 @@ pub fn json_members(object: &str) -> impl Iterator<Item = (String, &str)> {
     })
 }
 
-/// The JSON of each item of a valid list. Anything else has none.
+/// The JSON of each item of a valid list. Yields nothing if the input is not a list.
 pub fn json_items(list: &str) -> impl Iterator<Item = &str> {
     parts(list.strip_prefix('[').unwrap_or_default())
 }

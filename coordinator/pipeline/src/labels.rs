@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use super::normalize::is_invisible;
 
-/// Labels are in every row of a list of runs.
+/// The number of labels is limited, because every entry in a list of runs includes them.
 const LABELS_MAX: usize = 32;
 const KEY_BYTES_MAX: usize = 63;
-/// As long as a branch's name.
+/// Long enough for a branch name.
 const VALUE_BYTES_MAX: usize = 255;
 
-/// Any text as the value of a label. It shows where it was changed, so that it never equals another text.
+/// Turns any string into a valid label value. Replaced characters and truncation leave a visible mark, so that the
+/// result is not mistaken for a different string.
 pub fn label_value(text: &str) -> String {
     let text = text.replace(|c: char| c.is_control() || is_invisible(c), "\u{fffd}");
     if text.len() <= VALUE_BYTES_MAX {
@@ -22,7 +23,7 @@ pub fn label_value(text: &str) -> String {
 /// Checks the labels of a run.
 ///
 /// # Errors
-/// The first thing that is wrong, for the submitter.
+/// Returns a message for the submitter that describes the first problem.
 pub fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), String> {
     if labels.len() > LABELS_MAX {
         return Err(format!("the run has {} labels, the limit is {LABELS_MAX}", labels.len()));

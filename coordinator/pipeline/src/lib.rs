@@ -6,20 +6,22 @@
 //! 2. [`resolve`] merges defaults, expands matrices, finds the steps that names refer to, and renders templates;
 //! 3. [`validate()`] checks the result. A coordinator does that again with each submitted pipeline.
 //!
-//! Beside them:
+//! The other modules:
 //!
-//! * [`model`] a resolved pipeline, and [`retry`] its rule for retries;
-//! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`operators`] what those
-//!   make of texts, [`matrix`] a step's instances;
-//! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it, within a [`budget`];
-//! * [`rows`] a step with `for_each`, [`members`] the rules for the steps around it, [`row_value`] a row in expressions,
-//!   and [`row_limits`] the limits that it decides;
-//! * [`features`] what a step has beside its command, each read through a [`reader`];
-//! * [`limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
-//! * [`triggers`] the events of a repository that start a pipeline;
-//! * [`policy`] what an operator allows in a pool;
-//! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
-//! * [`diagnostic`] errors with their place in the file and a hint, and [`warnings`]; [`show`] what `longshore plan` prints.
+//! * [`model`] defines a resolved pipeline, and [`retry`] its retry rule.
+//! * [`submission`] holds the template values that come from outside the file. [`expression`] defines the template
+//!   syntax, and [`operators`] how operators treat strings. [`matrix`] computes a step's instances.
+//! * [`deferred`] holds the parts of a step that depend on other steps. The core evaluates them in a [`scope`], within
+//!   a [`budget`].
+//! * [`rows`] describes a step with `for_each`, and [`members`] has the rules for the steps around it. [`row_value`]
+//!   exposes a row to expressions, and [`row_limits`] has the limits that a row can set.
+//! * [`features`] are what a step has in addition to its command. Each is read through a [`reader`].
+//! * [`limits`] and [`labels`] check the limits of every value. [`units`] parses durations and sizes.
+//! * [`triggers`] describes the repository events that start a pipeline.
+//! * [`policy`] checks what an operator allows in a pool.
+//! * [`normalize`] gives each name one spelling, and [`select`] finds the steps that match a name typed by a user.
+//! * [`diagnostic`] reports errors with their location and a hint, and [`warnings`] finds likely mistakes. [`show`]
+//!   formats the output of `longshore plan`.
 
 #![deny(clippy::disallowed_methods)] // pure: see clippy.toml
 
@@ -89,14 +91,14 @@ pub use validate::validate;
 use diagnostic::Diagnostics;
 use file::texts::{Texts, without_mark};
 
-/// A file that was read.
+/// The result of reading a pipeline file.
 #[derive(Debug)]
 pub struct Planned {
-    /// What it resolves to.
+    /// The resolved pipeline.
     pub pipeline: Pipeline,
-    /// For its author: what will probably not work as meant.
+    /// Warnings for the file's author about things that will probably not work as intended.
     pub warnings: Vec<String>,
-    /// The `paths` of its steps. They are not applied yet.
+    /// The `paths` filters of the steps, which have not been applied yet.
     pub paths: PathFilters,
 }
 
@@ -117,10 +119,10 @@ pub fn parse_for(submission: &Submission, file_name: &str, text: &str) -> Result
     checked(file_name, text, |texts, diagnostics| read(submission, texts, diagnostics))
 }
 
-/// Reads only what starts a pipeline; `None` if the file has no `on`.
+/// Reads only a pipeline's triggers; `None` if the file has no `on`.
 ///
 /// # Errors
-/// What is wrong with its syntax, its keys and its triggers.
+/// What is wrong with the file's syntax, its keys and its triggers.
 pub fn triggers_of(file_name: &str, text: &str) -> Result<Option<Triggers>, PipelineErrors> {
     checked(file_name, text, |texts, diagnostics| {
         let (raw, root) = file::read_alone(texts.all(), diagnostics)?;
@@ -128,7 +130,7 @@ pub fn triggers_of(file_name: &str, text: &str) -> Result<Option<Triggers>, Pipe
     })
 }
 
-/// Whether a file has `on`, whatever else is wrong with it.
+/// Whether a file has `on`, even if it has other errors.
 pub fn has_triggers(text: &str) -> bool {
     syntax::tree::parse(without_mark(text), &mut Diagnostics::default()).is_some_and(|root| root.get("on").is_some())
 }
@@ -145,7 +147,7 @@ fn checked<T>(
     }
 }
 
-/// `None` only after an error was added.
+/// Returns `None` only after reporting an error.
 fn read(submission: &Submission, texts: &mut Texts, diagnostics: &mut Diagnostics) -> Option<Planned> {
     let (raw, root) = file::read(texts, submission.checkout.as_deref(), diagnostics)?;
     let paths = triggers::read::path_filters(&raw, &root, texts, diagnostics);
@@ -154,7 +156,7 @@ fn read(submission: &Submission, texts: &mut Texts, diagnostics: &mut Diagnostic
     if diagnostics.is_empty()
         && let Err(message) = validate(&pipeline)
     {
-        // Templates may have made texts too long.
+        // Rendering the templates may have made some strings too long.
         diagnostics.add(Diagnostic::new(message).at(root.place("steps"), "in these steps"));
     }
     let warnings = [triggers::unmatchable::warnings(&root), warnings::of(&raw, &pipeline)].concat();

@@ -1,5 +1,5 @@
-//! What the values of a pipeline may be, and why. Checked while a file is resolved, which gives each message its place,
-//! and again by [`validate`](super::validate) for submitted pipelines.
+//! The limits on a pipeline's values, and the reasons for them. They are checked while a file is resolved, so that each
+//! error has a location. [`validate`](super::validate) checks them again for submitted pipelines.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -9,31 +9,32 @@ use longshore_protocol::job::{Command, Resources, StepSpec};
 use super::normalize::{comparable, is_invisible, normalized};
 use super::retry::{Retry, RetryOn};
 
-/// The largest pipeline file: a hundred times the largest written by hand. Data does not belong in it.
+/// The maximum size of a pipeline file: a hundred times the largest hand-written file. Data does not belong in a
+/// pipeline file.
 pub const FILE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Most steps of a pipeline, after its matrices are expanded: the commands of one batch evaluation. A run's state is in
-/// memory, and is journalled step by step.
+/// The maximum number of steps in a pipeline, after its matrices are expanded. That is enough for the commands of one
+/// batch evaluation. A run's state is in memory, and is journalled step by step.
 pub const STEPS_MAX: usize = 10_000;
 
-/// Most dependencies between steps. If half of the steps each waited for the other half, there would be 25 million;
-/// with one step in between, there are 10,000.
+/// The maximum number of dependencies between steps. If half of the steps each waited for the other half, there would
+/// be 25 million; with one step in between, there are 10,000.
 pub(super) const EDGES_MAX: usize = 200_000;
 
-/// Most text in scripts, arguments and environments, after expansion. It is submitted, journalled and kept in memory as
-/// a whole.
+/// The maximum total size of scripts, arguments and environments, after expansion. This text is submitted, journalled
+/// and kept in memory as a whole.
 pub const TEXT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Names of steps and pipelines are shown in log lines, and in tables beside other columns.
 const NAME_CHARS_MAX: usize = 100;
 
-/// Each instance has a copy of its values.
+/// Matrix values are limited in size, because each instance holds a copy of its values.
 pub(super) const MATRIX_VALUE_BYTES_MAX: usize = 1024;
 
-/// Each matrix name is part of the instances' names, with its value.
+/// The number of matrix keys is limited, because each key and its value become part of the instances' names.
 pub(super) const MATRIX_NAMES_MAX: usize = 20;
 
-/// A name with its matrix values is still one field of a log line.
+/// A step's name, including its matrix values, must still fit in one field of a log line.
 pub(super) const INSTANCE_CHARS_MAX: usize = 255;
 
 /// The longest argument or environment entry that Linux takes (`MAX_ARG_STRLEN`, 128 KiB with the final NUL).
@@ -42,47 +43,49 @@ const ARG_BYTES_MAX: usize = 128 * 1024 - 1;
 /// Linux takes a quarter of the stack limit (8 MiB) for all arguments and the environment together, including pointers.
 pub(super) const ARGS_BYTES_MAX: usize = 1024 * 1024;
 
-/// A week. What runs longer is a service.
+/// The longest timeout is a week. Anything that runs longer is a service.
 pub const TIMEOUT_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
 
-/// As in the schema: enough levels of urgency, and no race for the largest number.
+/// The same range as in the JSON schema. It offers enough levels of urgency without inviting a race for the largest
+/// number.
 const PRIORITY: std::ops::RangeInclusive<i32> = -100..=100;
 
-/// The name of a concurrency group is shown to people.
+/// The name of a concurrency group must be short enough to display.
 const GROUP_CHARS_MAX: usize = 200;
 
-/// As in the schema.
+/// The maximum number of retries, which is the same as in the JSON schema.
 const RETRY_MAX: u32 = 10;
 
 /// The longest first backoff. To wait longer, submit again.
 const BACKOFF_MS_MAX: u64 = 3600 * 1000;
 
-/// More failures than anybody distinguishes.
+/// The maximum length of `retry.on`. Nobody distinguishes this many kinds of failure.
 const RETRY_ON_MAX: usize = 32;
 
-/// From the output that explains a failure to more than a store's disk holds.
+/// The range of `output_max`. The minimum is enough output to explain a failure, and the maximum is more than a store's
+/// disk holds.
 const OUTPUT_MAX: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 40;
 
 /// Docker starts no container with less memory.
 const MEMORY_BYTES_MIN: u64 = 6 * 1024 * 1024;
 
-/// Docker counts processor time in hundredths of a core. No Engine has more cores than this.
+/// Docker counts CPU time in hundredths of a core. No Docker Engine has more cores than this.
 const CPUS: std::ops::RangeInclusive<f64> = 0.01..=4096.0;
 
-/// More devices than one host has.
+/// More GPUs than any single host has.
 const GPUS_MAX: u32 = 64;
 
-/// A cache key is hashed, and shown to people.
+/// A cache key is hashed, but must also be short enough to display.
 const CACHE_KEY_CHARS_MAX: usize = 512;
 
 /// Each pattern may cost a walk through a directory.
 const CACHE_PATTERNS_MAX: usize = 100;
 
-/// Each source directory is a blob to upload and a call to the Engine.
+/// The number of sources is limited, because each costs a blob upload and a call to the Docker Engine.
 const SOURCES_MAX: usize = 100;
 
-/// The namespace of snapshot images (`SnapshotId`). A step that could name one would see the files of another run, or
-/// of another tenant's cache.
+/// The namespace of snapshot images (`SnapshotId`). A step that could name such an image would see the files of another
+/// run, or of another tenant's cache.
 const SNAPSHOTS: &str = "longshore/";
 
 /// Linux's own limit for a path. Also used for images and users.
@@ -95,7 +98,7 @@ pub(super) type Check = Result<(), String>;
 /// `$` suggests a variable.
 const RESERVED: [char; 9] = ['/', '\\', '[', ']', '*', '?', '~', '|', '$'];
 
-/// The name of a pipeline or a step, without matrix values.
+/// Checks the name of a pipeline or a step, without matrix values.
 pub(super) fn name(text: &str) -> Check {
     if comparable(text).is_empty() {
         return Err("the name is empty".to_owned());
@@ -121,7 +124,7 @@ pub(super) fn name(text: &str) -> Check {
     Ok(())
 }
 
-/// The name of a step, with or without matrix values.
+/// Checks the name of a step, with or without matrix values.
 pub(super) fn instance_name(text: &str) -> Check {
     let (base, values) = text.split_once('[').unwrap_or((text, "]"));
     name(base)?;
@@ -136,7 +139,8 @@ pub(super) fn instance_name(text: &str) -> Check {
     }
 }
 
-/// Linux and programs take any name without `=`, such as `discovery.type`. The other characters are certainly typos.
+/// Linux and programs accept any variable name without `=`, such as `discovery.type`. The other characters that are
+/// rejected here are certainly typos.
 pub(super) fn env_name(name: &str) -> Check {
     let what = match name.chars().find(|&c| c == '=' || c == '$' || c.is_whitespace() || is_invisible(c)) {
         None if name.is_empty() => return Err("the name of an environment variable is empty".to_owned()),
@@ -157,7 +161,7 @@ pub(super) fn env<'a>(env: impl IntoIterator<Item = (&'a String, &'a String)>) -
     env.into_iter().try_for_each(|(name, value)| env_name(name).and_then(|()| env_value(name, value)))
 }
 
-/// `before` counts bytes of the same entry.
+/// Checks an argument or a variable's value. `before` is the number of bytes that precede `text` in the same entry.
 pub(super) fn arg(what: &str, text: &str, before: usize) -> Check {
     if text.contains('\0') {
         return Err(format!("{what} contains a NUL character, which arguments and variables cannot have"));
@@ -169,7 +173,7 @@ pub(super) fn arg(what: &str, text: &str, before: usize) -> Check {
     Ok(())
 }
 
-/// Word processors replace `"` by these. For YAML they are letters.
+/// Rejects typographic quotes. Word processors substitute them for `"`, but YAML treats them as ordinary letters.
 fn no_typographic_quote(what: &str, text: &str) -> Check {
     match text.chars().next() {
         Some(quote @ ('“' | '”' | '„' | '‘' | '’' | '‚' | '«')) => {
@@ -203,7 +207,7 @@ pub(super) fn command(command: &Command) -> Check {
     }
 }
 
-/// For `workdir` and the target of a source.
+/// Checks an absolute path, such as `workdir` or the target of a source.
 pub(super) fn absolute(what: &str, path: &str) -> Check {
     plain(what, path)?;
     if !path.starts_with('/') {
@@ -215,7 +219,7 @@ pub(super) fn absolute(what: &str, path: &str) -> Check {
     Ok(())
 }
 
-/// The directory of a source on the submitter's machine.
+/// Checks the directory of a source on the submitter's machine.
 pub(super) fn source_path(path: &str) -> Check {
     plain("the path", path)?;
     if path.starts_with('/') {
@@ -230,7 +234,7 @@ pub(super) fn image(reference: &str) -> Check {
     if reference.contains(char::is_whitespace) {
         return Err(format!("the image `{reference}` contains a space"));
     }
-    // Docker Hub has two host names, which mean the same as none.
+    // Docker Hub has two host names, and both mean the same as a reference without a host.
     let name = ["docker.io/", "index.docker.io/"].iter().find_map(|host| reference.strip_prefix(host));
     if name.unwrap_or(reference).starts_with(SNAPSHOTS) {
         return Err(format!(
@@ -397,10 +401,11 @@ pub(super) fn sources(count: usize) -> Check {
     Ok(())
 }
 
-/// Most entries of `outputs`, `inputs`, `secrets` and `tmpfs`: each is a walk, a blob, or a mount.
+/// The maximum number of entries in `outputs`, `inputs`, `secrets` and `tmpfs`. Each entry costs a directory walk, a
+/// blob, or a mount.
 const ENTRIES_MAX: usize = 100;
 
-/// Most `services` and `caches`: each is a container or a volume.
+/// The maximum number of `services` and `caches`. Each entry costs a container or a volume.
 const HEAVY_ENTRIES_MAX: usize = 16;
 
 /// Checks the length of the list under a key.
@@ -412,7 +417,7 @@ pub(super) fn count(key: &str, count: usize) -> Check {
     Ok(())
 }
 
-/// It is in every view of its step.
+/// Checks the question of `approval`. It must be short, because every view of the step includes it.
 pub(super) fn question(text: &str) -> Check {
     const CHARS_MAX: usize = 500;
     if text.chars().count() > CHARS_MAX || text.contains(char::is_control) {
@@ -421,7 +426,8 @@ pub(super) fn question(text: &str) -> Check {
     Ok(())
 }
 
-/// The kernel and the supervisor have their own files in some directories.
+/// Checks a mount point. Some directories are ruled out, because the kernel and the supervisor have their own files
+/// there.
 pub(super) fn mount_point(what: &str, path: &str) -> Check {
     absolute(what, path)?;
     match path.split('/').find(|part| !matches!(*part, "" | ".")) {
@@ -437,7 +443,7 @@ pub(super) fn unique<'a>(sentence: &str, mut names: impl Iterator<Item = &'a str
     names.find(|name| !seen.insert(*name)).map_or(Ok(()), |twice| Err(format!("{sentence} `{twice}`")))
 }
 
-/// As much of a text as a message can show.
+/// Truncates a string to a length that fits in an error message.
 pub(super) fn beginning(text: &str) -> Cow<'_, str> {
     match text.floor_char_boundary(60) {
         end if end < text.len() => format!("{}…", &text[..end]).into(),

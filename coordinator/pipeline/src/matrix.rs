@@ -1,4 +1,5 @@
-//! The instances of a matrix: the same rules when a file is read and when a step has computed a list.
+//! Expands a matrix into its instances. The same rules apply to lists in the pipeline file and to lists that a step has
+//! computed.
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -7,19 +8,20 @@ use super::limits::{INSTANCE_CHARS_MAX, MATRIX_VALUE_BYTES_MAX, STEPS_MAX};
 /// The values of one instance, in the order of the file. Empty without a matrix.
 pub type Values = IndexMap<String, String>;
 
-/// Most entries of `include` and of `exclude`: each is compared with every instance.
+/// The maximum number of entries in `include` and in `exclude`. Each entry is compared with every instance.
 pub(super) const ADJUSTMENTS_MAX: usize = 256;
 
-/// A longer value is shortened in names.
+/// A matrix value that is longer than this is shortened in instance names.
 const SHOWN_CHARS_MAX: usize = 100;
 
-/// Linux takes no longer name of a file.
+/// The longest file name that Linux accepts.
 const DIR_BYTES_MAX: usize = 255;
 
-/// Hex digits that tell shortened texts apart. Among 10,000 instances, two have the same once in five million matrices.
+/// The number of hash digits (hex) that tell shortened strings apart. With 10,000 instances, a collision occurs in one
+/// of five million matrices.
 const MARK_CHARS: usize = 12;
 
-/// `test[cc=gcc,opt=2]`.
+/// The name of an instance, such as `test[cc=gcc,opt=2]`.
 pub(super) fn instance_name(step: &str, values: &Values) -> String {
     if values.is_empty() {
         return step.to_owned();
@@ -29,7 +31,8 @@ pub(super) fn instance_name(step: &str, values: &Values) -> String {
     format!("{step}[{}]", shown(&values.join(","), room))
 }
 
-/// The text if it is one line that fits; else its beginning, `…` and a hash of all of it.
+/// Returns the text unchanged if it is a single line that fits. Otherwise returns its beginning, `…` and a hash of the
+/// whole text.
 fn shown(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max && !text.contains(char::is_control) {
         return text.to_owned();
@@ -69,15 +72,17 @@ pub(super) fn check_value(value: &str) -> Result<(), String> {
     }
 }
 
-/// What each of these values of a name gives an instance.
+/// Turns each value of a matrix key into the key-value pair that an instance gets.
 pub(super) fn choices(key: &str, values: &[String]) -> Vec<Values> {
     values.iter().map(|value| Values::from([(key.to_owned(), value.clone())])).collect()
 }
 
-/// Every combination that `exclude` does not match; the last name changes fastest. Then each entry of `include` adds
-/// its other values to the combinations that agree with it, or is an instance of its own if none does.
+/// Returns every combination that `exclude` does not match, with the last key changing fastest. Each entry of `include`
+/// then adds its extra values to the combinations that it matches. An entry that matches none becomes an instance of
+/// its own.
 ///
-/// `inherit` joins values with those of the step's parent, before they are compared with any entry.
+/// `inherit` adds the matrix values of the step's parent. It is applied before the combinations are compared with
+/// `include` and `exclude`.
 pub(super) fn instances(
     step: &str,
     axes: &IndexMap<String, Vec<Values>>,
@@ -98,7 +103,8 @@ pub(super) fn instances(
     let mut all = inherit(all);
     let matches = |instance: &Values, entry: &Values| entry.iter().all(|(key, value)| instance.get(key) == Some(value));
     all.retain(|instance| !instance.is_empty() && !exclude.iter().any(|entry| matches(instance, entry)));
-    // What entries add comes after this many names, and later entries may replace it.
+    // The number of original keys in each instance. Values that `include` adds come after those keys, and later
+    // `include` entries may replace them.
     let fixed: Vec<usize> = all.iter().map(Values::len).collect();
     let mut added = Vec::new();
     for entry in include {

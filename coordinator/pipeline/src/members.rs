@@ -1,5 +1,5 @@
-//! The rules between steps with rows and other steps. The planner gives a violation its place in the file;
-//! [`validate`](super::validate) reports the first.
+//! The rules for dependencies between steps with rows and other steps. The planner reports each violation with its
+//! location in the file. [`validate`](super::validate) reports only the first.
 
 use std::collections::HashMap;
 
@@ -13,7 +13,7 @@ use super::rows::{RowId, RowSource};
 pub(super) struct Violation<'a> {
     pub(super) step: &'a StepName,
     pub(super) cause: Cause<'a>,
-    /// A sentence about "it", the step.
+    /// The error message, in which "it" refers to the step.
     pub(super) message: String,
     pub(super) hint: String,
 }
@@ -22,22 +22,23 @@ pub(super) struct Violation<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum Cause<'a> {
     Key(&'static str),
-    /// That it names this step.
+    /// The step's reference to this other step.
     Link(&'a StepName),
 }
 
-/// The steps of a pipeline with rows. Names of steps that are not earlier ones are ignored: other checks report them.
+/// The steps of a pipeline with rows. References to anything but an earlier step are ignored, because other checks
+/// report them.
 pub(super) struct Members<'a> {
     steps: &'a [PlannedStep],
     by_name: HashMap<&'a StepName, usize>,
-    /// For each step that is a member: its head.
+    /// For each step that runs once per row (a member), the index of the step with its `for_each` (its head).
     heads: Vec<Option<usize>>,
-    /// For each step: a bit for each step that it waits for, directly or not. A search from each head would take
-    /// seconds in the largest pipeline.
+    /// For each step, a bit set of the steps that it waits for, directly or indirectly. Searching from each `for_each`
+    /// step instead would take seconds in the largest pipeline.
     earlier: Vec<Vec<u64>>,
 }
 
-/// For each step that is a member: the index of its head.
+/// For each step that runs once per row (a member), the index of the step with its `for_each` (its head).
 pub(super) fn heads_of(steps: &[PlannedStep]) -> Vec<Option<usize>> {
     Members::of(steps).map_or_else(|| vec![None; steps.len()], Members::into_heads)
 }
@@ -61,12 +62,12 @@ impl<'a> Members<'a> {
         Some(all)
     }
 
-    /// As [`heads_of`].
+    /// Returns the same list as [`heads_of`].
     pub(super) fn into_heads(self) -> Vec<Option<usize>> {
         self.heads
     }
 
-    /// At most one for each step.
+    /// The violations of the rules, at most one for each step.
     pub(super) fn violations(&self) -> impl Iterator<Item = Violation<'a>> {
         self.steps.iter().enumerate().filter_map(|(at, step)| {
             let found = self.own_keys(at).or_else(|| self.source(at)).or_else(|| self.waiting(at));
@@ -107,7 +108,7 @@ impl<'a> Members<'a> {
         step.is_placeholder().then(|| (Cause::Key("matrix"), message.to_owned(), hint.to_owned()))
     }
 
-    /// The step that writes the rows.
+    /// Checks a `for_each` step's dependency on the step that writes its rows.
     fn source(&self, at: usize) -> Option<(Cause<'a>, String, String)> {
         let step = &self.steps[at];
         let RowSource::Output { step: name, .. } = &step.for_each.as_ref()?.source else { return None };
@@ -127,7 +128,8 @@ impl<'a> Members<'a> {
         None
     }
 
-    /// Rows open when their head is ready, and then wait only for their own.
+    /// Checks what a per-row step waits for. Rows start when the `for_each` step is ready, and after that each row can
+    /// wait only for its own steps.
     fn waiting(&self, at: usize) -> Option<(Cause<'a>, String, String)> {
         let head = self.heads[at].filter(|head| *head != at)?;
         let is_earlier =
@@ -144,7 +146,7 @@ impl<'a> Members<'a> {
         Some((Cause::Link(other), format!("it continues each row of `{name}` and waits for `{other}`, {why}"), hint))
     }
 
-    /// Only the same row can take a row's files and values.
+    /// Checks that a row's files and values are used only by steps of the same row.
     fn results(&self, at: usize) -> Option<(Cause<'a>, String, String)> {
         let step = &self.steps[at];
         let is_foreign = |name: &&StepName| self.head_of(name).is_some_and(|head| self.heads[at] != Some(head));

@@ -14,104 +14,107 @@ use super::retry::Retry;
 use super::row_limits::Limit;
 use super::rows::{ForEach, RowSource};
 
-/// A resolved pipeline: only what depends on steps is left to [evaluate](Deferred). Its JSON is submitted over HTTP and journalled.
+/// A resolved pipeline: only the parts that depend on other steps are left to [evaluate](Deferred). Its JSON is
+/// submitted over HTTP and journalled.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Pipeline {
-    /// For people. Runs are identified by their ids.
+    /// The pipeline's display name. Runs are identified by their ids, not by this name.
     pub name: String,
-    /// Whatever the submitter wants to find the run by, such as `branch=main`.
+    /// Labels by which the submitter can find the run, such as `branch=main`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// How long the run may take after its submission, ms. `None`: no limit.
+    /// How long the run may take after its submission, in milliseconds. `None`: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
-    /// Whether cached steps run whatever results exist. Their new results replace those.
+    /// Whether cached steps run even if a cached result exists. Their new results replace the cached ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_cache: bool,
-    /// Runs of one group run one after the other.
+    /// The run's concurrency group. Runs of one group run one after the other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<RunGroup>,
-    /// INVARIANT: in a topological order: a step comes after those it waits for. [`validate`](super::validate) checks
-    /// it.
+    /// INVARIANT: the steps are in topological order, so a step comes after the steps that it waits for.
+    /// [`validate`](super::validate) checks this.
     pub steps: Vec<PlannedStep>,
 }
 
 /// A step, or one instance of a matrix step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PlannedStep {
-    /// `build`, or `test[cc=gcc,opt=2]` for a matrix step. Unique in the pipeline.
+    /// The step's name, which is unique in the pipeline: `build`, or `test[cc=gcc,opt=2]` for a matrix step.
     pub name: StepName,
-    /// What its container starts from.
+    /// What the step's container starts from.
     pub parent: Parent,
-    /// Steps that it waits for, also for their outputs or values. No step comes twice, and the parent is not included.
+    /// The steps that this step waits for, including those whose outputs or values it uses. The list has no duplicates
+    /// and does not include the parent.
     #[serde(default)]
     pub needs: Vec<StepName>,
-    /// What runs. Its `sources` are always empty here: the coordinator fills those of the job from
+    /// What the step runs. `spec.sources` is always empty here: the coordinator fills in the job's sources from
     /// [`PlannedStep::sources`].
     pub spec: StepSpec,
-    /// Directories of the submitter that the step gets.
+    /// Directories from the submitter's machine that are copied into the step's container.
     #[serde(default)]
     pub sources: Vec<SourceDir>,
-    /// Retries after failures of the command. Failures of the fleet are retried anyway.
+    /// The rule for retrying a failed command. Infrastructure failures are retried regardless.
     #[serde(default)]
     pub retry: Retry,
-    /// The user's part of the name under which an Engine keeps the step's files. The rest of the name follows from what
-    /// the step runs, and on which files. Unique in the pipeline.
+    /// The user's part of the name under which a Docker Engine caches the step's files. The rest of the name is derived
+    /// from what the step runs, and on which files. The key is unique in the pipeline.
     #[serde(default)]
     pub cache_key: Option<String>,
-    /// The rest of its `cache`. `None` if it has none, or only a key.
+    /// The step's other `cache` settings. `None` if the step has no `cache`, or only a key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheRule>,
-    /// When its container is committed.
+    /// When the step's container is committed.
     #[serde(default)]
     pub snapshot: SnapshotRule,
-    /// Whether it runs although another step failed. The steps that it waits for must still pass.
+    /// Whether the step runs even if another step failed. The steps that it waits for must still pass.
     #[serde(default)]
     pub keep_going: bool,
-    /// Whether its own failure counts as a pass, for the run and for the steps that wait for it.
+    /// Whether the step's own failure counts as a pass, for the run and for the steps that wait for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_failure: bool,
-    /// Set if it waits for a person once it is ready: what they are asked, or an empty text.
+    /// Set if the step waits for approval once it is ready. It holds the question for the approver, or an empty string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<String>,
     /// Steps with a higher priority go first, among those of one tenant that wait for the same pool.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub priority: i32,
-    /// How long it may wait for a worker once it is ready, ms. `None`: no limit.
+    /// How long the step may wait for a worker once it is ready, in milliseconds. `None`: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue_timeout_ms: Option<u64>,
     /// Limits how many steps of a group run at the same time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<Concurrency>,
-    /// After which ends of the steps that it waits for it runs.
+    /// Which outcomes of its dependencies let the step run.
     #[serde(default, skip_serializing_if = "When::is_passed")]
     pub when: When,
-    /// Outputs of other steps that it gets. It waits for each of them.
+    /// The outputs of other steps that this step gets. This step waits for each of those steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<PlannedInput>,
-    /// What depends on the values and outcomes of other steps.
+    /// The parts of the step that depend on the values and outcomes of other steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferred: Option<Box<Deferred>>,
-    /// The rows for which it runs, and with it every step that continues with its files.
+    /// The rows that the step runs for. Every step that continues with its files also runs once for each row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_each: Option<Box<ForEach>>,
 }
 
-/// When a step runs. `Failed` and `Always` make it a *clean-up step*, which a first cancel does not end.
+/// When a step runs. `Failed` and `Always` make it a *clean-up step*, which is not stopped when the run is cancelled
+/// for the first time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum When {
-    /// If all that it waits for passed.
+    /// The step runs if all of its dependencies passed.
     #[default]
     Passed,
-    /// If one of them failed.
+    /// The step runs if one of its dependencies failed.
     Failed,
-    /// However they ended.
+    /// The step runs regardless of how its dependencies ended.
     Always,
 }
 
 impl When {
-    /// Whether it is not a clean-up step.
+    /// Whether the step is not a clean-up step.
     pub fn is_passed(&self) -> bool {
         *self == Self::Passed
     }
@@ -120,11 +123,11 @@ impl When {
 /// Outputs of one step that another one gets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlannedInput {
-    /// The step that hands them out.
+    /// The step that produces the outputs.
     pub from: StepName,
-    /// The file or directory among them, without a leading `/`; empty for all.
+    /// The file or directory among the outputs, without a leading `/`; empty for all outputs.
     pub path: String,
-    /// The directory that receives them: absolute, without `..`.
+    /// The directory that receives the outputs: absolute, without `..`.
     pub target: String,
 }
 
@@ -133,7 +136,7 @@ pub struct PlannedInput {
 pub struct RunGroup {
     /// The group's name. Each tenant has its own groups.
     pub group: String,
-    /// Whether this run cancels the older ones. It waits for their end in either case.
+    /// Whether this run cancels the group's older runs. It waits for them to end in either case.
     #[serde(default)]
     pub cancel: bool,
     /// Runs of different kinds, such as a push and a schedule, wait for each other but do not cancel each other.
@@ -144,16 +147,17 @@ pub struct RunGroup {
 /// How a step is cached, beside its [key](PlannedStep::cache_key). The default is `cache: true`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CacheRule {
-    /// How old a result may be, ms. `None`: no limit.
+    /// How old a cached result may be, in milliseconds. `None`: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// Patterns of the submitter's files whose content counts instead of the sources', relative to the pipeline file.
+    /// Patterns of the submitter's files, relative to the pipeline file. Their content replaces the content of the
+    /// sources in the cache key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
-    /// The hash of those files. `None` until the submitter has read them.
+    /// The hash of the files that match `files`. `None` until the submitter has read them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files_hash: Option<BlobHash>,
-    /// Whether the submitter packs only those files into the step's sources.
+    /// Whether the submitter packs only the files that match `files` into the step's sources.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_files: bool,
 }
@@ -163,7 +167,7 @@ pub struct CacheRule {
 pub struct Concurrency {
     /// The group's name. Each tenant has its own groups.
     pub group: String,
-    /// The step starts only while fewer steps of the group are running.
+    /// The step starts only while fewer than this many steps of the group are running.
     pub max: u32,
 }
 
@@ -185,26 +189,28 @@ pub enum Parent {
 /// A directory that is copied into a step's container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SourceDir {
-    /// On the submitter's machine, relative to the pipeline file.
+    /// The directory's path on the submitter's machine, relative to the pipeline file.
     pub path: String,
-    /// Where its content goes in the container: absolute, without `..`.
+    /// Where the directory's content goes in the container: absolute, without `..`.
     pub target: String,
     /// The packed directory. `None` until the submitter has uploaded it.
     #[serde(default)]
     pub blob: Option<Blob>,
-    /// The hash of its files without their times, which differ in every checkout. Only with cached steps or deltas.
+    /// The hash of the directory's files without their timestamps, which differ in every checkout. Set only with cached
+    /// steps or deltas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<BlobHash>,
-    /// The manifest of `blob`. Without it, a snapshot that was cached with other sources is a miss.
+    /// The manifest of `blob`. Without it, a snapshot that was cached with other sources is a cache miss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Blob>,
-    /// What has changed since `blob` was packed, oldest first. `content` is required with them, and includes them.
+    /// The changes since `blob` was packed, oldest first. If there are any, `content` is required and covers them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deltas: Vec<Delta>,
 }
 
 impl SourceDir {
-    /// A worker reads two blobs for each delta, and each step of a pipeline names them all.
+    /// The number of deltas is limited, because a worker reads two blobs for each delta, and each step of a pipeline
+    /// lists all of them.
     pub const DELTAS_MAX: usize = 8;
 
     /// The tars and manifests of the source's base and deltas.
@@ -213,13 +219,13 @@ impl SourceDir {
         self.blob.iter().chain(&self.manifest).chain(deltas)
     }
 
-    /// What a job says of it; `None` until it is packed.
+    /// The source in the form that a job carries. `None` until the directory is packed.
     pub fn packed(&self) -> Option<Source> {
         let whole = Source::whole(self.blob.clone()?, &self.target);
         Some(Source { manifest: self.manifest.clone(), deltas: self.deltas.clone(), ..whole })
     }
 
-    /// What stands for it in a cache key; `None` until it is packed.
+    /// The hash that represents the source in a cache key. `None` until the directory is packed.
     pub fn content_hash(&self) -> Option<&BlobHash> {
         self.content.as_ref().or(self.blob.as_ref().map(|(hash, _)| hash))
     }
@@ -229,39 +235,40 @@ impl SourceDir {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SnapshotRule {
-    /// If another step or a cache key needs it.
+    /// A snapshot is taken if another step or a cache key needs it.
     #[default]
     Auto,
-    /// Always. Its children then start from the snapshot.
+    /// A snapshot is always taken. The step's children then start from the snapshot.
     Always,
 }
 
 impl Pipeline {
-    /// Whether it has something that 0.1.0 does not know. No worker or coordinator of that version may get it (P28).
+    /// Whether the pipeline uses a feature that 0.1.0 does not know. No worker or coordinator of that version may get
+    /// such a pipeline (P28).
     pub fn is_extended(&self) -> bool {
         self.concurrency.is_some()
             || self.steps.iter().any(|step| step.is_evaluated() || !step.spec.features.is_empty())
             || self.has_keys_of_core()
     }
 
-    /// Whether it has something that a coordinator of 0.2.0 would ignore.
+    /// Whether the pipeline uses a feature that a coordinator of 0.2.0 would ignore.
     pub fn is_beyond_second_release(&self) -> bool {
         self.has_keys_of_core() || !Capabilities::of_second_queue().covers(self.needs())
     }
 
-    /// Whether it has something that a coordinator of 0.3.0 would ignore or misread.
+    /// Whether the pipeline uses a feature that a coordinator of 0.3.0 would ignore or misread.
     pub fn is_beyond_third_release(&self) -> bool {
         self.steps.iter().filter_map(|step| step.for_each.as_deref()).any(ForEach::is_beyond_third_release)
             || self.steps.iter().any(|step| step.spec.features.pull.is_some())
     }
 
-    /// Those of 0.3.0 that no worker needs to know.
+    /// Whether the pipeline uses keys added in 0.3.0 that only the coordinator needs to understand.
     fn has_keys_of_core(&self) -> bool {
         self.steps.iter().any(|step| step.allow_failure || step.approval.is_some())
     }
 
-    /// What a worker must be able to do for any of its steps. A parent must not leave its files on a host that cannot run
-    /// the child, so all steps need the same.
+    /// The capabilities that a worker needs to run any step of the pipeline. A parent must not leave its files on a
+    /// host that cannot run the child, so all steps need the same capabilities.
     pub fn needs(&self) -> Capabilities {
         let has_rows = self.steps.iter().any(|step| step.for_each.is_some());
         let mut deferred = self.steps.iter().filter_map(|step| step.deferred.as_deref());
@@ -273,12 +280,12 @@ impl Pipeline {
         self.steps.iter().fold(of_run, |needs, step| needs.union(step.spec.features.needs()))
     }
 
-    /// Whether one of its sources is packed as changes to an earlier pack.
+    /// Whether one of the pipeline's sources is packed as changes to an earlier pack.
     pub fn has_deltas(&self) -> bool {
         self.steps.iter().flat_map(|step| &step.sources).any(|source| !source.deltas.is_empty())
     }
 
-    /// The size of its commands, environments, uploaded directories and rows. Each blob counts once.
+    /// The size of the pipeline's commands, environments, uploaded directories and rows. Each blob counts once.
     pub fn bytes(&self) -> u64 {
         let sources = self.steps.iter().flat_map(|step| &step.sources).flat_map(SourceDir::blobs);
         let packs = sources.chain(self.builds().flat_map(|build| &build.blob));
@@ -287,7 +294,7 @@ impl Pipeline {
         texts.chain(blobs.into_iter().map(|(_, bytes)| *bytes)).fold(0, u64::saturating_add)
     }
 
-    /// Whether it names files beside its own.
+    /// Whether the pipeline refers to files other than the pipeline file.
     pub fn reads_files(&self) -> bool {
         let has_cache_files = |step: &PlannedStep| step.cache.as_ref().is_some_and(|cache| !cache.files.is_empty());
         let mut rows = self.steps.iter().filter_map(|step| step.for_each.as_deref());
@@ -296,19 +303,19 @@ impl Pipeline {
             || self.steps.iter().any(|step| !step.sources.is_empty() || has_cache_files(step))
     }
 
-    /// The images that its steps and their services build, and those that these begin with.
+    /// The images that the steps and their services build, including the built images that they are based on.
     pub fn builds(&self) -> impl Iterator<Item = &Build> {
         self.steps.iter().flat_map(|step| step.spec.features.builds()).flat_map(Build::with_parents)
     }
 
-    /// Those of its steps and their services, to fill in their blobs.
+    /// The builds of the steps and their services, mutable so that their blobs can be filled in.
     pub fn builds_mut(&mut self) -> impl Iterator<Item = &mut Build> {
         self.steps.iter_mut().flat_map(|step| step.spec.features.builds_mut())
     }
 }
 
 impl PlannedStep {
-    /// The size of its arguments and environment, of all that is deferred, and of its `for_each`.
+    /// The size of the step's arguments and environment, of its deferred parts, and of its `for_each`.
     pub(super) fn text_bytes(&self) -> usize {
         let deferred = self.deferred.as_ref().and_then(|deferred| serde_json::to_vec(deferred).ok());
         let for_each = self.for_each.as_ref().and_then(|for_each| serde_json::to_vec(for_each).ok());
@@ -320,33 +327,33 @@ impl PlannedStep {
         !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some() || self.for_each.is_some()
     }
 
-    /// Whether it stands for the instances of a computed matrix.
+    /// Whether the step is a placeholder for the instances of a computed matrix.
     pub fn is_placeholder(&self) -> bool {
         self.deferred.as_ref().is_some_and(|deferred| deferred.matrix.is_some())
     }
 
-    /// Whether its `when` may hold after another step has failed.
+    /// Whether the step's `when` may be true after another step has failed.
     pub fn follows_failures(&self) -> bool {
         !self.when.is_passed() || self.deferred.as_ref().is_some_and(|deferred| !deferred.may_fail.is_empty())
     }
 
-    /// Whether it takes the result of an equal step.
+    /// Whether the step may reuse the result of an identical step.
     pub fn is_cached(&self) -> bool {
         self.cache_key.is_some() || self.cache.is_some()
     }
 
-    /// Whether `cache.key` or `cache.files` counts in its cache key instead of the content of its sources.
+    /// Whether the step's cache key uses `cache.key` or `cache.files` instead of the content of its sources.
     pub fn is_cached_across_sources(&self) -> bool {
         self.cache_key.is_some()
             || self.cache.as_ref().is_some_and(|it| !it.files.is_empty() || it.files_hash.is_some())
     }
 
-    /// The patterns to which its sources are limited, if it has `cache.only_files`.
+    /// The patterns to which the step's sources are limited, if it has `cache.only_files`.
     pub fn only_files(&self) -> Option<&[String]> {
         self.cache.as_ref().filter(|cache| cache.only_files).map(|cache| &cache.files[..])
     }
 
-    /// The steps that it waits for: the parent first, then `needs`.
+    /// The steps that the step waits for: the parent first, then `needs`.
     pub fn waits_for(&self) -> impl Iterator<Item = &StepName> {
         let parent = match &self.parent {
             Parent::Step(parent) => Some(parent),

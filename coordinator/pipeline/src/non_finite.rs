@@ -1,21 +1,22 @@
 //! `NaN`, `Infinity` and `-Infinity` in rows. Python writes and reads them, but they are not JSON.
 //!
-//! A stored row is valid JSON, so it has each of them as a text whose first letter is escaped. A JSON parser gets the
-//! number as it was written, which is how templates see all numbers. The row's command gets the bare word again.
+//! A stored row must be valid JSON, so each of these numbers is stored as a string whose first character is escaped. A
+//! JSON parser then sees the number's original spelling as a string, which is how templates see all numbers. The row's
+//! command gets the unquoted word again.
 
 use std::borrow::Cow;
 
 /// A number that JSON cannot express.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NonFinite {
-    /// As Python writes it.
+    /// The number as Python writes it.
     pub word: &'static str,
-    /// As a stored row has it. INVARIANT: the reader of data files spells no real text like this.
+    /// The number's form in a stored row. INVARIANT: the data file reader never encodes a real string like this.
     pub stored: &'static str,
 }
 
 impl NonFinite {
-    /// All three.
+    /// `NaN`, `Infinity` and `-Infinity`.
     pub const ALL: [Self; 3] = [
         Self { word: "NaN", stored: r#""\u004eaN""# },
         Self { word: "Infinity", stored: r#""\u0049nfinity""# },
@@ -27,7 +28,7 @@ impl NonFinite {
         let mut restored = String::new();
         let mut copied = 0;
         for (at, _) in json.match_indices(r#""\u00"#) {
-            // A quote within a text follows a backslash.
+            // This cannot match inside a string, because a quote there follows a backslash.
             let begins_value = json[..at].ends_with([':', ',', '[']);
             if begins_value && let Some(number) = Self::ALL.iter().find(|it| json[at..].starts_with(it.stored)) {
                 restored.extend([&json[copied..at], number.word]);

@@ -1,5 +1,5 @@
-//! One spelling for each name. Names may be in any language, and the same name can be typed in several ways: `é` as one
-//! character or as two, or with an extra space.
+//! Normalizes names, so that each has one spelling. Names may be in any language, and the same name can be typed in
+//! several ways: `é` as one character or as two, or with an extra space.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,7 @@ pub fn normalized(name: &str) -> Cow<'_, str> {
     Cow::Owned(composed.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
-/// Finds a typed name: exactly this name, else the first one that reads the same.
+/// Finds the name that a user typed: an exact match, or else the first name that looks the same.
 pub fn find_name<'a>(typed: &str, mut names: impl Iterator<Item = &'a str> + Clone) -> Option<&'a str> {
     let exact = names.clone().find(|name| *name == typed);
     exact.or_else(|| {
@@ -24,7 +24,7 @@ pub fn find_name<'a>(typed: &str, mut names: impl Iterator<Item = &'a str> + Clo
     })
 }
 
-/// Equal for names that read the same.
+/// A comparison key that is equal for names that look the same.
 pub(super) fn comparable(name: &str) -> Cow<'_, str> {
     match normalized(name) {
         Cow::Owned(name) if name.contains(is_joiner) => Cow::Owned(name.replace(is_joiner, "")),
@@ -46,8 +46,8 @@ pub(super) fn is_invisible(c: char) -> bool {
     (category || blank_letter) && !is_joiner(c)
 }
 
-/// Joiners, which Persian, the languages of India and emoji need, and the selectors that show a sign as text or as a
-/// picture.
+/// Whether a character is a joiner or a variation selector. Persian, Indian languages and emoji need joiners. The
+/// selectors choose whether a symbol is shown as text or as a picture.
 fn is_joiner(c: char) -> bool {
     matches!(c, '\u{200c}' | '\u{200d}' | '\u{fe0e}' | '\u{fe0f}')
 }

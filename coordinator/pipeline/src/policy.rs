@@ -1,4 +1,4 @@
-//! The operator's policy: reads its file, checks a pipeline by it, and shows each breach at its line.
+//! Reads the operator's policy file, checks a pipeline against the policy, and shows each violation at its line.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,15 +15,15 @@ use crate::model::{Parent, Pipeline, PlannedStep};
 use crate::normalize::normalized;
 use crate::syntax::tree::{self, Node};
 
-/// As many as people read.
+/// The maximum number of violations that are reported. People do not read more.
 const BREACHES_MAX: usize = 20;
 
-/// A breach in a pipeline.
+/// A policy violation by a step of a pipeline.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct StepBreach {
-    /// The step, without the values of its matrix.
+    /// The step's name, without its matrix values.
     pub step: String,
-    /// What it asks for.
+    /// What the step asks for that the policy forbids.
     #[serde(flatten)]
     pub breach: Breach,
 }
@@ -31,7 +31,7 @@ pub struct StepBreach {
 /// Reads a policy, YAML or JSON.
 ///
 /// # Errors
-/// Everything that is wrong with the file. An unknown key is wrong: a misspelt rule would not hold.
+/// Everything that is wrong with the file. An unknown key is an error, because a misspelt rule would not be enforced.
 pub fn parse_policy(file_name: &str, text: &str) -> Result<Policy, PipelineErrors> {
     let (text, mut diagnostics) = (without_mark(text), Diagnostics::default());
     match read(text, &mut diagnostics) {
@@ -66,10 +66,10 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
 /// The first things in a tenant's pipeline that the policy does not allow.
 pub fn breaches(policy: &Policy, tenant: &str, pipeline: &Pipeline) -> Vec<StepBreach> {
     let (mut found, mut seen, mut roots) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
-    // A pool without rules allows everything, but not to strangers.
+    // A pool without rules allows everything, except to pull requests from forks.
     let closed = tenant.starts_with(FORK_TENANTS).then(PoolRules::default);
     for step in &pipeline.steps {
-        // Files that come from another pool began with an image too.
+        // Track each step's root image, because files inherited from another pool also started from an image.
         let root = match &step.parent {
             Parent::Step(parent) => roots.get(parent).copied().unwrap_or(step),
             Parent::Image(_) => step,
@@ -104,7 +104,7 @@ fn image_of(step: &PlannedStep) -> StartImage<'_> {
     }
 }
 
-/// The breaches of the pipeline in this file, each at the key that asks for it.
+/// Turns policy violations into errors that point at the offending keys in the pipeline file.
 pub fn locate(file_name: &str, text: &str, breaches: &[StepBreach]) -> PipelineErrors {
     let (text, mut diagnostics) = (without_mark(text), Diagnostics::default());
     let root = tree::parse(text, &mut diagnostics);

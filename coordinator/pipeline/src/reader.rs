@@ -12,16 +12,16 @@ use crate::syntax::scalars::{DurationText, Scalar, SizeText, Templated};
 use crate::syntax::tree::Node;
 use crate::units;
 
-/// What a [feature](crate::features) needs of the resolver, which is above it. A method returns `None` only after an error
-/// was reported.
+/// What a [feature](crate::features) needs from the resolver, which is in a higher layer. A method returns `None` only
+/// after an error was reported.
 pub(crate) trait Reader {
     /// Renders a text that must be known at submission.
     fn render(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<String>;
 
-    /// Renders a text that may wait for the row, but for nothing else.
+    /// Renders a string whose expressions may depend on the row, but on nothing else that is unknown at submission.
     fn by_row(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<Template>;
 
-    /// Reports an error for the value at a place.
+    /// If `result` is an error, reports it at the location of `place`.
     fn check<T>(&mut self, result: Result<T, String>, place: Option<&Node>) -> Option<T>;
 
     fn report(&mut self, error: Diagnostic);
@@ -67,7 +67,7 @@ pub(crate) trait Reader {
         all(words.iter().zip(places).map(|(word, place)| self.render(&word.0, Some(place), values)))
     }
 
-    /// Variables that must be known at submission.
+    /// Renders variables that must be known at submission.
     fn variables(
         &mut self,
         written: &IndexMap<String, Scalar>,
@@ -110,7 +110,8 @@ pub(crate) trait Reader {
     }
 }
 
-/// `None` if one is. Unlike `collect` it goes on after that, so that a user sees the errors of all.
+/// Collects the results, or returns `None` if any of them is `None`. Unlike `collect`, it consumes the whole iterator,
+/// so that the user sees every error.
 pub(crate) fn all<T>(results: impl Iterator<Item = Option<T>>) -> Option<Vec<T>> {
     results.collect::<Vec<_>>().into_iter().collect()
 }

@@ -8,16 +8,16 @@ use serde::{Deserialize, Serialize};
 
 use super::units::duration_text;
 
-/// The user's rule for retrying a step. It covers failures of the command, never those of the fleet (promise 5).
+/// The user's rule for retrying a step. It covers failures of the command, never infrastructure failures (promise 5).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(from = "StoredRetry")]
 pub struct Retry {
-    /// How many retries.
+    /// The maximum number of retries.
     pub max: u32,
-    /// After which failures; empty for all.
+    /// The failures that are retried. If the list is empty, all failures are.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub on: Vec<RetryOn>,
-    /// Wait before the first retry, ms. It doubles with each retry, up to an hour, ±25 %. 0: no wait.
+    /// Wait before the first retry, in milliseconds. It doubles with each retry, up to an hour, ±25 %. 0: no wait.
     #[serde(skip_serializing_if = "is_zero")]
     pub backoff_ms: u64,
 }
@@ -32,19 +32,19 @@ pub enum RetryOn {
     Exit(u8),
     /// A signal that Longshore did not send.
     Signaled,
-    /// It exceeded its timeout.
+    /// The command exceeded its timeout.
     TimedOut,
-    /// It ran out of memory.
+    /// The command ran out of memory.
     OomKilled,
 }
 
-/// A rule in stored pipelines. Older ones have only a number.
+/// A retry rule as stored in a pipeline. Older stored pipelines have only a number.
 #[derive(Deserialize, JsonSchema)]
 #[serde(untagged)]
 enum StoredRetry {
     /// This many retries after every failure.
     Times(u32),
-    /// A rule.
+    /// A full retry rule.
     Rule {
         max: u32,
         #[serde(default)]
@@ -76,14 +76,14 @@ impl Retry {
 
     /// Whether this outcome is retried, regardless of how many retries are left.
     pub fn covers(&self, outcome: &Outcome) -> bool {
-        // Another attempt would not repair the pipeline.
+        // An error in the pipeline itself is not retried, because another attempt would not fix it.
         let of_command = outcome.is_users_failure() && !matches!(outcome, Outcome::Error { .. });
         of_command && (self.on.is_empty() || self.on.iter().any(|on| on.covers(outcome)))
     }
 }
 
 impl RetryOn {
-    /// The words of `on`, besides exit statuses: the same as for outcomes.
+    /// The words that `on` accepts in addition to exit statuses. They are the names of outcomes.
     pub(super) const WORDS: [(&'static str, Self); 4] = [
         ("failed", Self::Failed),
         ("signaled", Self::Signaled),
@@ -116,7 +116,7 @@ impl RetryOn {
 }
 
 impl fmt::Display for Retry {
-    /// `2`, or `3 on 75 or oom_killed after 10s`.
+    /// Formats the rule, for example as `2`, or `3 on 75 or oom_killed after 10s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.max)?;
         if !self.on.is_empty() {

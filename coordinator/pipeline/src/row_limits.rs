@@ -1,4 +1,5 @@
-//! The limits of a step that may differ by row. A file's texts and a row's are read by the same rules.
+//! The limits of a step that may differ by row. Values from the pipeline file and values from a row are parsed by the
+//! same rules.
 
 use longshore_protocol::job::StepSpec;
 use schemars::JsonSchema;
@@ -8,7 +9,7 @@ use super::limits::{self, Check};
 use super::rows::RowLimits;
 use super::units;
 
-/// A limit that a row may decide.
+/// A limit whose value may come from a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Limit {
@@ -25,7 +26,7 @@ pub enum Limit {
 }
 
 impl Limit {
-    /// Its key in a file.
+    /// The limit's key in a pipeline file.
     pub(super) fn key(self) -> &'static str {
         match self {
             Self::Cpus => "cpus",
@@ -42,9 +43,9 @@ impl RowLimits {
         Self { resources: spec.resources, gpus: spec.features.shape.gpus, timeout_ms: spec.timeout_ms }
     }
 
-    /// Changes nothing if the text is no valid value.
+    /// Parses and sets one limit. Changes nothing if `text` is not a valid value.
     pub(super) fn set(&mut self, limit: Limit, text: &str) -> Check {
-        // A row's text may be long.
+        // Truncate the value, because a string from a row may be long.
         let (key, text, mut new) = (limit.key(), limits::beginning(text), *self);
         match limit {
             Limit::Cpus => {

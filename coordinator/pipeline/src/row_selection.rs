@@ -23,7 +23,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// What the submitter has assumed about its data files, for their author. Call it after the rows are read.
+    /// The assumptions that were made while reading the data files, to be shown to their author. Call this after the
+    /// rows are read.
     pub fn row_assumptions(&self) -> Vec<String> {
         let mut all = IndexSet::new();
         for for_each in self.steps.iter().filter_map(|step| step.for_each.as_deref()) {
@@ -34,7 +35,7 @@ impl Pipeline {
         all.into_iter().collect()
     }
 
-    /// The blobs with the rows that the submitter has read. Several steps may have the same.
+    /// The blobs with the rows that the submitter has read. Several steps may share a blob.
     pub fn row_blobs(&self) -> impl Iterator<Item = &Blob> {
         self.steps.iter().filter_map(|step| step.for_each.as_ref()?.data.as_ref()).flat_map(RowData::blobs)
     }

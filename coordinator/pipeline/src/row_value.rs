@@ -1,4 +1,4 @@
-//! `row` in expressions: what it is worth, and which of its fields an expression needs.
+//! The variable `row` in expressions: how it evaluates, and which of its fields an expression needs.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -13,16 +13,18 @@ use super::non_finite::NonFinite;
 use super::tokens::Token::{Quoted, Sign, Word};
 use super::tokens::{Token, tokens};
 
-/// Its name in expressions.
+/// The name of the variable that holds the row in expressions.
 pub(super) const ROW: &str = "row";
 
-/// What is nested deeper stays a text. Each level reads its JSON again, and comparisons recurse.
+/// Values that are nested deeper than this stay JSON strings. Each level parses its JSON again, and comparisons
+/// recurse.
 const DEPTH_MAX: usize = 16;
 
-/// An object or a list of a row. It is shown as the JSON that it is, and parsed when an expression looks into it.
+/// An object or a list within a row. It renders as its original JSON, and is parsed only when an expression accesses
+/// its content.
 ///
-/// Numbers and booleans in it are texts, like all values: `3.10` keeps its zero, and a row means the same in CSV and in
-/// JSON. `null` does not exist.
+/// Numbers and booleans in a row are strings, like all values: `3.10` keeps its zero, and a row means the same in CSV
+/// and in JSON. `null` counts as undefined.
 #[derive(Debug)]
 pub(super) struct RowValue {
     json: Box<str>,
@@ -33,7 +35,8 @@ pub(super) struct RowValue {
 
 impl RowValue {
     pub(super) fn of_row(json: &str) -> Result<Value, String> {
-        // Each value that is looked into takes memory in the coordinator. No small row has more of them.
+        // Each value that is accessed takes memory in the coordinator. A row within `ROW_BYTES_MAX` never reaches this
+        // limit.
         if json.matches(',').nth(ROW_BYTES_MAX).is_some() {
             return Err("templates name more than a million values of the row; read it from $LONGSHORE_ROW".to_owned());
         }
@@ -102,7 +105,7 @@ impl Object for RowValue {
     }
 }
 
-/// The `NAME` of an expression that is only `row.NAME`, as most are.
+/// Returns `NAME` if the expression is just `row.NAME`, as most expressions are.
 pub(super) fn only_field(code: &str) -> Option<&str> {
     let name = code.strip_prefix("row.")?;
     let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_';
@@ -125,14 +128,15 @@ pub(super) fn used_paths(code: &str) -> Vec<Vec<String>> {
 
 /// The fields without which an expression fails.
 pub(super) fn required_fields(code: &str) -> Vec<String> {
-    // Then its author has thought of rows that differ, and any part may be evaluated only for some.
+    // With an `is defined` test, the author expects rows to differ. Any part of the expression may then be evaluated
+    // for only some rows, so no field is required.
     let is_test =
         |pair: &[Token]| matches!(pair, [Word(is), Word(test)] if matches!(&**is, "is" | "not") && test == "defined");
     if tokens(code).windows(2).any(is_test) {
         return Vec::new();
     }
     let required = uses(code).into_iter().map(|Use { mut path, has_default }| {
-        // A default does not stand in for the object around a field.
+        // A default covers a missing field, but the object that contains the field is still required.
         path.truncate(path.len().saturating_sub(usize::from(has_default)));
         path
     });
@@ -141,9 +145,9 @@ pub(super) fn required_fields(code: &str) -> Vec<String> {
 
 /// One `row` in an expression.
 struct Use {
-    /// The names after it, as far as they are written out.
+    /// The field names that follow `row`, as far as they are literals.
     path: Vec<String>,
-    /// It stands before `| default`, or is the default.
+    /// Whether the field is followed by `| default`, or is itself the argument of `default`.
     has_default: bool,
 }
 
@@ -158,7 +162,7 @@ fn uses(code: &str) -> Vec<Use> {
         loop {
             let (name, after) = match rest {
                 [Sign('.'), Word(name), after @ ..] if !name.starts_with(|c: char| c.is_ascii_digit()) => (name, after),
-                // Tokens do not decode escapes.
+                // The tokenizer does not decode escapes, so a quoted name is reliable only if the code has none.
                 [Sign('['), Quoted(name), Sign(']'), after @ ..] if !code.contains('\\') => (name, after),
                 _ => break,
             };

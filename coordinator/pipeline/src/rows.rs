@@ -1,7 +1,7 @@
 //! A step with `for_each`: where its rows come from, and how they are named.
 //!
-//! Such a step is a *head*. With the steps that continue its files, its *members*, it stands for one instance of each per
-//! row and repeat.
+//! Such a step is called a *head*. The head and the steps that continue with its files are its *members*. Each member
+//! has one instance for each row and repeat.
 
 use longshore_protocol::Blob;
 use longshore_protocol::StepName;
@@ -9,13 +9,13 @@ use longshore_protocol::job::Resources;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Most rows of a step, with their repeats.
+/// The maximum number of rows of a step, including their repeats.
 pub const ROWS_MAX: u64 = 10_000_000;
 
-/// Most repeats of a row.
+/// The maximum number of repeats of a row.
 pub const REPEAT_MAX: u32 = 1000;
 
-/// The longest key of a row. It is in each result, and in a variable.
+/// The longest key of a row. The key is stored in each result, and passed in an environment variable.
 pub const ROW_KEY_BYTES_MAX: usize = 256;
 
 /// The one field of the rows of a [range](RowSource::Range).
@@ -24,31 +24,31 @@ pub const RANGE_FIELD: &str = "n";
 /// The rows of a step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ForEach {
-    /// Where they come from.
+    /// Where the rows come from.
     pub source: RowSource,
-    /// The field that identifies a row. `None`: its number.
+    /// The field that identifies a row. If `None`, the row's number identifies it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// What the pipeline says about the file's layout.
     #[serde(default, skip_serializing_if = "FileLayout::is_default")]
     pub layout: FileLayout,
-    /// How often each row runs, 1 to [`REPEAT_MAX`].
+    /// How many times each row runs, 1 to [`REPEAT_MAX`].
     pub repeat: u32,
-    /// How many rows may be open at once. `None`: as many as the pool can take.
+    /// How many rows may be in progress at once. `None`: as many as the pool can take.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parallel: Option<u32>,
-    /// The share of its scored rows that must pass, 0 to 100. It holds for each member.
+    /// The percentage of scored rows that must pass, 0 to 100. It applies to each step that runs for these rows.
     pub min_passed_percent: f64,
-    /// The fields that every row must have, because templates use them. A nested one is `meta.id`.
+    /// The fields that every row must have, because templates use them. A nested field is written as `meta.id`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
     /// The fields that decide a row's image. A row may lack those that have a default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_fields: Vec<String>,
-    /// Only the rows with these keys run. Empty: all.
+    /// Only the rows with these keys run. If the list is empty, all rows run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub only_keys: Vec<String>,
-    /// Only the first so many of those run.
+    /// If set, only the first `limit` of the selected rows run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
     /// The rows of a [file](RowSource::File), once the submitter has read it. The coordinator reads the other sources.
@@ -56,15 +56,16 @@ pub struct ForEach {
     pub data: Option<RowData>,
 }
 
-/// What the content of a data file cannot always tell. The default leaves everything to the reader.
+/// Facts about a data file that cannot always be detected from its content. By default, the file reader decides all of
+/// them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct FileLayout {
     /// Whether rows with the same key are samples of one task.
     pub samples: bool,
-    /// The names of a table's columns. Empty: its header has them.
+    /// The names of a table's columns. If the list is empty, the names come from the table's header.
     pub columns: Vec<String>,
-    /// Set if the file is one JSON object.
+    /// How to interpret the entries, if the file is a single JSON object.
     pub entries: Option<Entries>,
 }
 
@@ -75,7 +76,7 @@ impl FileLayout {
     }
 }
 
-/// What the entries are of a data file that is one JSON object.
+/// How to interpret the entries of a data file that is a single JSON object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Entries {
@@ -91,7 +92,7 @@ impl ForEach {
         !self.layout.is_default() || self.data.as_ref().is_some_and(|data| data.has_extended_rows)
     }
 
-    /// Checks the number of its rows, which does not count their repeats.
+    /// Checks the number of rows against the limit. `count` does not include repeats.
     pub fn check_count(&self, count: u64) -> Result<(), String> {
         match (count.saturating_mul(self.repeat.into()), self.repeat) {
             (0, _) => Err("there are no rows".to_owned()),
@@ -102,7 +103,7 @@ impl ForEach {
     }
 }
 
-/// Checks a row's key. The error is the rest of a sentence about it.
+/// Checks a row's key. The error completes a sentence whose subject is the key.
 pub fn check_row_key(key: &str) -> Result<(), String> {
     match key.len() {
         _ if key.trim().is_empty() => Err("is empty".to_owned()),
@@ -118,9 +119,9 @@ pub fn check_row_key(key: &str) -> Result<(), String> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum RowSource {
-    /// A file of the submitter.
+    /// A file on the submitter's machine.
     File {
-        /// Relative to the pipeline file.
+        /// The file's path, relative to the pipeline file.
         path: String,
     },
     /// The rows `{"n": first}` to `{"n": last}`.
@@ -130,11 +131,11 @@ pub enum RowSource {
         /// The last number, which is included.
         last: i64,
     },
-    /// A file among the outputs of an earlier step, for which the head waits.
+    /// A file among the outputs of an earlier step. The `for_each` step waits for that step.
     Output {
-        /// That step.
+        /// The step that writes the file.
         step: StepName,
-        /// The file among its outputs, without a leading `/`.
+        /// The file among the writing step's outputs, without a leading `/`.
         path: String,
     },
 }
@@ -142,12 +143,12 @@ pub enum RowSource {
 /// Rows that were read and checked: one [`RowLine`] on each line of a blob.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RowData {
-    /// How many, without their repeats.
+    /// The number of rows, not counting repeats.
     pub count: u64,
-    /// In the order of their numbers.
+    /// The blob with the rows, ordered by row number.
     pub lines: Blob,
-    /// The same lines, those with equal [image fields](ForEach::image_fields) together. `None` if that is their order
-    /// anyway.
+    /// The same rows, reordered so that rows with equal [image fields](ForEach::image_fields) are adjacent. `None` if
+    /// `lines` already has that order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_image: Option<Blob>,
     /// Set if the rows are samples of tasks. A row's key is then its task's key, `#`, and its number within the task.
@@ -159,7 +160,7 @@ pub struct RowData {
     /// Whether the file names its rows, so that they have keys without a `key`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_named_rows: bool,
-    /// For the file's author: what the reader has assumed about the file, such as which line is the header.
+    /// Notes for the file's author on what was assumed while reading the file, such as which line is the header.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub assumptions: Vec<String>,
 }
@@ -176,7 +177,7 @@ pub struct SampleCounts {
 }
 
 impl RowData {
-    /// Most [`assumptions`](Self::assumptions). Each view of the step has them.
+    /// The maximum number of [`assumptions`](Self::assumptions). Every view of the step includes them.
     pub const ASSUMPTIONS_MAX: usize = 4;
 
     /// Ordinary rows that run in the order of their numbers.
@@ -197,7 +198,7 @@ impl RowData {
         self.by_image.as_ref().unwrap_or(&self.lines)
     }
 
-    /// Its blobs.
+    /// The blobs that hold the rows.
     pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
         std::iter::once(&self.lines).chain(&self.by_image)
     }
@@ -206,26 +207,26 @@ impl RowData {
 /// One line of [`RowData`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RowLine {
-    /// The row's place in its source, from 1, at most [`ROWS_MAX`].
+    /// The row's position in its source, counted from 1, at most [`ROWS_MAX`].
     pub number: u64,
-    /// Its key.
+    /// The row's key.
     pub key: String,
-    /// A JSON object.
+    /// The row's data, as a JSON object.
     pub row: Box<serde_json::value::RawValue>,
 }
 
 /// One repeat of one row. Results are listed in this order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct RowId {
-    /// The row's place in its source, from 1.
+    /// The row's position in its source, counted from 1.
     pub number: u64,
-    /// From 1.
+    /// The number of the row's repeat, counted from 1.
     pub repeat: u32,
 }
 
 impl RowId {
-    /// The name of a step's instance for this row: `solve#17`, and `solve#17.2` for the second repeat. A key may be any
-    /// text, so it is in no name.
+    /// The name of a step's instance for this row: `solve#17`, and `solve#17.2` for the second repeat. The row's key is
+    /// not used in the name, because a key can be any string.
     pub fn name(self, step: &StepName) -> StepName {
         match self {
             Self { number, repeat: 1 } => format!("{step}#{number}").into(),
@@ -233,7 +234,7 @@ impl RowId {
         }
     }
 
-    /// The reverse of [`name`](Self::name). `None` if it is not the name of a row.
+    /// The reverse of [`name`](Self::name). `None` if `name` is not the name of a row.
     pub fn of_name(name: &str) -> Option<(StepName, Self)> {
         let (step, id) = name.rsplit_once('#')?;
         let (number, repeat) = id.split_once('.').unwrap_or((id, "1"));
@@ -241,13 +242,13 @@ impl RowId {
     }
 }
 
-/// The limits of a step, with the values of a row in them.
+/// The limits of a step after a row's values have been filled in.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RowLimits {
-    /// Replaces the step's.
+    /// Replaces the step's resource limits.
     pub resources: Resources,
-    /// Likewise.
+    /// Replaces the step's number of GPUs.
     pub gpus: u32,
-    /// Likewise.
+    /// Replaces the step's timeout.
     pub timeout_ms: u64,
 }

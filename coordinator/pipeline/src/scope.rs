@@ -1,4 +1,4 @@
-//! Evaluates what was [deferred](Deferred), once the steps that it names are settled.
+//! Evaluates the [deferred](Deferred) parts of a step, once the steps that they refer to are settled.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -21,13 +21,13 @@ use super::operators::{self, Refusal};
 use super::row_value::{self, ROW, RowValue};
 use super::rows::RowLimits;
 
-/// The filters of expressions that depend on steps. None makes a result much larger than its input.
+/// The filters that deferred expressions can use. None of them produces a result that is much larger than its input.
 pub(super) const FILTERS: [&str; 13] = [
     "default", "first", "float", "int", "last", "length", "lines", "lower", "replace", "split", "string", "trim",
     "upper",
 ];
 
-/// Their tests, as in `is defined`.
+/// The tests that deferred expressions can use, as in `is defined`.
 pub(super) const TESTS: [&str; 3] = ["defined", "startingwith", "endingwith"];
 
 /// What `outcome("NAME")` can be.
@@ -60,7 +60,7 @@ fn environment(budget: &Arc<Budget>) -> Environment<'static> {
     environment
 }
 
-/// Reads and pays for a list once, although each instance of a matrix may look into it.
+/// Parses a JSON list and charges the budget for it only once, even if every instance of a matrix accesses the list.
 fn listed_once(budget: Arc<Budget>) -> impl Fn(Value) -> Result<Value, minijinja::Error> {
     let last = Mutex::new((Value::from(""), Value::from("")));
     move |value| {
@@ -87,34 +87,36 @@ fn replace(text: &str, from: &str, to: &str) -> Result<String, minijinja::Error>
 pub struct StepResult<'a> {
     /// `passed`, `failed`, `infra`, `cancelled` or `skipped`.
     pub outcome: &'static str,
-    /// What it appended to `$LONGSHORE_OUTPUT`.
+    /// The values that the step appended to `$LONGSHORE_OUTPUT`.
     pub values: Option<&'a BTreeMap<String, String>>,
 }
 
 /// One instance of a computed matrix.
 #[derive(Debug)]
 pub struct Instance {
-    /// `test[dir=api]`.
+    /// The instance's name, such as `test[dir=api]`.
     pub name: StepName,
-    /// Its matrix values.
+    /// The instance's matrix values.
     pub values: Values,
 }
 
-/// All that the expressions of one step can see. They share one budget of work. Errors are for the step's author.
+/// Everything that the expressions of one step can access. The expressions share one work budget. Error messages are
+/// addressed to the step's author.
 #[derive(Debug)]
 pub struct Scope<'a> {
     deferred: &'a Deferred,
     results: BTreeMap<&'a str, StepResult<'a>>,
     context: BTreeMap<&'a str, Value>,
     budget: Arc<Budget>,
-    /// Made on first use: each row has a scope, and most need none.
+    /// Created on first use, because each row has its own scope and most scopes never need an environment.
     environment: OnceCell<Environment<'static>>,
-    /// By the code, and whether it is a condition. Each instance of a matrix has the same ones.
+    /// A cache of translated expressions, keyed by the code and whether it is a condition. All instances of a matrix
+    /// use the same expressions.
     translated: RefCell<BTreeMap<(String, bool), String>>,
 }
 
 impl<'a> Scope<'a> {
-    /// `result_of` is asked for each entry of [`Deferred::steps`].
+    /// `result_of` is called for each entry of [`Deferred::steps`].
     pub fn new(deferred: &'a Deferred, result_of: impl Fn(&[StepName]) -> StepResult<'a>) -> Self {
         let results: BTreeMap<_, _> = deferred.steps.iter().map(|(name, steps)| (&**name, result_of(steps))).collect();
         let mut context: BTreeMap<_, _> =
@@ -167,7 +169,7 @@ impl<'a> Scope<'a> {
             .collect()
     }
 
-    /// From now on `matrix` has the values of this instance.
+    /// Binds `matrix` to the values of this instance for later evaluations.
     pub fn enter(&mut self, instance: &Instance) {
         // The values of inherited cases are not among the instance's own.
         let known = self.deferred.known.get("matrix").into_iter().flatten();
@@ -183,7 +185,7 @@ impl<'a> Scope<'a> {
         self.context.insert("matrix", Value::from_pairs(matrix));
     }
 
-    /// From now on `row` is this JSON object.
+    /// Binds `row` to this JSON object for later evaluations.
     pub fn enter_row(&mut self, json: &str) -> Result<(), String> {
         self.context.insert(ROW, RowValue::of_row(json)?);
         Ok(())
@@ -206,10 +208,11 @@ impl<'a> Scope<'a> {
         image.as_deref().map_or(Ok(()), limits::image).map(|()| image)
     }
 
-    /// The command if it was deferred, and the variables that were. They are checked together with the rest of `spec`.
+    /// Renders the command, if it was deferred, and the deferred environment variables. The results are checked
+    /// together with the rest of `spec`.
     pub fn command_and_env(&self, spec: &StepSpec) -> Result<(Option<Command>, IndexMap<String, String>), String> {
         let bytes = limits::text_bytes(spec);
-        // Each instance has a copy.
+        // Charge for the command and the environment, because each instance gets a copy of them.
         self.budget.spend(bytes / 4 + spec.env.len() * PER_ITEM)?;
         let mut room = ARGS_BYTES_MAX.saturating_sub(bytes);
         let mut render = |template: &Template| {
@@ -247,7 +250,8 @@ impl<'a> Scope<'a> {
         Ok(text)
     }
 
-    /// A plain field of the row is looked up: compiling its expression for each row would cost far more.
+    /// A plain field of the row is looked up directly, because compiling its expression for each row would cost far
+    /// more.
     fn text_of(&self, code: &str) -> Result<String, String> {
         let field = row_value::only_field(code).and_then(|name| self.context.get(ROW)?.get_attr(name).ok());
         match field.and_then(|field| expression::text_of(&field).ok()) {
@@ -267,7 +271,7 @@ impl<'a> Scope<'a> {
         let mut translated = self.translated.borrow_mut();
         let translated = match translated.entry((code.to_owned(), is_condition)) {
             Entry::Occupied(known) => known.into_mut(),
-            // The planner of 0.2.0 did not refuse these.
+            // Translation can fail here, because the planner of 0.2.0 did not reject ambiguous expressions.
             Entry::Vacant(new) => new.insert(
                 operators::translate(code, &context, is_condition)
                     .map_err(|Refusal { message, hint }| format!("{message}; {hint}"))?,
@@ -299,7 +303,8 @@ impl<'a> Scope<'a> {
     }
 }
 
-/// What an entry of a list gives an instance. The field `dir` of an object under `case` is the value `case.dir`.
+/// The matrix values that one list entry gives to an instance. If the entry is an object under the key `case`, its
+/// field `dir` becomes the value `case.dir`.
 fn choice(key: &str, item: Item) -> Result<Values, String> {
     let values: Values = match item {
         Item::Text(text) => [(key.to_owned(), text)].into(),

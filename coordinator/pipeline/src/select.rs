@@ -2,9 +2,9 @@
 
 use super::normalize::{comparable, find_name};
 
-/// Says for each name whether `typed` selects it. That is the step of this name; else all instances of the matrix step
-/// of this name; else, if `typed` has `*` (any text) or `?` (any character), all names that match. Brackets have no
-/// special meaning, because they are part of instances' names.
+/// Says for each name whether `typed` selects it. A step with exactly this name is preferred. Otherwise, the name of a
+/// matrix step selects all its instances. If `typed` has `*` (any text) or `?` (any character), it selects all names
+/// that match. Brackets have no special meaning, because they are part of instances' names.
 pub fn select_names<'a>(typed: &str, names: impl Iterator<Item = &'a str> + Clone) -> Vec<bool> {
     if let Some(found) = find_name(typed, names.clone()) {
         return names.map(|name| name == found).collect();

@@ -1,4 +1,4 @@
-//! What `longshore plan` prints, except JSON, which is that of the [`Pipeline`].
+//! The output formats of `longshore plan`. The JSON format is not here, because it is just the serialized [`Pipeline`].
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
@@ -13,10 +13,11 @@ use super::row_limits::Limit;
 use super::rows::{ForEach, RowSource};
 use super::units::duration_text;
 
-/// Names in one cell. More would push the next column off the screen.
+/// The maximum number of step names in one table cell. More would push the next column off the screen.
 const NEEDS_SHOWN: usize = 3;
 
-/// Levels of the tree. Deeper ones are cut on the left, since the order of the lines already shows a chain.
+/// The maximum number of tree levels that are shown. Deeper ones are cut on the left, since the order of the lines
+/// already shows a chain.
 const LEVELS_SHOWN: usize = 12;
 
 /// A table of the steps. A step is indented under the one whose files it continues with. Roots are in the order in
@@ -36,8 +37,8 @@ pub fn to_text(pipeline: &Pipeline) -> String {
         rows.push([format!("{}{}", branch(&lasts), step.name), on, needs(step), with(step, heads[at].is_some())]);
         let children = forest.children.get(&at).map(Vec::as_slice).unwrap_or_default();
         for (n, &child) in children.iter().enumerate().rev() {
-            // One level more than is shown, so that `branch` knows whether some are cut. All levels of a chain of ten
-            // thousand steps would be fifty million entries.
+            // Keep one level more than is shown, so that `branch` knows whether some are cut. Keeping all levels of a
+            // chain of ten thousand steps would take fifty million entries.
             let mut below = lasts[lasts.len().saturating_sub(LEVELS_SHOWN)..].to_vec();
             below.push(n + 1 == children.len());
             stack.push((child, below));
@@ -57,7 +58,7 @@ pub fn to_text(pipeline: &Pipeline) -> String {
     text
 }
 
-/// Steps by their parents.
+/// The steps, arranged in trees by parent.
 struct Forest {
     roots: Vec<usize>,
     children: HashMap<usize, Vec<usize>>,
@@ -79,7 +80,8 @@ impl Forest {
     }
 }
 
-/// The tree's lines before a name. `lasts` says for each level whether it is the last of its siblings.
+/// The tree-drawing characters in front of a step's name. `lasts` says for each level whether the step at that level is
+/// the last of its siblings.
 fn branch(lasts: &[bool]) -> String {
     let cut = lasts.len().saturating_sub(LEVELS_SHOWN);
     let Some((own, above)) = lasts[cut..].split_last() else {
@@ -225,7 +227,8 @@ fn features(step: &PlannedStep) -> Vec<String> {
     words
 }
 
-/// The graph for Graphviz. Solid edges pass files on, dashed ones only define the order. A step with rows is a stack.
+/// The graph for Graphviz. Solid edges pass files on, dashed ones only define the order. A step with rows is drawn as a
+/// 3D box.
 pub fn to_dot(pipeline: &Pipeline) -> String {
     let mut dot = format!("digraph {} {{\n  rankdir=LR;\n  node [shape=box];\n", quoted(&pipeline.name));
     let mut images = HashSet::new();
@@ -258,7 +261,7 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// `cache`, `cache deps-1`, `cache by Cargo.lock for 1d`.
+/// Describes a step's caching, for example `cache`, `cache deps-1`, `cache by Cargo.lock for 1d`.
 fn cache(step: &PlannedStep) -> String {
     let mut words = vec!["cache".to_owned()];
     words.extend(step.cache_key.clone());

@@ -1,4 +1,4 @@
-//! What templates know beyond the file: the submitter says it.
+//! The values that the submitter provides to templates from outside the pipeline file.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,29 +10,30 @@ use crate::triggers::Event;
 /// The run that a file is read for.
 #[derive(Clone, Debug, Default)]
 pub struct Submission {
-    /// Its id. `None` if the file is only looked at.
+    /// The run's id. `None` if the file is only being inspected.
     pub run: Option<RunId>,
-    /// Its name, if that is not the pipeline's.
+    /// The run's name, if it differs from the pipeline's name.
     pub name: Option<String>,
-    /// The values of parameters, as they were typed. Of two with one name the last counts.
+    /// The values of parameters, as they were typed. If a name occurs twice, the last value wins.
     pub parameters: Vec<(String, String)>,
-    /// What the submitter writes before `NAME=VALUE`, for messages. `None`: `--set `.
+    /// The flag that the submitter types before `NAME=VALUE`, for use in error messages. `None` means `--set `.
     pub parameter_flag: Option<&'static str>,
-    /// What has started it.
+    /// The event that started the run.
     pub event: Event,
     /// The directory of the file, if it has one.
     pub checkout: Option<Arc<dyn Checkout>>,
 }
 
-/// The directory of a pipeline file. It is only asked what templates use, and once. Errors are for people.
+/// The directory of a pipeline file. It is queried only for values that templates use, and only once for each. Errors
+/// are human-readable messages.
 pub trait Checkout: fmt::Debug + Send + Sync {
-    /// What git says about it.
+    /// The directory's Git commit, branch and tag.
     fn git(&self) -> Result<Git, String>;
 
     /// The hash of the files that match a pattern, as for `cache.files`.
     fn hash(&self, pattern: &str) -> Result<BlobHash, String>;
 
-    /// The text of a file within it, for `include`.
+    /// The text of a file within the directory, for `include`.
     fn text(&self, path: &str) -> Result<String, String>;
 }
 
@@ -41,7 +42,7 @@ pub trait Checkout: fmt::Debug + Send + Sync {
 pub struct Git {
     /// The id of `HEAD`.
     pub commit: String,
-    /// Empty if no branch is checked out.
+    /// The current branch. Empty if no branch is checked out.
     pub branch: String,
     /// A tag of the commit; empty if it has none.
     pub tag: String,

@@ -1,4 +1,4 @@
-//! The words, quoted texts and signs of an expression.
+//! Splits an expression into words, quoted strings and punctuation.
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Token {
@@ -7,7 +7,7 @@ pub(super) enum Token {
     Sign(char),
 }
 
-/// Enough of an expression's syntax to find names in it.
+/// Tokenizes an expression just well enough to find the names in it.
 pub(super) fn tokens(code: &str) -> Vec<Token> {
     let is_letter = |c: &char| c.is_alphanumeric() || *c == '_';
     let (mut tokens, mut chars) = (Vec::new(), code.chars().peekable());

@@ -17,7 +17,7 @@ use super::row_value::uses_row;
 /// Checks a resolved pipeline without its file. The result of [`parse`](super::parse) always passes.
 ///
 /// # Errors
-/// The first thing that is wrong, for the submitter.
+/// Returns a message for the submitter that describes the first problem.
 pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
     limits::name(&pipeline.name)?;
     check_labels(&pipeline.labels)?;
@@ -141,7 +141,7 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     step.cache_key.as_deref().map_or(Ok(()), limits::cache_key)
 }
 
-/// The core reads the results of other steps for this, so the step must wait for them.
+/// Checks that a step waits for every step whose results the core must read to evaluate it.
 fn evaluated(step: &PlannedStep) -> Result<(), String> {
     if !step.is_evaluated() {
         return Ok(());

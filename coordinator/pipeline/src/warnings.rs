@@ -1,4 +1,4 @@
-//! What a file may say, but will probably not do what its author expects.
+//! Warnings about settings that are valid, but will probably not do what the file's author expects.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Component, Path};
@@ -15,7 +15,7 @@ use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, SourceDir};
 use super::row_value::uses_row;
 use super::rows::RowSource;
 
-/// Once for each step of the file, however many instances it has.
+/// Returns the warnings. Each appears once for each step of the file, however many instances it has.
 pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
     let by_name: HashMap<_, _> = pipeline.steps.iter().map(|step| (&step.name, step)).collect();
     let with_pool: HashSet<&str> =
@@ -34,7 +34,7 @@ pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
         ];
         warnings.extend(found.into_iter().flatten().map(|warning| format!("step `{name}`: {warning}")));
     }
-    // Only the first: the pipeline's own `env` is in every step.
+    // Warn only about the first such step, because the pipeline's own `env` is repeated in every step.
     let lost = |step: &PlannedStep| Some(format!("step `{}`: {}", step.name.base(), lost_variable(step)?));
     warnings.extend(pipeline.steps.iter().find_map(lost));
     warnings.into_iter().collect()
@@ -58,7 +58,8 @@ fn image_for_each_row(member: &PlannedStep) -> Option<String> {
     })
 }
 
-/// The sources of a step and its ancestors are part of each row's cache key.
+/// Warns if the data file is among the sources of a cached per-row step. The sources of a step and its ancestors are
+/// part of each row's cache key.
 fn rows_in_key(member: &PlannedStep, head: &PlannedStep, by_name: &HashMap<&StepName, &PlannedStep>) -> Option<String> {
     let RowSource::File { path } = &head.for_each.as_ref().filter(|_| member.is_cached())?.source else { return None };
     let parent = |step: &&PlannedStep| match &step.parent {
@@ -89,8 +90,8 @@ fn is_within(path: &str, dir: &str) -> bool {
     path.starts_with(&dir) && !path[dir.len()..].contains(&Component::ParentDir)
 }
 
-/// Debian's and Alpine's `sh` remove variables from the environment whose names a shell cannot write: a script would
-/// silently miss `discovery.type`.
+/// Debian's and Alpine's `sh` remove variables from the environment whose names are not valid shell identifiers, so a
+/// script would silently miss `discovery.type`.
 fn lost_variable(step: &PlannedStep) -> Option<String> {
     let is_shell_name = |name: &str| {
         name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') && !name.starts_with(|c: char| c.is_ascii_digit())
@@ -110,7 +111,7 @@ fn value_in_script(step: &PlannedStep) -> Option<String> {
         Command::Script { .. } => ("run", &deferred.command[..]),
         Command::Argv(_) => ("command", std::slice::from_ref(shell_script(&deferred.command)?)),
     };
-    // Outcomes are five known words.
+    // An outcome is safe in shell code, because it is one of five known words.
     let is_value = |code: &&str| {
         uses_row(code) || references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome))
     };
@@ -118,7 +119,7 @@ fn value_in_script(step: &PlannedStep) -> Option<String> {
     Some(format!("the value of `{code}` becomes shell code in `{key}`; put it under `env`, and use the variable"))
 }
 
-/// The script in a command such as `[sh, -ec, SCRIPT]`. Later words are its arguments, and no code.
+/// The script in a command such as `[sh, -ec, SCRIPT]`. Later words are its arguments, not code.
 fn shell_script(words: &[Template]) -> Option<&Template> {
     let is_shell = |word: &str| matches!(word.rsplit('/').next(), Some("sh" | "ash" | "bash" | "dash" | "ksh" | "zsh"));
     let is_c = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.contains('c');

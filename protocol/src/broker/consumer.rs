@@ -25,7 +25,7 @@ pub trait Deliveries: Debug + Send + Sync {
 }
 
 impl Consumer {
-    /// A consumer of some broker.
+    /// Wraps a broker's implementation of a consumer.
     pub fn new(deliveries: impl Deliveries + 'static) -> Self {
         Self(Box::new(deliveries))
     }
@@ -43,8 +43,8 @@ impl Consumer {
     }
 }
 
-/// A message that arrived. The broker delivers it again if it is dropped without an answer, but not before the
-/// connection ends, or its consumer has ended and every other delivery of that consumer is gone too.
+/// A received message. If it is dropped without being acknowledged or requeued, the broker redelivers it. That happens
+/// only when the connection ends, or when the consumer has ended and all its other deliveries are gone too.
 #[derive(Debug)]
 pub struct Delivery {
     /// The body, as it was published.
@@ -57,7 +57,7 @@ pub struct Delivery {
     acker: Box<dyn Acker>,
 }
 
-/// What a broker implements to answer a [`Delivery`].
+/// What a broker implements to acknowledge or requeue a [`Delivery`].
 pub trait Acker: Debug + Send + Sync {
     /// See [`Delivery::ack`].
     fn ack(self: Box<Self>) -> BoxFuture<'static, Result<(), BrokerError>>;
@@ -67,7 +67,7 @@ pub trait Acker: Debug + Send + Sync {
 }
 
 impl Delivery {
-    /// A message out of `queue`.
+    /// Creates a delivery of a message from `queue`.
     pub fn new(
         queue: Arc<str>,
         body: Vec<u8>,
@@ -78,12 +78,13 @@ impl Delivery {
         Self { body, headers, redelivered, queue, acker: Box::new(acker) }
     }
 
-    /// The name of the queue that it came from.
+    /// The name of the queue that the message came from.
     pub fn queue(&self) -> &str {
         &self.queue
     }
 
-    /// Removes the message from the queue. On an error its connection is gone, and the broker delivers it again.
+    /// Acknowledges the message, which removes it from the queue. An error means that the connection is gone, and the
+    /// broker then redelivers the message.
     pub async fn ack(self) -> Result<(), BrokerError> {
         self.acker.ack().await
     }

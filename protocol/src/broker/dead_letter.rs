@@ -20,18 +20,19 @@ pub const DEAD_LETTERS_METRIC: MetricDoc = MetricDoc {
     labels: &[("queue", &Topology::PURPOSES)],
 };
 
-/// The longest reason. It may quote the message, for instance an unknown `type` of any length. All headers of an AMQP
-/// message must fit into one frame (128 KiB with RabbitMQ), else the broker refuses it and the consumer is stuck after
-/// all.
+/// The maximum length of a dead letter's reason. The reason may quote the message, for instance an unknown `type` of
+/// any length. All headers of an AMQP message must fit into one frame (128 KiB with RabbitMQ), else the broker refuses
+/// it and the consumer is still stuck.
 const REASON_BYTES_MAX: usize = 1024;
 
-/// The largest headers that are kept from the original message: they and ours must fit into one frame.
+/// The maximum size of the headers that are kept from the original message. Together with our own headers, they must
+/// fit into one frame.
 const HEADERS_BYTES_MAX: usize = 64 * 1024;
 
 /// Moves a delivery that cannot be read to the dead letters, so that it does not block its consumer (P1).
 ///
-/// Publishes it with the reason, waits for the confirm, then acks it. A crash in between leaves it in both queues,
-/// never in none. After an error it is back in its queue.
+/// Publishes the message with the reason, waits for the confirm, then acks it. A crash in between leaves it in both
+/// queues, so it is never lost. After an error the message is back in its original queue.
 pub async fn dead_letter(
     broker: &dyn Broker,
     topology: &Topology,

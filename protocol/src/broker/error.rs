@@ -8,13 +8,13 @@ pub enum BrokerError {
     /// A retry is pointless: a wrong address, wrong credentials, missing permissions, or a queue with other settings.
     #[error("the broker refuses: {reason}")]
     Refused {
-        /// The broker's own text, with a hint.
+        /// The broker's own error message, with a hint.
         reason: String,
     },
-    /// The connection was lost before the answer came. A retry may succeed.
+    /// The connection was lost before the response came. A retry may succeed.
     #[error("the connection to the broker was lost: {reason}")]
     Lost {
-        /// The client library's text.
+        /// The client library's error message.
         reason: String,
     },
     /// [`Broker::close`](super::Broker::close) was called.
@@ -23,7 +23,7 @@ pub enum BrokerError {
 }
 
 impl BrokerError {
-    /// The reason without the words before it, for callers that add their own.
+    /// The reason without the error's prefix, for callers that add their own prefix.
     pub fn reason(&self) -> &str {
         match self {
             Self::Refused { reason } | Self::Lost { reason } => reason,
@@ -38,15 +38,15 @@ pub enum PublishError {
     /// No queue is bound to this address.
     #[error("no queue is bound to {address:?}: the broker returned message {index} of the batch")]
     Returned {
-        /// The index of the first such message in the batch.
+        /// The index of the first returned message in the batch.
         index: usize,
-        /// Its destination.
+        /// The message's destination.
         address: Address,
     },
     /// The broker refused a message, for instance because the queue is full.
     #[error("the broker rejected message {index} of the batch")]
     Rejected {
-        /// The index of the first such message in the batch.
+        /// The index of the first rejected message in the batch.
         index: usize,
     },
     /// The batch was not confirmed.

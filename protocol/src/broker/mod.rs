@@ -23,21 +23,21 @@ use crate::wire;
 /// An implementation reconnects by itself, without limit, with a backoff of at most 3 s. After that it declares all
 /// queues and consumes from them again. Callers notice a lost connection only because a publish or an ack fails.
 pub trait Broker: Send + Sync {
-    /// Creates queues, exchanges and bindings that do not exist yet. Safe to repeat, and to call concurrently from
-    /// several processes. Waits for a connection.
+    /// Creates queues, exchanges and bindings that do not exist yet. It is idempotent, and safe to call concurrently
+    /// from several processes. Waits for a connection.
     fn declare<'a>(&'a self, queues: &'a [Queue]) -> BoxFuture<'a, Result<(), BrokerError>>;
 
     /// Publishes messages in order, on one channel, without a pause between them. `Ok` means that every message was
     /// confirmed *and not returned* (P2). After an error, any of them may have arrived: the caller publishes all of
-    /// them again, and receivers detect repeats by number, offset or fence. Waits for a connection. Dropping the future
-    /// leaves the same doubt as an error.
+    /// them again, and receivers detect duplicates by number, offset or fence. Waits for a connection. Dropping the
+    /// future has the same uncertain result as an error.
     fn publish(&self, messages: Vec<Outgoing>) -> BoxFuture<'_, Result<(), PublishError>>;
 
     /// Declares a queue and consumes from it, with at most `prefetch` (at least 1) unacked messages. Waits for a
     /// connection.
     fn consume<'a>(&'a self, queue: &'a Queue, prefetch: u16) -> BoxFuture<'a, Result<Consumer, BrokerError>>;
 
-    /// The number of messages that wait in a queue, without those that were delivered and not acked (P6). 0 if the
+    /// The number of messages waiting in a queue, excluding those that were delivered and not acked (P6). 0 if the
     /// queue does not exist.
     fn message_count<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<u32, BrokerError>>;
 
@@ -59,7 +59,7 @@ pub struct Outgoing {
     pub to: Address,
     /// The message, encoded with [`wire::encode`](crate::wire::encode).
     pub body: Vec<u8>,
-    /// Short texts for people who inspect the queue, for instance the reason of a dead letter.
+    /// Short texts for people who inspect the queue, for instance the reason for a dead letter.
     pub headers: BTreeMap<String, String>,
 }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 /// One instruction, without its here-documents.
 #[derive(Debug)]
 pub(super) struct Instruction<'a> {
-    /// In capitals.
+    /// The instruction's name, in upper case.
     pub(super) name: String,
-    /// The first words, as far as they begin with `--`.
+    /// The leading words that begin with `--`.
     pub(super) flags: Vec<&'a str>,
     pub(super) words: Vec<&'a str>,
 }
@@ -20,7 +20,7 @@ pub(super) fn directive<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 
 pub(super) fn split(text: &str) -> Vec<Instruction<'_>> {
     let escape = directive(text, "escape").unwrap_or("\\");
-    // Where each text stands alone for the last time, in case it ends a here-document.
+    // Maps each line's text to its last occurrence, to find out whether a here-document has a terminator.
     let has_documents = text.contains("<<");
     let last: BTreeMap<&str, usize> = text.lines().map(str::trim).zip(0..).filter(|_| has_documents).collect();
     let (mut all, mut lines, mut words) = (Vec::new(), text.lines().map(str::trim).zip(0..), Vec::new());
@@ -32,7 +32,7 @@ pub(super) fn split(text: &str) -> Vec<Instruction<'_>> {
         words.extend(continued.unwrap_or(line).split_whitespace());
         if continued.is_none() {
             for end in unquoted(&words).filter_map(end_of_document) {
-                // Otherwise it was a shift.
+                // If no terminator follows, the `<<` was a shift operator and not a here-document.
                 if last.get(end).is_some_and(|last| *last > at) {
                     at = lines.find(|(line, _)| *line == end).map_or(at, |(_, at)| at);
                 }
@@ -62,7 +62,7 @@ fn unquoted<'a>(words: &[&'a str]) -> impl Iterator<Item = &'a str> {
     })
 }
 
-/// `EOF` for `<<EOF`, `<<-EOF` and `3<<"EOF"`.
+/// The terminator of a here-document: `EOF` for `<<EOF`, `<<-EOF` and `3<<"EOF"`.
 fn end_of_document(word: &str) -> Option<&str> {
     let end = word.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix("<<")?;
     Some(end.trim_start_matches('-').trim_matches(['"', '\''])).filter(|end| !end.is_empty())
@@ -80,7 +80,7 @@ impl<'a> Instruction<'a> {
         self.flags.iter().find_map(|flag| flag.strip_prefix("--from="))
     }
 
-    /// The sources of a `COPY` or `ADD`, without quotes. Of one with a space, only the first word.
+    /// The sources of a `COPY` or `ADD`, without quotes. If a source contains a space, only its first word is returned.
     pub(super) fn sources(&self) -> Vec<&'a str> {
         let mut paths: Vec<&str> = if self.words.first().is_some_and(|word| word.starts_with('[')) {
             let pieces = self.words.iter().flat_map(|word| word.split(','));

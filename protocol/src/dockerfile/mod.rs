@@ -1,5 +1,5 @@
-//! What Longshore must know of a Dockerfile: the images that it names, which count in cache keys and are pulled with the
-//! worker's logins, and where it copies the whole context.
+//! Finds the images that a Dockerfile names, and the places where it copies the whole build context. The images are
+//! part of cache keys, and are pulled with the worker's registry credentials.
 
 mod instructions;
 mod variables;
@@ -13,10 +13,10 @@ pub use self::variables::on_this_platform;
 use self::variables::{ARCHITECTURES, Variables, declare, expand, of_platform, on_platform};
 use crate::encoding::decode_lines;
 
-/// `BuildKit` takes no larger one.
+/// The largest Dockerfile that `BuildKit` accepts.
 const DOCKERFILE_BYTES_MAX: u64 = 16 << 20;
 
-/// More than a pipeline may have.
+/// More images than a pipeline may have.
 const IMAGES_MAX: usize = 10_000;
 
 /// The text of a Dockerfile.
@@ -24,15 +24,16 @@ const IMAGES_MAX: usize = 10_000;
 pub struct Dockerfile(pub String);
 
 impl Dockerfile {
-    /// Where a packed context has a Dockerfile that is none of its files. An Engine takes only one tar.
+    /// The path in a packed build context for a Dockerfile that is not one of the context's own files. The Docker
+    /// Engine accepts only one tar, so the Dockerfile must be inside it.
     pub const ASIDE: &str = ".longshore-build/Dockerfile";
 
-    /// Reads it from a packed context; `None` if it is missing. Leaves the tar at its start.
+    /// Reads the Dockerfile from a packed context; `None` if it is missing. Rewinds the tar afterwards.
     pub fn in_tar(tar: impl Read + Seek, file: &str) -> io::Result<Option<Self>> {
         Ok(Self::bytes_in_tar(tar, file)?.map(|bytes| Self::decode(&bytes)))
     }
 
-    /// The same as it was saved.
+    /// Like [`in_tar`](Self::in_tar), but returns the raw bytes.
     pub fn bytes_in_tar(mut tar: impl Read + Seek, file: &str) -> io::Result<Option<Vec<u8>>> {
         let is_name = |part: &Component<'_>| *part != Component::CurDir;
         let mut found = None;
@@ -47,12 +48,12 @@ impl Dockerfile {
         tar.rewind().map(|()| found)
     }
 
-    /// `BuildKit` does not mind a comment in an old code page.
+    /// Decodes a Dockerfile leniently, because `BuildKit` accepts comments in a legacy code page.
     pub fn decode(bytes: &[u8]) -> Self {
         Self(decode_lines(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).replace("\r\n", "\n")))
     }
 
-    /// The images behind `# syntax=`, `FROM`, `--from=` and `--mount=from=`, each once. A name may still depend on
+    /// The images named after `# syntax=`, `FROM`, `--from=` and `--mount=from=`, each once. A name may still depend on
     /// [the platform](on_this_platform).
     pub fn images(&self, args: &Variables) -> Vec<String> {
         let mut seen = BTreeSet::new();
@@ -64,7 +65,7 @@ impl Dockerfile {
         image.strip_suffix(":latest").unwrap_or(image)
     }
 
-    /// With other names for the images that a pipeline [builds](Self::as_built).
+    /// Returns the Dockerfile with new names for the images that a pipeline [builds](Self::as_built).
     #[must_use]
     pub fn with_images(&self, args: &Variables, names: &BTreeMap<String, String>) -> Self {
         let renamed = self.image_words(args).into_iter().filter_map(|(word, image)| {
@@ -73,7 +74,8 @@ impl Dockerfile {
         self.replacing(renamed.collect())
     }
 
-    /// Takes from `dir` whatever could be any entry at the top of the context: `.` and `*`, but not `src`.
+    /// Rewrites the sources that could match any top-level entry of the build context, so that they read from `dir`
+    /// instead. This affects `.` and `*`, but not `src`.
     #[must_use]
     pub fn with_top_in(&self, args: &Variables, dir: &str) -> Self {
         let (mut variables, mut changes) = (Variables::new(), Vec::new());
@@ -104,7 +106,7 @@ impl Dockerfile {
     /// Each word that names an image, with that name.
     fn image_words(&self, args: &Variables) -> Vec<(&str, String)> {
         let mut images = Vec::from_iter(directive(&self.0, "syntax").map(|image| (image, image.to_owned())));
-        // Only the `ARG`s before the first stage count in a `FROM`.
+        // Only the `ARG`s before the first stage apply to a `FROM`.
         let mut variables = of_platform(args);
         let (mut stages, mut is_global) = (BTreeSet::from(["scratch".to_owned()]), true);
         for instruction in split(&self.0) {
@@ -125,7 +127,7 @@ impl Dockerfile {
             };
             for word in named {
                 let image = expand(word.trim_matches(['"', '\'']), &variables);
-                // As in `FROM build-${TARGETARCH}`.
+                // A stage's name may depend on the platform, as in `FROM build-${TARGETARCH}`.
                 let is_stage = |arch| stages.contains(&on_platform(&image, arch).to_ascii_lowercase());
                 if images.len() < IMAGES_MAX
                     && !ARCHITECTURES.into_iter().any(is_stage)
@@ -139,7 +141,7 @@ impl Dockerfile {
         images
     }
 
-    /// Replaces slices of the text, which come in its order. Lines keep their numbers.
+    /// Replaces slices of the Dockerfile. `changes` must be in text order. Line numbers are preserved.
     fn replacing(&self, changes: Vec<(&str, String)>) -> Self {
         let (mut text, mut done) = (String::new(), 0);
         for (old, new) in changes {
@@ -151,7 +153,7 @@ impl Dockerfile {
     }
 }
 
-/// The parts of a source, without `.` and `..`.
+/// The components of a source path, with `.` and `..` resolved.
 fn parts_of(path: &str) -> Vec<&str> {
     let mut parts = Vec::new();
     for part in path.split('/') {
@@ -164,7 +166,7 @@ fn parts_of(path: &str) -> Vec<&str> {
     parts
 }
 
-/// `written` below `dir`, if it reads the top of the context.
+/// Moves the source path `written` under `dir`, if the path reads the top level of the build context.
 fn moved<'a>(written: &'a str, variables: &Variables, dir: &str) -> Option<(&'a str, String)> {
     let path = expand(written, variables);
     let parts = parts_of(&path);

@@ -1,4 +1,5 @@
-//! The variables in the words of a Dockerfile. Those of the platform stay in a name until a worker knows its own.
+//! Expands the variables in a Dockerfile. Platform variables stay unexpanded in an image name until a worker fills in
+//! its own platform.
 
 use std::collections::BTreeMap;
 
@@ -16,32 +17,33 @@ const PLATFORM: [&str; 8] = [
     "BUILDVARIANT",
 ];
 
-/// As Docker names those that it runs on.
+/// The architectures that Docker runs on, under Docker's names for them.
 pub(super) const ARCHITECTURES: [&str; 6] = ["amd64", "arm64", "arm", "ppc64le", "s390x", "riscv64"];
 
-/// Longer than any image's name. Each line of a Dockerfile can double a value.
+/// The maximum size of a value, which is longer than any image name. Without a limit, each line of a Dockerfile could
+/// double a value.
 const VALUE_BYTES_MAX: usize = 512;
 
-/// Further ones are taken as not set.
+/// Variables beyond this number are treated as unset.
 const VARIABLES_MAX: usize = 10_000;
 
-/// Defaults within defaults.
+/// The maximum nesting depth of defaults, as in `${A:-${B:-c}}`.
 const DEPTH_MAX: u32 = 8;
 
 /// Values by name.
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// The variables before the first line.
+/// The variables that are defined before the Dockerfile's first line.
 pub(super) fn of_platform(args: &Variables) -> Variables {
     PLATFORM.map(|name| (name.to_owned(), args.get(name).cloned().unwrap_or_else(|| open(name)))).into()
 }
 
-/// The value of a variable that is not known yet.
+/// The placeholder for a variable whose value is not known yet.
 fn open(name: &str) -> String {
     format!("${{{name}}}")
 }
 
-/// Completes the name of an image on the host that needs it.
+/// Fills in the platform variables in an image name, using this host's platform.
 pub fn on_this_platform(image: &str) -> String {
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -61,7 +63,7 @@ pub(super) fn on_platform(image: &str, arch: &str) -> String {
     expand(image, &variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
 }
 
-/// `ARG NAME=default` or `ENV NAME=value`. Without a value, a variable keeps the one that it has.
+/// Applies `ARG NAME=default` or `ENV NAME=value`. Without a value, a variable keeps the one that it has.
 pub(super) fn declare(instruction: &Instruction<'_>, args: &Variables, variables: &mut Variables) {
     for word in &instruction.words {
         let (name, default) = word.split_once('=').map_or((*word, None), |(name, default)| (name, Some(default)));
@@ -100,7 +102,7 @@ fn value(name: &str, modifier: &str, variables: &Variables, depth: u32) -> Strin
     if value.is_some_and(|value| *value == open(name)) {
         return format!("${{{name}{}}}", inner(modifier));
     }
-    // With a colon, an empty value counts as none.
+    // With a colon, an empty value counts as unset.
     let value = value.filter(|value| !value.is_empty() || !modifier.starts_with(':'));
     match (modifier.strip_prefix(':').unwrap_or(modifier).split_at_checked(1), value) {
         (Some(("-", word)), None) | (Some(("+", word)), Some(_)) => inner(word),
@@ -108,7 +110,7 @@ fn value(name: &str, modifier: &str, variables: &Variables, depth: u32) -> Strin
     }
 }
 
-/// What comes before the `}` that closes an open brace, and after it.
+/// Splits `text` at the `}` that closes an already open brace.
 fn until_closed(text: &str) -> (&str, &str) {
     let mut open = 1;
     for (at, brace) in text.match_indices(['{', '}']) {

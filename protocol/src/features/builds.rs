@@ -16,47 +16,52 @@ pub struct Build {
     /// The packed directory and its size. `None` until the submitter has uploaded it.
     #[serde(default)]
     pub blob: Option<(BlobHash, u64)>,
-    /// The hash of its files without their times. `None` likewise.
+    /// The hash of the directory's files without their timestamps. `None` until the submitter has uploaded the
+    /// directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<BlobHash>,
-    /// The Dockerfile, relative to the directory; once that is packed, its name in the pack.
+    /// The Dockerfile's path, relative to the directory. Once the directory is packed, this is the Dockerfile's name in
+    /// the tar.
     pub file: String,
-    /// Values of its `ARG`s.
+    /// Values of the Dockerfile's `ARG`s.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub args: BTreeMap<String, String>,
     /// The stage to build. `None`: the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// What the pipeline calls it.
+    /// The name that the pipeline gives to the built image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The other builds of the pipeline that its Dockerfile names. The submitter fills this.
+    /// The other builds of the pipeline that this build's Dockerfile names. The submitter sets this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub from: Vec<Build>,
-    /// The other images that it and they name. The submitter fills this; one of 0.2.0 does not.
+    /// The other images that this build and the builds in `from` name. The submitter sets this field, unless it is of
+    /// version 0.2.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bases: Vec<String>,
-    /// Whether each worker builds it again for this run, without `BuildKit`'s cache. The coordinator fills this.
+    /// Whether each worker builds the image again for this run, without `BuildKit`'s cache. The coordinator sets this
+    /// field.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub no_cache: bool,
 }
 
-/// What some names of images stand for.
+/// Maps image names to the hashes of the images that they resolve to.
 pub type ImageContents = BTreeMap<String, ImageHash>;
 
 impl Build {
     /// The repository of built images.
     pub const REPOSITORY: &str = "longshore/built";
 
-    /// Most builds that one begins with, directly or not. Each job has them all.
+    /// The maximum number of builds that one build is based on, directly or indirectly. Each job carries all of them.
     pub const FROM_MAX: usize = 16;
 
-    /// It and all that it begins with, these first.
+    /// All builds that this build is based on, followed by the build itself.
     pub fn with_parents(&self) -> Vec<&Self> {
         self.from.iter().flat_map(Self::with_parents).chain([self]).collect()
     }
 
-    /// Stands for the image in cache keys: equal for equal builds of one tenant, on every host.
+    /// The hash that represents the image in cache keys. Identical builds of one tenant have the same hash on every
+    /// host.
     pub fn hash(&self, tenant: &str) -> ImageHash {
         let content = self.content.as_ref().or(self.blob.as_ref().map(|(hash, _)| hash));
         let description = (tenant, content, &self.file, &self.args, &self.target);
@@ -67,12 +72,12 @@ impl Build {
         ImageHash::of(&bytes)
     }
 
-    /// How the image's name begins on every Engine that has built it.
+    /// The prefix of the image's name on every Docker Engine that has built it.
     pub fn reference(&self, tenant: &str) -> String {
         format!("{}:{}", Self::REPOSITORY, self.hash(tenant))
     }
 
-    /// The whole name, where its bases are among these images.
+    /// The built image's full name, which depends on what its base images resolve to in `images`.
     pub fn reference_on(&self, tenant: &str, images: &ImageContents) -> String {
         let bases: Vec<_> = self.bases.iter().map(|name| images.get(name)).collect();
         if bases.is_empty() {

@@ -5,14 +5,14 @@ use std::ops::Not;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A directory that stays on the host between runs, and is in no snapshot.
+/// A directory that stays on the host between runs and is not included in snapshots.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CacheDir {
-    /// Where the container sees it: absolute.
+    /// The absolute path of the directory in the container.
     pub path: String,
     /// Steps of one tenant with the same key get the same directory.
     pub key: String,
-    /// Whether no other command may run with it meanwhile.
+    /// Whether only one command at a time may use the directory.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub exclusive: bool,
 }

@@ -1,4 +1,5 @@
-//! A network between none and all. The container has none, and the worker makes its connections for it.
+//! Restricted network access. The container has no network of its own, and the worker's proxy makes connections on its
+//! behalf.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,14 +12,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Egress {
-    /// Any name.
+    /// Any host name is allowed.
     Internet,
-    /// The names that fit one of these, each a [`HostPattern`].
+    /// Only host names that match one of these patterns are allowed. Each is a [`HostPattern`].
     Allow(Vec<String>),
 }
 
 impl Egress {
-    /// Whether the step may ask for a host. Its address is judged afterwards.
+    /// Whether the step may request a connection to a host. The host's IP address is checked afterwards.
     pub fn allows(&self, host: &str, port: u16) -> bool {
         match self {
             Self::Internet => true,
@@ -29,18 +30,18 @@ impl Egress {
     }
 }
 
-/// `example.org`, `*.example.org` or an address, with `:PORT` or for every port.
+/// `example.org`, `*.example.org` or an IP address, optionally with `:PORT`. Without a port, every port matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPattern {
-    /// As [`normal_host`] gives it.
+    /// The host, normalized by [`normal_host`].
     host: String,
-    /// It stands for the names below `host`, and not for that itself.
+    /// Whether the pattern matches the subdomains of `host` instead of `host` itself.
     is_below: bool,
     port: Option<u16>,
 }
 
 impl HostPattern {
-    /// Whether it fits a host as [`normal_host`] gives it.
+    /// Whether the pattern matches a host and port. `host` must be normalized by [`normal_host`].
     pub fn matches(&self, host: &str, port: u16) -> bool {
         let fits = match host.strip_suffix(&self.host) {
             Some(before) if self.is_below => before.ends_with('.'),
@@ -66,7 +67,7 @@ impl FromStr for HostPattern {
             None => (text, None),
         };
         let (host, is_below) = host.strip_prefix("*.").map_or((host, false), |parent| (parent, true));
-        // Below a number there are only addresses.
+        // A wildcard needs a domain name. With a numeric last label, it could match only IP addresses.
         let is_name = |host: &String| host.rsplit('.').next().is_some_and(|top| top.starts_with(char::is_alphabetic));
         let host = normal_host(host).filter(|host| !is_below || (is_name(host) && !host.contains(':')));
         let hint = "write `example.org`, `*.example.org` or `example.org:443`, in ASCII";
@@ -83,7 +84,8 @@ impl fmt::Display for Egress {
     }
 }
 
-/// The one spelling of a name or an address: in lower case, without brackets and a final dot. `None` if it is neither.
+/// Normalizes a host name or an IP address: lower case, without brackets or a trailing dot. Returns `None` if `text` is
+/// neither.
 pub fn normal_host(text: &str) -> Option<String> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     if let Ok(address) = bare.parse::<IpAddr>() {

@@ -1,6 +1,7 @@
-//! What a step has beside its command, one module for each feature. A job carries them in its field `extras`.
+//! The features that a step has in addition to its command, one module for each feature. A job carries them in its
+//! field `extras`.
 //!
-//! A worker would ignore one that it does not know, so each [needs](Features::needs) a capability (P28).
+//! A worker would ignore a feature that it does not know, so each feature [needs](Features::needs) a capability (P28).
 
 mod builds;
 mod caches;
@@ -35,69 +36,71 @@ pub use self::values::{SUMMARY_BYTES_MAX, SUMMARY_VARIABLE, VALUES_BYTES_MAX, VA
 use crate::capabilities::{Capabilities, Capability};
 use crate::pull::PullPolicy;
 
-/// What a step has beside its command.
+/// The features that a step has in addition to its command.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename = "Extras", default)] // its released name in the OpenAPI document, and so in generated clients
 #[expect(clippy::struct_excessive_bools, reason = "independent keys of a step")]
 pub struct Features {
-    /// Patterns of the files that it hands out, relative to its working directory or absolute.
+    /// Patterns of the step's output files, relative to its working directory or absolute.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<String>,
-    /// Patterns of its JUnit reports, like those of `outputs`.
+    /// Patterns of the step's JUnit reports, like those of `outputs`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub junit: Vec<String>,
-    /// Whether its values are read.
+    /// Whether the values that the step writes to `$LONGSHORE_OUTPUT` are read.
     #[serde(skip_serializing_if = "Not::not")]
     pub values: bool,
-    /// Whether its command names [`SUMMARY_VARIABLE`]. With a supervisor every step may write a summary.
+    /// Whether the step's command names [`SUMMARY_VARIABLE`]. With a supervisor every step may write a summary.
     #[serde(skip_serializing_if = "Not::not")]
     pub summary: bool,
-    /// Outputs of other steps, put into its container after the sources. The coordinator fills this.
+    /// Outputs of other steps, put into this step's container after the sources. The coordinator sets this field.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<Input>,
-    /// Where its parent had a cache or a tmpfs, and it has none. The coordinator fills this.
+    /// The paths at which the parent had a cache or a tmpfs mounted, but this step does not. The coordinator sets this
+    /// field.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmounted: Vec<String>,
-    /// The names of its secrets. The values come in [`Control::Secrets`](crate::control::Control::Secrets).
+    /// The names of the step's secrets. The values come in [`Control::Secrets`](crate::control::Control::Secrets).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<SecretUse>,
-    /// Containers that run beside it.
+    /// Containers that run beside the step.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<Service>,
-    /// How its image is built, if it is not pulled.
+    /// How the step's image is built, if it is not pulled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<Box<Build>>,
-    /// Whether the command is passed to the image's entrypoint. An empty command is then the image's own.
+    /// Whether the command is passed to the image's entrypoint. An empty command then means the image's own command.
     #[serde(skip_serializing_if = "Not::not")]
     pub entrypoint: bool,
-    /// What its container is created with.
+    /// What the step's container is created with.
     #[serde(skip_serializing_if = "Shape::is_empty")]
     pub shape: Shape,
-    /// Whether it takes a new container, although one with the same files is waiting.
+    /// Whether the step gets a new container even if a container with the same files is available.
     #[serde(skip_serializing_if = "Not::not")]
     pub fresh: bool,
     /// When the step's images are pulled, including those of its services and the bases of its builds. `None`: the
     /// worker's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pull: Option<PullPolicy>,
-    /// What it may reach through its worker. Its container then has no network.
+    /// What the step may reach through its worker's proxy. Its container then has no network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub egress: Option<Egress>,
-    /// How much its command may write, caches included. `None`: the worker's default.
+    /// How much the step's command may write, caches included. `None`: the worker's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_bytes: Option<u64>,
-    /// Its size before its worker gave it default limits, if that differs. Only in that worker's record.
+    /// The step's size before the worker applied default limits, if they changed it. This is set only in that worker's
+    /// own record.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub own_size: Option<Box<crate::capacity::Size>>,
-    /// The row that it runs. The coordinator fills this.
+    /// The row that the step runs. The coordinator sets this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub row: Option<Box<Row>>,
-    /// Set if it is a sandbox.
+    /// Set if the step is a sandbox.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub sandbox: Option<Box<Sandbox>>,
-    /// How the sources in cached snapshots are kept up to date. The coordinator fills this.
+    /// How the sources in cached snapshots are kept up to date. The coordinator sets this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub tracked_sources: Option<Box<TrackedSources>>,
@@ -128,22 +131,22 @@ impl Features {
         self.build.iter().chain(self.services.iter().flat_map(|service| &service.build)).map(|build| &**build)
     }
 
-    /// The names of the images that decide its result beside the one that it starts from: those of its services, and
-    /// the bases of its builds.
+    /// The names of the images that affect the step's result, apart from the image that it starts from: the images of
+    /// its services, and the base images of its builds.
     pub fn other_images(&self) -> impl Iterator<Item = &String> {
         let pulled = self.services.iter().filter(|service| service.build.is_none()).map(|service| &service.image);
         pulled.chain(self.builds().flat_map(|build| &build.bases))
     }
 
-    /// As [`builds`](Self::builds).
+    /// Like [`builds`](Self::builds), but mutable.
     pub fn builds_mut(&mut self) -> impl Iterator<Item = &mut Build> {
         let of_services = self.services.iter_mut().flat_map(|service| &mut service.build);
         self.build.iter_mut().chain(of_services).map(|build| &mut **build)
     }
 
-    /// Whether the step can run in a container that was made for another one, and the reverse. Services have their
-    /// names in the container's `/etc/hosts`, and a container keeps its devices for life. A sandbox shares
-    /// with nobody.
+    /// Whether the step can run in a container that was made for another step, and vice versa. Services and GPUs rule
+    /// this out: service names are written to the container's `/etc/hosts`, and a container keeps its devices for life.
+    /// A sandbox never shares its container.
     pub fn shares_containers(&self) -> bool {
         self.services.is_empty() && self.shape.gpus == 0 && self.sandbox.is_none()
     }

@@ -1,4 +1,4 @@
-//! What a step hands out, and the inputs that other steps get of it.
+//! The outputs of a step, and the inputs that other steps take from them.
 
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -13,46 +13,47 @@ use crate::ids::StepName;
 /// The directory among a step's outputs that has the logs of its services.
 pub const SERVICE_LOGS_DIR: &str = ".services";
 
-/// Files that another step handed out.
+/// Output files of another step that this step receives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Input {
-    /// That step, for messages.
+    /// The step that produced the files, for use in messages.
     pub from: StepName,
-    /// Its outputs.
+    /// The output files of the producing step.
     pub files: OutputFiles,
-    /// The file or directory among them; empty for all.
+    /// The file or directory among the outputs; empty for all outputs.
     pub path: String,
     /// The directory in the container that receives the file, or the directory's content.
     pub target: String,
-    /// Whether `path` may be missing, because that step did not pass.
+    /// Whether `path` may be missing, because the producing step did not pass.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub optional: bool,
 }
 
-/// What an attempt handed out.
+/// The outputs of an attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Outputs {
-    /// Its files. They are in the blob store before this is reported.
+    /// The attempt's files. They are in the blob store before this is reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub files: Option<OutputFiles>,
-    /// Its values, at most [`VALUES_BYTES_MAX`](super::VALUES_BYTES_MAX).
+    /// The attempt's values, at most [`VALUES_BYTES_MAX`](super::VALUES_BYTES_MAX).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub values: BTreeMap<String, String>,
-    /// The blob with its summary: Markdown in UTF-8, from at most [`SUMMARY_BYTES_MAX`](super::SUMMARY_BYTES_MAX) that the command wrote.
+    /// The blob with the attempt's summary: UTF-8 Markdown, made from at most
+    /// [`SUMMARY_BYTES_MAX`](super::SUMMARY_BYTES_MAX) bytes that the command wrote.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub summary: Option<BlobHash>,
-    /// What its test reports say.
+    /// What the attempt's test reports say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tests: Option<TestReport>,
-    /// The [survey](crate::sources::Survey) of the sources in its cached snapshot. The API does not show it.
+    /// The [survey](crate::sources::Survey) of the sources in the attempt's cached snapshot. The API does not show it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub survey: Option<Blob>,
 }
 
 impl Outputs {
-    /// The blobs that it names.
+    /// The blobs that the outputs refer to.
     pub fn blobs(&self) -> impl Iterator<Item = &BlobHash> {
         let files = self.files.iter().map(|files| &files.blob);
         let tests = self.tests.iter().map(|tests| &tests.blob);
@@ -60,13 +61,13 @@ impl Outputs {
     }
 }
 
-/// A tar without times and owners, so that equal files have the same hash.
+/// A tar without timestamps and owners, so that equal files have the same hash.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OutputFiles {
-    /// Its name in the blob store.
+    /// The tar's name in the blob store.
     pub blob: BlobHash,
-    /// Its size.
+    /// The tar's size.
     pub bytes: u64,
-    /// How many files and links it has.
+    /// How many files and links the tar has.
     pub files: u64,
 }

@@ -1,17 +1,17 @@
-//! The tests that a step's reports name.
+//! The test results from a step's reports.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::hashes::BlobHash;
 
-/// What the reports of an attempt say.
+/// The test results from an attempt's reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TestReport {
-    /// A [`TestCase`] on each line. INVARIANT: first those that failed, in the reports' order; then the flaky ones; then
-    /// the others, the slowest first. So what people look for is at its beginning.
+    /// A blob with one [`TestCase`] on each line. INVARIANT: failed tests come first, in the reports' order, then flaky
+    /// tests, then the others, slowest first. So the tests that people look for are at the start of the blob.
     pub blob: BlobHash,
-    /// Its lines by their states.
+    /// The number of tests in each state.
     #[serde(flatten)]
     pub counts: TestCounts,
 }
@@ -29,18 +29,18 @@ pub struct TestCounts {
 /// One test.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TestCase {
-    /// Its class; without one, its suite.
+    /// The test's class, or its suite if it has no class.
     pub suite: String,
-    /// Its name in that.
+    /// The test's name within its class or suite.
     pub name: String,
-    /// How it ended.
+    /// How the test ended.
     pub state: TestState,
-    /// How long it took.
+    /// How long the test took.
     pub ms: u64,
-    /// Why it failed, or was skipped.
+    /// Why the test failed, or was skipped.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// The rest of its failure, such as a trace.
+    /// Further details of the failure, such as a stack trace.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub details: String,
 }
@@ -49,19 +49,19 @@ pub struct TestCase {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TestState {
-    /// With a failure or an error.
+    /// The test ended with a failure or an error.
     Failed,
-    /// It failed, and passed when its runner repeated it.
+    /// The test failed, and passed when its runner repeated it.
     Flaky,
-    /// At its first try.
+    /// The test passed on its first try.
     #[default]
     Passed,
-    /// It did not run.
+    /// The test did not run.
     Skipped,
 }
 
 impl TestCounts {
-    /// Counts one more.
+    /// Counts one more test with this state.
     pub fn add(&mut self, state: TestState) {
         *match state {
             TestState::Failed => &mut self.failed,
@@ -83,7 +83,7 @@ impl std::iter::Sum for TestCounts {
     }
 }
 
-/// `2 failed, 40 passed`.
+/// Formats the counts, for example as `2 failed, 40 passed`.
 impl std::fmt::Display for TestCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let all = [(self.failed, "failed"), (self.flaky, "flaky"), (self.passed, "passed"), (self.skipped, "skipped")];

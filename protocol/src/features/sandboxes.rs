@@ -1,4 +1,5 @@
-//! A step without a command of its own, in which a program starts commands for as long as it lives (P34).
+//! A sandbox is a step without a command of its own. A program starts commands in it for as long as the sandbox lives
+//! (P34).
 
 use serde::{Deserialize, Serialize};
 
@@ -7,12 +8,12 @@ use crate::hashes::ImageHash;
 use crate::ids::EngineId;
 use crate::snapshot::SnapshotId;
 
-/// What makes a step a sandbox. Only the coordinator submits one.
+/// The settings that make a step a sandbox. Only the coordinator submits such steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sandbox {
-    /// The memory that it counts for on its host: its limit, or less if the operator overcommits.
+    /// The memory that is reserved for the sandbox on its host: its limit, or less if the operator overcommits.
     pub reserved_bytes: u64,
-    /// What it starts from instead of its image, which is below them.
+    /// The snapshot that the sandbox starts from instead of its image. The snapshot is layered on top of that image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<KeptFiles>,
 }
@@ -20,14 +21,14 @@ pub struct Sandbox {
 /// A snapshot that has outlived the run which made it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptFiles {
-    /// Its name.
+    /// The snapshot's name.
     pub snapshot: SnapshotId,
-    /// The attempt whose files it has.
+    /// The attempt whose files the snapshot has.
     pub made_by: AttemptId,
-    /// The Engine that had it first.
+    /// The Docker Engine that had the snapshot first.
     pub engine: EngineId,
-    /// The image below it, if that is known.
+    /// The snapshot's base image, if known.
     pub image: Option<ImageHash>,
-    /// The size of its layers above that image.
+    /// The size of the snapshot's layers above its base image.
     pub bytes: u64,
 }

@@ -6,18 +6,19 @@ use serde::{Deserialize, Serialize};
 /// A secret that a step gets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SecretUse {
-    /// Its name among the tenant's secrets, and that of the variable unless there is an `env` or a `file`.
+    /// The secret's name among the tenant's secrets. It is also the name of the environment variable, unless `env` or
+    /// `file` is set.
     pub name: String,
     /// The name of the variable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub env: Option<String>,
-    /// The absolute path at which the command reads it.
+    /// The absolute path at which the command reads the secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
 }
 
 impl SecretUse {
-    /// The name under which the command gets it.
+    /// The name under which the command gets the secret.
     pub fn variable(&self) -> &str {
         self.env.as_ref().unwrap_or(&self.name)
     }

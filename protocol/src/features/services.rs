@@ -9,34 +9,35 @@ use serde::{Deserialize, Serialize};
 use super::{Build, Shape};
 use crate::resources::Resources;
 
-/// A container beside a step. It shares the step's network, in which its name is `127.0.0.1`.
+/// A container beside a step. It shares the step's network, in which the service's name resolves to `127.0.0.1`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Service {
-    /// A host name.
+    /// The service's host name.
     pub name: String,
-    /// As the user wrote it, or the [name](Build::reference) of `build`.
+    /// The image reference as the user wrote it, or the [name](Build::reference) of `build`.
     pub image: String,
-    /// How its image is built, if it is not pulled.
+    /// How the service's image is built, if it is not pulled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<Box<Build>>,
-    /// Replaces the image's command, not its entrypoint. Empty: the image's.
+    /// Replaces the image's command, not its entrypoint. If the list is empty, the image's command runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
-    /// Added to the image's environment.
+    /// Variables that are added to the image's environment.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub env: IndexMap<String, String>,
-    /// What must answer before the step's command starts. `None`: nothing.
+    /// The readiness check that must succeed before the step's command starts. `None` if there is no check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe: Option<Probe>,
-    /// How long that may take, ms.
+    /// How long the service may take to become ready, in milliseconds.
     pub ready_timeout_ms: u64,
-    /// Its limits.
+    /// The service's limits.
     #[serde(default)]
     pub resources: Resources,
-    /// Its other settings. It has no caches.
+    /// The other settings of the service's container. A service has no caches.
     #[serde(default, skip_serializing_if = "Shape::is_empty")]
     pub shape: Shape,
-    /// Whether it has all rights on its host. Only workers that allow it start such a service.
+    /// Whether the service runs privileged, with full rights on its host. Only workers that allow it start such a
+    /// service.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub privileged: bool,
 }
@@ -49,11 +50,11 @@ pub enum Probe {
     Command(Vec<String>),
     /// This TCP port accepts a connection.
     Port(u16),
-    /// A `GET` is answered with a status below 400.
+    /// A `GET` request gets a response with a status below 400.
     Http {
         /// The TCP port.
         port: u16,
-        /// From the first `/` on.
+        /// The request path, starting with `/`.
         path: String,
     },
 }

@@ -7,26 +7,27 @@ use serde::{Deserialize, Serialize};
 
 use super::CacheDir;
 
-/// The settings of a container that cannot be changed once it exists. Only steps with equal ones share a container.
+/// The settings of a container that cannot be changed once it exists. Only steps with equal settings share a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Shape {
     /// Directories that stay on the host between runs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub caches: Vec<CacheDir>,
-    /// The size of `/dev/shm`. `None`: the Engine's, 64 MiB.
+    /// The size of `/dev/shm`. `None` means the Docker Engine's default, 64 MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shm_bytes: Option<u64>,
     /// Directories in memory, each with its size in bytes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tmpfs: BTreeMap<String, u64>,
-    /// Limits by their names in `setrlimit(2)`, such as `nofile`: soft and hard alike, -1 for none.
+    /// Limits by their names in `setrlimit(2)`, such as `nofile`. Each value sets both the soft and the hard limit, and
+    /// -1 means unlimited.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ulimits: BTreeMap<String, i64>,
-    /// How many of its host's devices it has for itself.
+    /// How many of the host's GPUs are reserved for the step.
     #[serde(skip_serializing_if = "is_zero")]
     pub gpus: u32,
-    /// Whether its processes may gain privileges, as `sudo` does.
+    /// Whether the container's processes may gain privileges, as `sudo` does.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sudo: bool,
 }
@@ -37,12 +38,12 @@ fn is_zero(count: &u32) -> bool {
 }
 
 impl Shape {
-    /// Where it has its caches and its directories in memory.
+    /// The mount points of the container's caches and tmpfs directories.
     pub fn mount_points(&self) -> impl Iterator<Item = &String> {
         self.caches.iter().map(|cache| &cache.path).chain(self.tmpfs.keys())
     }
 
-    /// Whether the container is a plain one.
+    /// Whether all settings have their default values.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

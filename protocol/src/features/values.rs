@@ -1,12 +1,13 @@
 //! The files to which a command appends its values and its summary.
 
-/// Most bytes of a step's values. They travel in `finished`, and stay in the coordinator's memory with their run.
+/// The maximum size of a step's values. They are sent in the `finished` event, and stay in the coordinator's memory
+/// with their run.
 pub const VALUES_BYTES_MAX: usize = 128 * 1024;
 
 /// The variable with the path of the file to which a command appends its values.
 pub const VALUES_VARIABLE: &str = "LONGSHORE_OUTPUT";
 
-/// Most bytes of a step's summary: some dozens of screens.
+/// The maximum size of a step's summary, which is a few dozen screens of text.
 pub const SUMMARY_BYTES_MAX: usize = 256 * 1024;
 
 /// The variable with the path of the file to which a command appends its summary.

@@ -1,4 +1,4 @@
-//! One stream of a link as a socket.
+//! Exposes one HTTP/2 stream of a link as a socket.
 
 use std::io;
 use std::pin::Pin;
@@ -9,10 +9,11 @@ use h2::client::ResponseFuture;
 use h2::{RecvStream, SendStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes in both directions. Dropping it fails the other side's reads and writes, and may lose what it has not read yet.
+/// A bidirectional byte stream. Dropping it makes the peer's reads and writes fail, and data that the peer has not read
+/// yet may be lost.
 pub struct Channel {
     receiver: Receiver,
-    /// Received, and not read yet.
+    /// Bytes that have been received but not read yet.
     rest: Bytes,
     sender: SendStream<Bytes>,
 }
@@ -64,7 +65,7 @@ impl AsyncWrite for Channel {
         )
     }
 
-    /// The link's own task sends.
+    /// There is nothing to flush, because the link's own task sends the data.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

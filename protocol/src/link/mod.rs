@@ -1,8 +1,9 @@
-//! The connection that a worker with sandboxes keeps to the leader (P34). It opens it, so it needs no port.
+//! The connection that a worker with sandboxes keeps to the leader (P34). The worker opens the connection, so it needs
+//! no listening port.
 //!
-//! The worker upgrades a request to [`PROTOCOL`]. From then on both speak HTTP/2 with their roles reversed: the coordinator
-//! opens a [`Channel`] for each call, which begins with an [`Order`]. Each has its own flow control, so one that is not read
-//! holds up no other.
+//! The worker upgrades a request to [`PROTOCOL`]. From then on both speak HTTP/2 with their roles reversed: the
+//! coordinator opens a [`Channel`] for each call, which begins with an [`Order`]. Each channel has its own flow
+//! control, so a channel that is not being read does not block the others.
 
 mod channel;
 
@@ -20,53 +21,55 @@ use crate::event::AttemptId;
 use crate::features::Egress;
 use crate::snapshot::SnapshotId;
 
-/// The value of `Upgrade`.
+/// The value of the `Upgrade` header.
 pub const PROTOCOL: &str = "longshore-link";
 
-/// Proxies close connections after a minute of silence.
+/// Pings keep the link open, because proxies close connections after a minute of silence.
 const PING_EVERY: Duration = Duration::from_secs(5);
 
-/// The other side is gone if it does not answer a ping within this.
+/// The peer is considered gone if it does not respond to a ping within this time.
 const PONG_MAX: Duration = Duration::from_secs(15);
 
-/// What one channel may have on its way: 100 MB/s at a round trip of 5 ms.
+/// How many bytes one channel may have in flight. This allows 100 MB/s at a round trip of 5 ms.
 const CHANNEL_WINDOW: u32 = 512 * 1024;
 
-/// The largest that HTTP/2 allows: only the windows of channels are to hold anything back.
+/// The largest window that HTTP/2 allows, so that only the per-channel windows apply backpressure.
 const LINK_WINDOW: u32 = i32::MAX as u32;
 
 const FRAME_BYTES: u32 = 128 * 1024;
 
-/// An order has an allow list at most.
+/// The maximum size of an order. The only large thing that an order can contain is an allow list.
 const ORDER_BYTES_MAX: u32 = 256 * 1024;
 
-/// What carries a link or a call.
+/// A byte stream that carries a link or a call.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
-/// What a channel begins with. The answers are those of a supervisor.
+/// The first message on a channel. The responses use the supervisor's protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     /// The sandbox's attempt.
     pub claim: AttemptId,
-    /// What it may reach now. It comes with every order, because a restarted worker knows only what its job said.
+    /// The hosts that the sandbox may currently reach. This is sent with every order, because a restarted worker knows
+    /// only what its job said.
     pub reach: Reach,
-    /// With this the worker commits the sandbox's files. Without it, it joins the channel to the sandbox's supervisor.
+    /// If set, the worker commits the sandbox's files to this snapshot. Otherwise it connects the channel to the
+    /// sandbox's supervisor.
     pub commit: Option<SnapshotId>,
 }
 
-/// [`Order::reach`].
+/// A sandbox's current network access. See [`Order::reach`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reach {
-    /// `None`: nothing.
+    /// The allowed hosts. `None` means no network access.
     pub egress: Option<Egress>,
-    /// Counts its changes. Orders may overtake each other.
+    /// Increases with each change of the network access, because orders may arrive out of sequence.
     pub revision: u32,
 }
 
 impl Order {
-    /// Reads it, and nothing of what follows.
+    /// Reads an order from the channel, without consuming any bytes after it.
     pub async fn read(channel: &mut Channel) -> io::Result<Self> {
         let mut json = vec![0; channel.read_u32_le().await?.min(ORDER_BYTES_MAX) as usize];
         channel.read_exact(&mut json).await?;
@@ -74,16 +77,16 @@ impl Order {
     }
 }
 
-/// The coordinator's end.
+/// The coordinator's end of a link.
 #[derive(Clone)]
 pub struct Opener(client::SendRequest<Bytes>);
 
 impl Opener {
-    /// The future carries the link, until that breaks.
+    /// Performs the HTTP/2 handshake. The returned future drives the link until the link breaks.
     pub async fn new<T: AsyncRead + AsyncWrite + Unpin>(io: T) -> io::Result<(Self, impl Future<Output = io::Error>)> {
         let mut settings = client::Builder::new();
         settings.initial_window_size(CHANNEL_WINDOW).initial_connection_window_size(LINK_WINDOW);
-        // Dropping a channel resets it, which is no sign of an attack here.
+        // Do not limit stream resets: dropping a channel resets its stream, so resets are not a sign of an attack here.
         settings.max_frame_size(FRAME_BYTES).max_local_error_reset_streams(None).enable_push(false);
         let (requests, mut connection) = settings.handshake(io).await.map_err(io::Error::other)?;
         let pings = connection.ping_pong();
@@ -97,7 +100,7 @@ impl Opener {
         Ok((Self(requests), carried))
     }
 
-    /// Opens a channel, and sends its order and `then` without waiting for the worker.
+    /// Opens a channel, and sends its order followed by the bytes in `then`, without waiting for the worker.
     pub async fn open(&self, order: &Order, then: &[u8]) -> io::Result<Channel> {
         let request = http::Request::post("http://worker/").body(()).expect("a constant");
         let mut requests = self.0.clone().ready().await.map_err(io::Error::other)?;
@@ -130,7 +133,7 @@ pub async fn accept<T: AsyncRead + AsyncWrite + Unpin>(io: T, mut serve: impl Fn
                 Some(Err(error)) => return io::Error::other(error),
                 None => return closed(),
             };
-            // An error means that it was dropped already.
+            // An error means that the coordinator has already dropped the channel.
             if let Ok(sender) = respond.send_response(http::Response::new(()), false) {
                 serve(Channel::accepted(request.into_body(), sender));
             }

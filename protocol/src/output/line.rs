@@ -28,16 +28,17 @@ impl Stream {
     }
 }
 
-/// One line, or a part of a line that was too long. It covers `data` and, if it ended in one, the newline.
+/// One line, or a part of a line that was too long. In the stream, it spans `data` plus the trailing newline, if there
+/// is one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Which stream.
+    /// The stream that the line belongs to.
     pub stream: Stream,
-    /// The offset of its first byte in the stream.
+    /// The offset of the line's first byte in the stream.
     pub offset: u64,
-    /// When the worker read its end, ms since the Unix epoch, by the worker's clock.
+    /// When the worker read the line's end, in milliseconds since the Unix epoch, by the worker's clock.
     pub at_ms: u64,
-    /// How it ended.
+    /// How the line ended.
     pub ending: Ending,
     /// The bytes without the newline.
     pub data: LineData,
@@ -47,11 +48,11 @@ pub struct Line {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Ending {
-    /// With a newline byte, which is not part of the data.
+    /// The line ended with a newline byte, which is not part of the data.
     Newline,
-    /// Split after [`LINE_BYTES_MAX`] bytes. The stream's next line continues it.
+    /// The line was split after [`LINE_BYTES_MAX`] bytes. The stream's next line continues it.
     Split,
-    /// With the end of the stream, without a newline.
+    /// The line ended with the end of the stream, without a newline.
     Eof,
 }
 
@@ -101,7 +102,7 @@ impl JsonSchema for LineData {
 }
 
 impl Line {
-    /// The offset after its last byte, the newline included.
+    /// The offset after the line's last byte, the newline included.
     pub fn end(&self) -> u64 {
         self.offset.saturating_add(self.data.0.len() as u64 + u64::from(self.ending == Ending::Newline))
     }

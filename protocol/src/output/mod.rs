@@ -1,8 +1,8 @@
 //! Output: every byte that a step's command prints, counted per stream (P14).
 //!
 //! A stream is a sequence of bytes from offset 0. Workers send it and the coordinator stores it as [`Segment`]s, each
-//! of which holds some lines. Readers of a log get [`Line`]s. Segments in order, or lines in order, are exactly the
-//! stream's bytes.
+//! of which holds some lines. Readers of a log get [`Line`]s. Concatenating the segments, or the lines, gives exactly
+//! the stream's bytes.
 
 mod line;
 mod segment;
@@ -16,28 +16,29 @@ pub use line::{Ending, LINE_BYTES_MAX, Line, LineData, Stream};
 pub use segment::{SEGMENT_BYTES_MAX, Segment, count_lines};
 
 /// Some output of one attempt, in the order in which the worker read it. The worker sends it to the output queue of the
-/// run's shard. The coordinator stores what continues the log and ignores what it has; where bytes are missing, it
-/// answers with [`Control::Resend`](crate::control::Control::Resend).
+/// run's shard. The coordinator stores the bytes that continue the log, and ignores bytes that it already has. If bytes
+/// are missing, it responds with [`Control::Resend`](crate::control::Control::Resend).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OutputMessage {
     /// The sender.
     pub worker: WorkerId,
     /// The sender's incarnation.
     pub incarnation: Incarnation,
-    /// Which attempt. With the sender it is the fence.
+    /// The attempt that produced the output. Together with the sender, it forms the fence.
     pub claim: AttemptId,
     /// The segments of a stream follow one another without a gap.
     #[schemars(with = "Vec<segment::SegmentForm>")]
     pub runs: Vec<Segment>,
-    /// The beginnings of lines that have not ended yet, at most one a stream. They are shown, but not stored: the whole
-    /// lines follow in `runs`.
+    /// The beginnings of lines that have not ended yet, at most one per stream. They are shown, but not stored: the
+    /// whole lines follow in `runs`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<segment::SegmentForm>")]
     pub partial: Vec<Segment>,
 }
 
-/// The most output in one message. RabbitMQ moves 64 KiB messages at 200–370 MB/s on the reference machine, and larger
-/// ones no faster; but each message wakes up its sender and its reader, which was half of their work with 64 KiB.
+/// The maximum amount of output in one message. RabbitMQ moves 64 KiB messages at 200–370 MB/s on the reference
+/// machine, and larger ones no faster. But each message wakes up its sender and its reader, which was half of their
+/// work with 64 KiB.
 pub const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 
 /// How much output of one attempt may be in the broker and not yet stored (P15), so that a step that prints as fast as
@@ -51,23 +52,23 @@ pub const WINDOW_BYTES_MIN: u64 = MESSAGE_BYTES_MAX as u64;
 /// a quarter of the smallest window, so that a worker which writes at the speed of the store never waits.
 pub const STORED_EVERY_BYTES: u64 = WINDOW_BYTES_MIN / 4;
 
-/// The window of each attempt on a worker that holds this many. They share one way through the broker, so the output of
-/// one delays the lines of the others (P15).
+/// The window of each attempt on a worker that holds `attempts` attempts. They share one path through the broker, so
+/// one attempt's output delays the lines of the others (P15).
 pub fn window_bytes(attempts: usize) -> u64 {
     (WINDOW_BYTES / u64::try_from(attempts.max(1)).unwrap_or(u64::MAX)).max(WINDOW_BYTES_MIN)
 }
 
-/// A number of bytes of each stream: read, sent, or stored.
+/// A byte count for each stream, such as the bytes read, sent or stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct Offsets {
-    /// On standard output.
+    /// The number of bytes on standard output.
     pub stdout: u64,
-    /// On standard error.
+    /// The number of bytes on standard error.
     pub stderr: u64,
 }
 
 impl Offsets {
-    /// The bytes of one stream.
+    /// The byte count of one stream.
     pub fn of(&self, stream: Stream) -> u64 {
         match stream {
             Stream::Stdout => self.stdout,
@@ -75,7 +76,7 @@ impl Offsets {
         }
     }
 
-    /// The bytes of one stream, to change them.
+    /// A mutable reference to the byte count of one stream.
     pub fn of_mut(&mut self, stream: Stream) -> &mut u64 {
         match stream {
             Stream::Stdout => &mut self.stdout,
@@ -83,7 +84,7 @@ impl Offsets {
         }
     }
 
-    /// The bytes of both streams.
+    /// The sum of the byte counts of both streams.
     pub fn total(&self) -> u64 {
         self.stdout.saturating_add(self.stderr)
     }

@@ -26,37 +26,38 @@ const OVERHEAD_BYTES: usize = 96;
 /// In JSON the bytes are `text` if they are UTF-8. They are `base64` if they are not (P1), or if that is shorter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Segment {
-    /// Which stream.
+    /// The stream that the segment belongs to.
     pub stream: Stream,
-    /// The offset of its first byte in the stream.
+    /// The offset of the segment's first byte in the stream.
     pub offset: u64,
-    /// When the worker read the end of each line, ms since the Unix epoch, by the worker's clock.
+    /// When the worker read the end of each line, in milliseconds since the Unix epoch, by the worker's clock.
     pub at_ms: u64,
-    /// How its last line ended. The others ended with a newline.
+    /// How the segment's last line ended. The others ended with a newline.
     ///
-    /// INVARIANT: it is [`Ending::Newline`] if, and only if, the last byte is a newline.
+    /// INVARIANT: `ending` is [`Ending::Newline`] if, and only if, the last byte is a newline.
     pub ending: Ending,
     /// The stream's own bytes, newlines included. INVARIANT: not empty.
     pub bytes: Vec<u8>,
 }
 
 impl Segment {
-    /// The offset after its last byte.
+    /// The offset after the segment's last byte.
     pub fn end(&self) -> u64 {
         self.offset.saturating_add(self.bytes.len() as u64)
     }
 
-    /// Its size for limits. It includes the other fields, so that limits also hold for many short segments.
+    /// The segment's size as it counts towards limits. It includes the other fields, so that limits also hold for many
+    /// short segments.
     pub fn weight(&self) -> usize {
         self.bytes.len() + OVERHEAD_BYTES
     }
 
-    /// How many lines it holds.
+    /// How many lines the segment holds.
     pub fn count(&self) -> u64 {
         count_lines(&self.bytes, self.ending)
     }
 
-    /// A segment of at most `count` of its lines, after the first `skip`.
+    /// Returns a segment with at most `count` lines of this segment, skipping the first `skip` lines.
     pub fn part(&self, skip: u64, count: u64) -> Option<Self> {
         let from = end_of_lines(&self.bytes, skip);
         let bytes = &self.bytes[from..];
@@ -66,7 +67,7 @@ impl Segment {
         Some(Self { stream: self.stream, offset, at_ms: self.at_ms, ending, bytes: bytes.to_vec() })
     }
 
-    /// Its single lines.
+    /// Splits the segment into lines.
     pub fn lines(&self) -> impl Iterator<Item = Line> + '_ {
         let mut offset = self.offset;
         self.bytes.split_inclusive(|byte| *byte == b'\n').map(move |bytes| {
@@ -80,7 +81,8 @@ impl Segment {
         })
     }
 
-    /// The part of it from an offset on, for a reader that has everything before; `None` if nothing is left.
+    /// The part of the segment from `offset` on, for a reader that already has the earlier bytes. `None` if nothing is
+    /// left.
     pub fn behind(mut self, offset: u64) -> Option<Self> {
         if self.end() <= offset {
             return None;
@@ -144,7 +146,7 @@ enum Field {
     Ending,
     Text,
     Base64,
-    /// P1
+    /// Unknown fields are ignored (P1).
     #[serde(other)]
     Unknown,
 }
@@ -165,7 +167,7 @@ impl<'de> Visitor<'de> for SegmentVisitor {
     }
 
     /// Written by hand, because serde reads a flattened enum into a tree of values first, which takes longer than the
-    /// rest.
+    /// rest of the decoding.
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Segment, A::Error> {
         let (mut stream, mut offset, mut at_ms, mut ending, mut bytes) = (None, None, None, None, None);
         while let Some(field) = map.next_key()? {
@@ -203,15 +205,16 @@ impl<'de> Visitor<'de> for SegmentVisitor {
 #[serde(rename_all = "snake_case")]
 #[allow(dead_code)] // Segment is serialized by hand, above
 pub(super) struct SegmentForm {
-    /// Which stream.
+    /// The stream that the segment belongs to.
     stream: Stream,
     /// The offset of the first byte in the stream.
     offset: u64,
-    /// When the end of each line was read, ms since the Unix epoch, by the worker's clock.
+    /// When the end of each line was read, in milliseconds since the Unix epoch, by the worker's clock.
     at_ms: u64,
-    /// How the last line ended; the others ended with a newline. `newline` if, and only if, the last byte is one.
+    /// How the last line ended; the others ended with a newline. The value is `newline` if, and only if, the last byte
+    /// is a newline.
     ending: Ending,
-    /// The stream's own bytes, newlines included; at least one.
+    /// The stream's own bytes, newlines included. There is at least one byte.
     #[serde(flatten)]
     data: LineDataForm,
 }
@@ -234,7 +237,7 @@ mod tests {
             assert_eq!(serde_json::from_str::<Segment>(&json).unwrap(), segment, "{json}");
         }
         assert!(serde_json::to_string(&segment(0, b"\xff", Ending::Eof)).unwrap().contains("base64"));
-        // P15
+        // Control characters must not inflate a message far beyond the size of its output (P15).
         let zeros = segment(0, &[0; 3000], Ending::Eof);
         let json = serde_json::to_string(&zeros).unwrap();
         assert!(json.len() < 5000, "{}", json.len());

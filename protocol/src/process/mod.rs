@@ -24,7 +24,8 @@ where
 {
     #[cfg(feature = "simulated")]
     return simulated::spawn(task);
-    // Boxed, tokio's code for a task is compiled once for each type of result instead of once for each task.
+    // Because the task is boxed, tokio's code for a task is compiled once for each type of result instead of once for
+    // each task.
     #[cfg(not(feature = "simulated"))]
     tokio::spawn(futures_util::FutureExt::boxed(task))
 }
@@ -69,7 +70,7 @@ pub fn wall_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The milliseconds since the boot of this process's host, if the simulator sets them. `None` elsewhere.
+/// The milliseconds since the boot of this process's host, if the simulator sets them. `None` outside the simulator.
 #[inline]
 pub fn simulated_boot_ms() -> Option<u64> {
     #[cfg(feature = "simulated")]
@@ -99,7 +100,8 @@ pub fn ordered_id() -> Uuid {
     Uuid::now_v7()
 }
 
-/// Tells the simulator that this process executes a control message of this epoch (P22). Does nothing elsewhere.
+/// Tells the simulator that this process executes a control message of this epoch (P22). Does nothing outside the
+/// simulator.
 #[inline]
 pub fn obeys(epoch: crate::Epoch) {
     #[cfg(feature = "simulated")]
@@ -118,7 +120,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
         Ok(done) => done,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime shuts down, and this task with it.
+            // The runtime is shutting down, and will drop this task too.
             Err(_) => std::future::pending().await,
         },
     }

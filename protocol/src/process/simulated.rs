@@ -1,8 +1,8 @@
 //! A simulated process: the simulator can kill or stop it at any await, and it has a clock and random numbers of its
 //! own.
 //!
-//! Each of its tasks is wrapped in `Confined`, which sets `CURRENT` while it is polled. That is a thread-local
-//! variable, because the simulator runs each schedule on one thread.
+//! Each of the process's tasks is wrapped in `Confined`, which sets `CURRENT` while it is polled. `CURRENT` is a
+//! thread-local variable, because the simulator runs each schedule on one thread.
 
 use std::cell::RefCell;
 use std::pin::Pin;
@@ -36,15 +36,15 @@ struct State {
     /// The start of the process in the runtime's time, and what its wall clock showed then.
     began: Instant,
     wall_began_ms: AtomicI64,
-    /// The state of the random numbers.
+    /// The state of the random number generator.
     random: AtomicU64,
     tasks: Mutex<Vec<AbortHandle>>,
     /// Tasks that were woken while the process was stopped.
     woken: Mutex<Vec<Waker>>,
     points: Points,
-    /// The epoch of the last control message that it executed.
+    /// The epoch of the last control message that the process executed.
     obeyed: AtomicU64,
-    /// Whether the processor time of its tasks is measured, and that time in ns.
+    /// Whether the CPU time of the process's tasks is measured, and that time in ns.
     timed: AtomicBool,
     busy_ns: AtomicU64,
 }
@@ -94,7 +94,7 @@ impl Process {
         handle
     }
 
-    /// SIGKILL: no task is polled again, and all are dropped. Whatever the process uses must check
+    /// Simulates SIGKILL: no task is polled again, and all are dropped. Whatever the process uses must check
     /// [`is_dead`](Self::is_dead) and ignore effects of those drops.
     pub fn kill(&self) {
         self.0.dead.store(true, Ordering::Relaxed);
@@ -103,17 +103,17 @@ impl Process {
         }
     }
 
-    /// Whether it was killed.
+    /// Whether the process was killed.
     pub fn is_dead(&self) -> bool {
         self.0.dead.load(Ordering::Relaxed)
     }
 
-    /// SIGSTOP.
+    /// Suspends the process, like SIGSTOP.
     pub fn freeze(&self) {
         self.0.frozen.store(true, Ordering::Relaxed);
     }
 
-    /// SIGCONT.
+    /// Resumes the process, like SIGCONT.
     pub fn thaw(&self) {
         self.0.frozen.store(false, Ordering::Relaxed);
         for waker in self.0.woken.lock().drain(..) {
@@ -121,34 +121,34 @@ impl Process {
         }
     }
 
-    /// Whether it is stopped.
+    /// Whether the process is stopped.
     pub fn is_frozen(&self) -> bool {
         self.0.frozen.load(Ordering::Relaxed)
     }
 
-    /// Sets its wall clock forward or back.
+    /// Sets the process's wall clock forward or back.
     pub fn set_clock_by(&self, ms: i64) {
         self.0.wall_began_ms.fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// The time on its wall clock.
+    /// The time on the process's wall clock.
     pub fn wall_ms(&self) -> u64 {
         let passed = i64::try_from(self.0.began.elapsed().as_millis()).unwrap_or(i64::MAX);
         let shown = self.0.wall_began_ms.load(Ordering::Relaxed).saturating_add(passed);
         u64::try_from(shown).unwrap_or(0)
     }
 
-    /// The epoch of the last control message that it executed (P22).
+    /// The epoch of the last control message that the process executed (P22).
     pub fn obeyed(&self) -> u64 {
         self.0.obeyed.load(Ordering::Relaxed)
     }
 
-    /// Starts to measure the processor time of its tasks.
+    /// Starts to measure the CPU time of the process's tasks.
     pub fn measure(&self) {
         self.0.timed.store(true, Ordering::Relaxed);
     }
 
-    /// The measured time, in real time.
+    /// The measured CPU time of the process's tasks, in real rather than simulated time.
     pub fn busy(&self) -> Duration {
         Duration::from_nanos(self.0.busy_ns.load(Ordering::Relaxed))
     }
@@ -174,8 +174,8 @@ impl Process {
         z ^ (z >> 31)
     }
 
-    /// Called before and after each effect. The simulator may kill or stop the process here; then this does not return,
-    /// or returns when the process continues.
+    /// Called before and after each effect. The simulator may kill or stop the process here. After a kill, this
+    /// function never returns. After a stop, it returns when the process continues.
     pub async fn point(&self) {
         (self.0.points)(self);
         if self.is_dead() {
@@ -201,7 +201,7 @@ pub fn current() -> Option<Process> {
 }
 
 /// Sets the process whose clock and random numbers are used outside of any process, for instance by the commands in a
-/// simulated Engine.
+/// simulated Docker Engine.
 pub fn outside(process: Option<Process>) {
     OUTSIDE.set(process);
 }

@@ -69,7 +69,7 @@ impl<T> Deref for Ref<'_, T> {
 pub struct Closed;
 
 impl<T> Sender<T> {
-    /// A value without receivers.
+    /// Creates a sender that has no receivers yet.
     pub fn new(value: T) -> Self {
         let state = State { value, version: 0, senders: 1, receivers: 0 };
         Self(Arc::new(Shared { state: RwLock::new(state), changed: Notify::new(), closed: Notify::new() }))
@@ -172,7 +172,7 @@ impl<T> Receiver<T> {
         Ref(state)
     }
 
-    /// Whether the value has not been seen.
+    /// Whether the value has changed since this receiver last saw it.
     ///
     /// # Errors
     /// If all senders are gone.

@@ -24,7 +24,8 @@ pub(super) struct Placed {
 }
 
 impl Layout {
-    /// Loads the manifests of these sources with `read`, which returns a blob's content. The error is for people.
+    /// Loads the manifests of these sources with `read`, which returns a blob's content. The error is a human-readable
+    /// message.
     pub async fn load<F>(sources: &[Source], read: impl Fn(Blob) -> F) -> Result<Self, String>
     where
         F: Future<Output = Result<Vec<u8>, String>>,

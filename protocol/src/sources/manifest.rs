@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 use tar::{EntryType, Header};
 
-/// Manifests and surveys are read into memory. This is enough for about a million files.
+/// Manifests and surveys are read into memory. This size limit is enough for about a million files.
 pub const MANIFEST_BYTES_MAX: u64 = 128 << 20;
 
 const MAGIC: &[u8] = b"longshore manifest 1\n";
@@ -20,19 +20,19 @@ pub struct Manifest(pub BTreeMap<Name, Entry>);
 /// One file, directory or symbolic link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its type.
+    /// The entry's type.
     pub kind: Kind,
-    /// Its permission bits.
+    /// The entry's permission bits.
     pub mode: u32,
-    /// Its modification time, in seconds since the Unix epoch.
+    /// The entry's modification time, in seconds since the Unix epoch.
     pub mtime: u64,
     /// The size of a file; 0 for other types.
     pub size: u64,
-    /// The hash of a file's content or of a link's target. A directory has the hash of no bytes.
+    /// The hash of a file's content or of a link's target. A directory has the hash of empty input.
     pub hash: blake3::Hash,
 }
 
-/// The type of an [`Entry`]. The numbers are stored.
+/// The type of an [`Entry`]. The numeric values are part of the stored format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
 #[repr(u8)]
 pub enum Kind {
@@ -61,12 +61,12 @@ impl Entry {
         Ok(Self { kind, mode: header.mode()?, mtime: header.mtime()?, size: header.size()?, hash })
     }
 
-    /// Whether it is a file that its owner may execute. Git keeps no other permission bit.
+    /// Whether the entry is a file that its owner may execute. Git keeps no other permission bit.
     pub fn is_executable(&self) -> bool {
         self.kind == Kind::File && self.mode & 0o100 != 0
     }
 
-    /// Compares only what is equal in every checkout of a commit.
+    /// Compares two entries, using only the properties that are the same in every checkout of a commit.
     pub fn has_content_of(&self, other: &Self) -> bool {
         self.kind == other.kind && self.hash == other.hash && self.is_executable() == other.is_executable()
     }
@@ -135,7 +135,7 @@ pub fn ancestors(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::successors(Some(name), |name| Some(&name[..memchr::memrchr(b'/', name)?]))
 }
 
-/// Appends bytes behind their length, for [`Decoder::bytes`].
+/// Appends bytes with a length prefix, for [`Decoder::bytes`].
 pub fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend((bytes.len() as u64).to_le_bytes());
     out.extend(bytes);

@@ -14,9 +14,10 @@ pub struct Survey {
     pub(super) given: Manifest,
     /// Paths that steps have changed, deleted or created. A directory stands for everything below it.
     pub(super) touched: BTreeSet<Name>,
-    /// By the index of a source: who owns its files. A step may have changed that with `chown -R`.
+    /// The owner of each source's files, keyed by the source's index. A step may have changed the owner with
+    /// `chown -R`.
     pub(super) owners: BTreeMap<usize, Owner>,
-    /// No built file has a later modification time, in seconds since the Unix epoch.
+    /// An upper bound on the modification times of the built files, in seconds since the Unix epoch.
     pub(super) built_at: u64,
 }
 
@@ -33,7 +34,7 @@ pub struct Owner {
 #[derive(Debug)]
 pub struct Surveyor<'a> {
     layout: &'a Layout,
-    /// The sources that still have their content and mode.
+    /// The source files whose content and mode are unchanged.
     intact: BTreeMap<Name, Owner>,
     touched: BTreeSet<Name>,
     built_at: u64,
@@ -70,7 +71,7 @@ impl<'a> Surveyor<'a> {
         }
     }
 
-    /// A source that was not found, or that has another owner than most of its neighbours, counts as touched.
+    /// A source that was not found, or that has a different owner from most of its neighbours, counts as touched.
     pub fn finish(self) -> Survey {
         let Self { layout, intact, mut touched, built_at } = self;
         let mut counts: BTreeMap<(usize, Owner), u64> = BTreeMap::new();
@@ -95,7 +96,7 @@ impl<'a> Surveyor<'a> {
 }
 
 impl Survey {
-    /// The content of its blob.
+    /// Encodes the survey for storage as a blob.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         out.extend(self.built_at.to_le_bytes());

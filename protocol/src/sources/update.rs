@@ -10,35 +10,37 @@ use crate::hashes::Blob;
 use crate::job::Source;
 use crate::process::blocking;
 
-/// What brings the sources in a snapshot up to date. Names are paths in the container.
+/// The changes that bring the sources in a snapshot up to date. Names are paths in the container.
 #[derive(Debug)]
 pub struct Update {
-    /// Directories of git that are removed first. All that belongs into them is in `written`.
+    /// Directories within `.git` that are deleted first. Their entire new content is in `written`.
     pub cleared: BTreeSet<Name>,
     /// The changed and new entries, each with the index of the source that has it.
     pub written: BTreeMap<Name, usize>,
-    /// By the index of each source in `written`: who must own its entries.
+    /// The owner that the written entries must get, keyed by the index of their source.
     pub owners: BTreeMap<usize, Owner>,
     /// The written entries need a later modification time than this, in seconds since the Unix epoch.
     pub built_at: u64,
 }
 
-/// Why an update could leave a state that no run on these sources has.
+/// Why a snapshot cannot be updated: the result could differ from any real run on the new sources.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotUpdatable {
-    /// What was built from the file would stay.
+    /// A source file was deleted. Anything that was built from it would remain in the snapshot.
     #[error("{0} was deleted")]
     Deleted(String),
-    /// Build tools follow a link and see the old time of its new target.
+    /// An entry changed its type, or a link changed its target. Build tools would follow the link and see the old
+    /// modification time of the new target.
     #[error("{0} has another type, or is a link that leads elsewhere")]
     Replaced(String),
-    /// The update would undo the step's work.
+    /// Both the cached step and the new sources changed a path. The update would undo the step's work.
     #[error("both the cached step and the new sources changed {0}")]
     Conflict(String),
 }
 
 impl Update {
-    /// Loads a survey and the manifests of `sources` with `read`, and compares them. The error is for people.
+    /// Loads a survey and the manifests of `sources` with `read`, and compares them. The error is a human-readable
+    /// message.
     pub async fn load<F>(survey: &Blob, sources: &[Source], read: impl Fn(Blob) -> F) -> Result<Self, String>
     where
         F: Future<Output = Result<Vec<u8>, String>>,
@@ -100,7 +102,7 @@ fn is_in_git(name: &[u8]) -> bool {
     name.split(|byte| *byte == b'/').any(|part| part == b".git")
 }
 
-/// Without control characters, and short enough for a journal entry.
+/// Formats a path for a message: without control characters, and short enough for a journal entry.
 fn shown(name: &[u8]) -> String {
     const CHARS_MAX: usize = 300;
     std::iter::once('/').chain(String::from_utf8_lossy(name).escape_debug().take(CHARS_MAX)).collect()

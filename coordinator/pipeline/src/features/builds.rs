@@ -1,4 +1,4 @@
-//! `image`: a name to pull, a build, or the name of a build in this file.
+//! The key `image`: the name of an image to pull, a build, or the name of a build defined in this pipeline file.
 
 use std::collections::HashMap;
 
@@ -22,21 +22,22 @@ pub(crate) type RawImage = Either<String, RawBuild>;
 pub(crate) struct RawBuild {
     /// The directory with the Dockerfile and its files, relative to the pipeline file.
     pub(crate) build: String,
-    /// The Dockerfile, relative to that directory; `Dockerfile` by default.
+    /// The Dockerfile, relative to the `build` directory; `Dockerfile` by default.
     pub(crate) file: Option<String>,
-    /// Values of its `ARG`s.
+    /// Values of the Dockerfile's `ARG`s.
     #[serde(default)]
     pub(crate) args: IndexMap<String, Scalar>,
     /// The stage to build; the last one by default.
     pub(crate) target: Option<String>,
-    /// A name that other steps and services of this file can give as their `image`, and other Dockerfiles after `FROM`.
+    /// A name for the built image. Other steps and services of this file can use the name as their `image`, and other
+    /// Dockerfiles can use it after `FROM`.
     pub(crate) name: Option<String>,
 }
 
 /// The builds that have a `name`.
 pub(crate) type NamedBuilds<'a> = HashMap<&'a str, (&'a RawBuild, &'a Node)>;
 
-/// The image's name for people, and its build.
+/// Returns the image's display name, and its build if it has one.
 pub(crate) fn read(
     reader: &mut impl Reader,
     named: &NamedBuilds<'_>,

@@ -13,11 +13,11 @@ use crate::syntax::tree::Node;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawCacheDir {
-    /// Where the step sees it: absolute.
+    /// The absolute path at which the step sees the directory.
     pub(crate) path: String,
-    /// Your steps with the same key share the directory; the path by default.
+    /// Your steps with the same key share the directory. The default key is the path.
     pub(crate) key: Option<String>,
-    /// Whether no other command may run with it meanwhile; `false` by default.
+    /// Whether only one command at a time may use the directory; `false` by default.
     pub(crate) exclusive: Option<bool>,
 }
 

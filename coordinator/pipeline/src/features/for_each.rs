@@ -13,44 +13,47 @@ use crate::rows::{Entries, FileLayout, ForEach, RANGE_FIELD, REPEAT_MAX, ROWS_MA
 use crate::syntax::scalars::{Either, Scalar, Templated};
 use crate::syntax::tree::Node;
 
-/// Each row is searched for each field.
+/// The number of required fields is limited, because every row is searched for every field.
 const FIELDS_MAX: usize = 1000;
 
-/// More keys than a command line takes. They stay in memory with the run.
+/// The maximum number of selected row keys, which is more than fits on a command line. The keys stay in memory with the
+/// run.
 const ONLY_KEYS_MAX: usize = 10_000;
 
-/// A file's name, or all settings.
+/// The value of `for_each`: a file name, or a mapping with all settings.
 pub(crate) type RawForEach = Either<String, RawRows>;
 
 /// The rows of a step: `file`, `range`, or `step` and `file`.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawRows {
-    /// Parquet, JSON, JSON lines, CSV or TSV, or a directory of shards: relative to the pipeline file, or among the outputs of `step`.
+    /// A Parquet, JSON, JSON lines, CSV or TSV file, or a directory of shards. The path is relative to the pipeline
+    /// file, or names one of the outputs of `step`.
     file: Option<String>,
-    /// The step that writes `file`. This one waits for it.
+    /// The step that writes `file`. The step with `for_each` waits for it.
     pub(crate) step: Option<String>,
-    /// The rows `{"n": 1}` to `{"n": N}`, or a list of the first and the last number.
+    /// A number N, which gives the rows `{"n": 1}` to `{"n": N}`, or a list with the first and the last number.
     range: Option<Either<Templated<u64>, Vec<Templated<i64>>>>,
-    /// The field that identifies a row; its number by default.
+    /// The field that identifies a row; the row's number by default.
     key: Option<String>,
     /// Whether rows with the same key are samples of one task, over which the summary estimates pass@k.
     samples: Option<bool>,
     /// The names of the columns of a CSV or TSV file that has no header.
     columns: Option<Vec<Scalar>>,
-    /// Whether the entries of a file that is one JSON object are `rows` or `columns`; found from the file by default.
+    /// For a file that is a single JSON object: whether its entries are `rows` or `columns`. By default this is
+    /// detected from the file.
     entries: Option<Entries>,
-    /// How often each row runs, 1 to 1000; 1 by default.
+    /// How many times each row runs, 1 to 1000; 1 by default.
     #[schemars(range(min = 1, max = 1000))]
     repeat: Option<Templated<u32>>,
-    /// How many rows may be under way at once; as many as the pool takes by default.
+    /// How many rows may be in progress at once; as many as the pool takes by default.
     #[schemars(range(min = 1))]
     parallel: Option<Templated<u32>>,
     /// The share of the rows that must pass for the step to pass, such as `90%`; `100%` by default.
     min_passed: Option<Scalar>,
 }
 
-/// `step`: the instance that the key `step` names.
+/// Reads `for_each`. `step` is the step instance that the key `for_each.step` refers to.
 pub(crate) fn read(
     reader: &mut impl Reader,
     written: &RawForEach,
@@ -128,7 +131,7 @@ fn source(
     }
 }
 
-/// The sign is required: `1` could mean all rows, or one in a hundred.
+/// The percent sign is required, because `1` could mean all rows, or one in a hundred.
 fn percent(text: &str) -> Result<f64, String> {
     let number = if text == "0" { Some(text) } else { text.strip_suffix('%') };
     let number = number.and_then(|number| number.trim_end().parse().ok()).filter(|it| (0.0..=100.0).contains(it));

@@ -1,4 +1,5 @@
-//! What a step has beside its command: one module for each feature, with its keys, how they are read, and their limits.
+//! The features that a step can have in addition to its command. Each module defines one feature's keys, reads them,
+//! and checks their limits.
 
 pub(crate) mod builds;
 pub(crate) mod caches;

@@ -1,4 +1,4 @@
-//! `network`: none, the Engine's bridge, or what the worker's proxy lets through.
+//! The key `network`: no network, the Docker Engine's bridge, or the hosts that the worker's proxy allows.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ use crate::syntax::tree::Node;
 
 const WORDS: [&str; 3] = ["none", "internet", "bridge"];
 
-/// Each connection is compared with all of them.
+/// The allow list is limited, because each connection is compared with every name in it.
 const NAMES_MAX: usize = 200;
 
 #[derive(Debug, Deserialize)]
@@ -26,11 +26,11 @@ pub(crate) enum RawNetwork {
     List(RawAllowList),
 }
 
-/// `none`, `internet`, `bridge`, or the names that can be reached.
+/// `none`, `internet`, `bridge`, or a list of the host names that the step can reach.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawAllowList {
-    /// Each as `example.org`, `*.example.org` or `example.org:443`.
+    /// The allowed hosts, each written as `example.org`, `*.example.org` or `example.org:443`.
     allow: Vec<String>,
 }
 
@@ -47,7 +47,7 @@ impl JsonSchema for RawNetwork {
     }
 }
 
-/// The container's network, and what its proxy lets through.
+/// Returns the container's network, and the hosts that the worker's proxy allows.
 pub(crate) fn read(
     reader: &mut impl Reader,
     raw: Option<&RawNetwork>,

@@ -1,4 +1,5 @@
-//! `outputs` and `inputs`: the files that steps hand to each other. The resolver finds the step of an input.
+//! `outputs` and `inputs`: the files that steps hand to each other. The resolver finds the step that an input comes
+//! from.
 
 use longshore_supervisor::extraction::Pattern;
 use schemars::JsonSchema;
@@ -14,11 +15,13 @@ use crate::syntax::tree::Node;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawInput {
-    /// The step. Each instance of a matrix gets a directory in `target`, unless this step's own values choose one.
+    /// The step that produces the outputs. If it has a matrix, each instance gets its own directory in `target`, unless
+    /// the receiving step's own matrix values select a single instance.
     pub(crate) from: String,
-    /// One file or directory among its outputs; all of them by default.
+    /// One file or directory among that step's outputs; all of them by default.
     pub(crate) path: Option<String>,
-    /// Where the file, or the content of the directory, goes: absolute, created if missing.
+    /// The absolute path of the directory that receives the file, or the directory's content. It is created if it is
+    /// missing.
     pub(crate) target: String,
 }
 
@@ -42,7 +45,8 @@ fn output(pattern: &str) -> Check {
     Pattern::parse(pattern).map(drop)
 }
 
-/// Also refuses what other tools expand, and here would match nothing once the command has run.
+/// Checks an output pattern. Also rejects syntax that other tools expand but Longshore does not, because such a pattern
+/// would match nothing after the command has run.
 pub(super) fn written_output(pattern: &str) -> Check {
     output(pattern)?;
     let has_choice =
@@ -65,7 +69,7 @@ pub(crate) fn check_input_path(path: &str) -> Check {
     Ok(())
 }
 
-/// A path as the tar of outputs has it.
+/// Normalizes a path to the form that it has in the tar of outputs.
 pub(crate) fn as_stored(path: &str) -> String {
     path.split('/').filter(|part| !matches!(*part, "" | ".")).collect::<Vec<_>>().join("/")
 }

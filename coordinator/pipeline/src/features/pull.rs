@@ -15,7 +15,7 @@ pub fn pull_policy(text: &str) -> Result<PullPolicy, String> {
     }
 }
 
-/// A policy as a pipeline file writes it.
+/// Formats a pull policy as it is written in a pipeline file.
 pub(crate) fn text(policy: PullPolicy) -> String {
     match policy {
         PullPolicy::Missing => "missing".to_owned(),

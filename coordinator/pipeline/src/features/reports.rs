@@ -9,11 +9,11 @@ use crate::reader::Reader;
 use crate::syntax::scalars::Either;
 use crate::syntax::tree::Node;
 
-/// Reports by their format.
+/// The step's test reports, by format.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawReports {
-    /// Files in JUnit's XML: a pattern as under `outputs`, or a list of those.
+    /// JUnit XML files: one pattern or a list of patterns, written as under `outputs`.
     junit: Either<String, Vec<String>>,
 }
 

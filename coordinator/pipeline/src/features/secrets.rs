@@ -20,9 +20,9 @@ use crate::syntax::tree::Node;
 pub(crate) struct RawSecret {
     /// The secret's name.
     pub(crate) name: String,
-    /// The name of the variable in which the command gets it; by default its own.
+    /// The environment variable in which the command gets the secret. The default is the secret's own name.
     pub(crate) env: Option<String>,
-    /// The absolute path at which the command reads it. Without one, it is a variable.
+    /// The absolute path at which the command reads the secret. Without `file`, the secret is an environment variable.
     pub(crate) file: Option<String>,
 }
 
@@ -73,7 +73,8 @@ pub(crate) fn check_variables(secrets: &[SecretUse]) -> Check {
     unique("two secrets have the variable", pairs.into_iter().map(|(variable, _)| variable))
 }
 
-/// Other steps share a cache, and would find the link to the secret in it.
+/// Checks that no secret file is inside a cache directory. Other steps share the cache, and would find the link to the
+/// secret there.
 pub(crate) fn check_outside(secrets: &[SecretUse], caches: &[CacheDir]) -> Check {
     for file in secrets.iter().filter_map(|secret| secret.file.as_deref()) {
         if let Some(cache) = caches.iter().find(|cache| Path::new(file).starts_with(&cache.path)) {

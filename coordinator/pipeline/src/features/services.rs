@@ -13,30 +13,30 @@ use crate::reader::{Reader, all};
 use crate::syntax::scalars::{DurationText, Either, Scalar, Templated};
 use crate::syntax::tree::Node;
 
-/// Databases take seconds, and a JVM on a busy host a minute.
+/// The default time for a service to become ready. Databases take seconds, and a JVM on a busy host takes a minute.
 const READY_DEFAULT_MS: u64 = 120_000;
 
 /// A container beside a step.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawService {
-    /// The host name by which the step and the other services reach it.
+    /// The host name by which the step and the other services reach the service.
     pub(crate) name: String,
-    /// Its image, or how to build it.
+    /// The service's image, or how to build it.
     pub(crate) image: RawImage,
     /// Arguments for the image's entrypoint; the image's own by default.
     #[serde(default)]
     pub(crate) command: Vec<Scalar>,
-    /// Its environment variables. It does not get those of the step.
+    /// The service's environment variables. It does not get those of the step.
     #[serde(default)]
     pub(crate) env: IndexMap<String, Scalar>,
-    /// What must answer before the step's command starts.
+    /// The readiness check that must succeed before the step's command starts.
     pub(crate) ready: Option<RawReady>,
-    /// Limits of its container.
+    /// Limits of the service's container.
     #[serde(default)]
     pub(crate) resources: RawResources,
-    /// Whether it has all rights on its host, as a Docker Engine needs them. Only workers with `--allow-privileged`
-    /// start it.
+    /// Whether the service runs privileged, with full rights on its host, as a Docker Engine requires. Only workers
+    /// with `--allow-privileged` start such a service.
     pub(crate) privileged: Option<bool>,
 }
 
@@ -49,9 +49,9 @@ pub(crate) struct RawReady {
     /// A TCP port that accepts connections.
     #[schemars(range(min = 1))]
     pub(crate) port: Option<u16>,
-    /// An address that answers with a status below 400, such as `http://web:8080/health`.
+    /// A URL that responds with a status below 400, such as `http://web:8080/health`.
     pub(crate) http: Option<String>,
-    /// How long that may take; `2m` by default.
+    /// How long the service may take to become ready; `2m` by default.
     pub(crate) timeout: Option<Templated<DurationText>>,
 }
 

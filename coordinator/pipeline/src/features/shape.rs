@@ -1,4 +1,4 @@
-//! `resources`: the limits of a container, and what it is made with beside them.
+//! The key `resources`: a container's limits, and the other settings that it is created with.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::rows::RowLimits;
 use crate::syntax::scalars::{Scalar, SizeText, Templated};
 use crate::syntax::tree::Node;
 
-/// The limits that Docker knows.
+/// The ulimits that Docker supports.
 const ULIMITS: [&str; 15] = [
     "core",
     "cpu",
@@ -43,14 +43,14 @@ const ULIMITS: [&str; 15] = [
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawResources {
-    /// Processor time in cores: 0.5 is half a core.
+    /// CPU time in cores: 0.5 is half a core.
     pub(crate) cpus: Option<Templated<f64>>,
     /// Memory, including swap.
     pub(crate) memory: Option<Templated<SizeText>>,
     /// Number of processes and threads.
     #[schemars(range(min = 1))]
     pub(crate) pids: Option<Templated<u32>>,
-    /// How many of its host's GPUs the step has for itself.
+    /// How many of the host's GPUs are reserved for the step.
     #[schemars(range(max = 64))]
     pub(crate) gpus: Option<Templated<u32>>,
     /// How much the command may write, caches included.
@@ -77,21 +77,21 @@ impl RawResources {
     }
 }
 
-/// The limits of a container so far.
+/// The limits of a container that have been read so far.
 pub(crate) struct Limits {
     pub(crate) known: RowLimits,
-    /// Those that each row decides. `None` if the container is no step's.
+    /// The limits that depend on the row. `None` if the container belongs to a service rather than a step.
     pub(crate) by_row: Option<BTreeMap<Limit, Template>>,
 }
 
 impl Limits {
-    /// Of a service, or with a timeout of a step.
+    /// Creates the limits of a step if `timeout_ms` is given, and those of a service otherwise.
     pub(crate) fn new(timeout_ms: Option<u64>) -> Self {
         let known = RowLimits { resources: Resources::default(), gpus: 0, timeout_ms: timeout_ms.unwrap_or_default() };
         Self { known, by_row: timeout_ms.map(|_| BTreeMap::new()) }
     }
 
-    /// Replaces a limit.
+    /// Reads one limit, replacing its earlier value.
     pub(crate) fn read(
         &mut self,
         reader: &mut impl Reader,
@@ -125,7 +125,8 @@ pub(crate) fn read(
     for (at, &(raw, node)) in layers.iter().enumerate() {
         let place = |key| node.and_then(|node| node.get(key));
         let is_overridden = |limit| layers[at + 1..].iter().any(|(later, _)| later.limits().any(|(it, _)| it == limit));
-        // A step without rows can override a template of `defaults`.
+        // Skip templates that a later layer overrides, so that a step without rows can override a template in
+        // `defaults`.
         for (limit, text) in raw.limits().filter(|(limit, text)| !text.contains(OPEN) || !is_overridden(*limit)) {
             valid &= limits.read(reader, (limit, text), place(limit.key()), values).is_some();
         }
@@ -144,7 +145,7 @@ pub(crate) fn read(
         for (name, limit) in &raw.ulimits {
             let place = place("ulimits")?.get(name);
             let text = reader.render(&limit.0, place, values)?;
-            // What is no number gets the message of a wrong one.
+            // A value that is not a number gets the same error message as a number that is out of range.
             let limit = if text == "unlimited" { -1 } else { text.parse().unwrap_or(i64::MIN) };
             valid &= reader.check(ulimit(name, limit), place).is_some();
             shape.ulimits.insert(name.clone(), limit);
@@ -162,11 +163,11 @@ pub(crate) fn check(shape: &Shape) -> Check {
     shape.tmpfs.keys().try_for_each(|path| mount_point("the tmpfs", path))?;
     shape.ulimits.iter().try_for_each(|(name, limit)| ulimit(name, *limit))?;
     unique("two mounts have the path", shape.mount_points().map(|path| path.trim_end_matches('/')))?;
-    // The step would wait for its own lock.
+    // With the same cache key twice, the step would wait for its own lock.
     unique("two caches have the key", shape.caches.iter().map(|cache| &*cache.key))
 }
 
-/// A directory takes 4 KiB.
+/// Rejects a very small disk limit: a single directory already takes 4 KiB.
 pub(crate) fn disk(bytes: u64) -> Check {
     if bytes >= 1 << 20 { Ok(()) } else { Err("`disk` must be at least `1MiB`".to_owned()) }
 }
@@ -181,7 +182,7 @@ fn ulimit(name: &str, limit: i64) -> Check {
     Ok(())
 }
 
-/// To the kernel, a size of 0 means no limit.
+/// Checks the size of an in-memory directory. 0 is rejected, because the kernel treats it as no limit.
 fn memory_dir(bytes: u64) -> Check {
     if (4096..=1 << 40).contains(&bytes) { Ok(()) } else { Err("the size must be `4KiB` to `1024GiB`".to_owned()) }
 }

@@ -1,5 +1,5 @@
-//! `extends`: a step takes the keys of another step, or of a mapping under an `x-` key. Each value keeps the place at which
-//! it was written.
+//! `extends`: a step inherits the keys of another step, or of a mapping under an `x-` key. Each value keeps its
+//! original source location.
 
 use std::collections::{HashMap, HashSet};
 use std::mem;
@@ -7,25 +7,25 @@ use std::mem;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::syntax::tree::{ALIASED_BYTES_MAX, Entry, Node, Value};
 
-/// What the keys of a file begin with that are only there for anchors and `extends`.
+/// The prefix of top-level keys that exist only to be used by YAML anchors and `extends`.
 pub(super) const SHARED_PREFIX: &str = "x-";
 
-/// Of `extends`, and of `include`. Nobody can follow a longer one.
+/// The maximum length of a chain of `extends` or of `include`. No reader could follow a longer chain.
 pub(super) const CHAIN_MAX: usize = 10;
 
 /// Mappings that are merged key by key.
 const MERGED: [&str; 3] = ["defaults", "env", "resources"];
 
-/// Of each pair a step has one, so its own replaces both.
+/// Pairs of mutually exclusive keys. A step that sets either key of a pair inherits neither of them.
 const CHOICES: [[&str; 2]; 2] = [["image", "from"], ["run", "command"]];
 
 struct Bases<'a> {
     by_name: HashMap<&'a str, &'a Node>,
-    /// Of all copies.
+    /// The total size of all copies made so far.
     bytes: usize,
 }
 
-/// Gives each step all its keys, and removes the `x-` keys. `None` only after an error was added.
+/// Copies the inherited keys into each step, and removes the `x-` keys. Returns `None` only after reporting an error.
 pub(super) fn apply(mut root: Node, diagnostics: &mut Diagnostics) -> Option<Node> {
     let steps = root.get("steps").map(Node::items).unwrap_or_default();
     let shared = root.entries().iter().filter(|entry| entry.key.starts_with(SHARED_PREFIX));
@@ -48,9 +48,9 @@ pub(super) fn apply(mut root: Node, diagnostics: &mut Diagnostics) -> Option<Nod
 }
 
 impl<'a> Bases<'a> {
-    /// A later base wins over an earlier one.
+    /// Merges a mapping with the bases that it extends. A later base overrides an earlier one.
     fn extended(&mut self, own: &'a Node, chain: &mut Vec<&'a str>) -> Result<Node, Box<Diagnostic>> {
-        // The schema tells of other kinds.
+        // Values of the wrong type are skipped here, because the schema check reports them.
         let names = own.get("extends").into_iter().flat_map(|names| names.items().iter().chain([names]));
         let mut whole = own.clone();
         for written in names.filter(|name| name.kind() == "a string").rev() {
@@ -93,12 +93,13 @@ impl<'a> Bases<'a> {
     }
 }
 
-/// A mapping with what another one has beside it. Its `steps` come after the other's.
+/// Merges two mappings, with `own` overriding `base`. The `steps` of `own` are appended to those of `base`.
 pub(super) fn overlaid(base: Node, own: Node) -> Node {
     merge(base, own, false)
 }
 
-/// The keys of `env` are the user's words, and their order counts: the base's come first.
+/// Merges `base` into `own`. In a flat mapping such as `env`, the user chooses the keys and their order matters, so the
+/// base's keys come first.
 fn merge(base: Node, mut own: Node, is_flat: bool) -> Node {
     let (Value::Map(mut others), Value::Map(entries)) = (base.value, &mut own.value) else { return own };
     let keys: HashSet<String> = entries.iter().map(|entry| entry.key.clone()).collect();
@@ -117,7 +118,8 @@ fn merge(base: Node, mut own: Node, is_flat: bool) -> Node {
             _ => {}
         }
     }
-    // Otherwise its own first key stays the place of errors about all of it.
+    // In a mapping that is not flat, the own keys stay first, because errors about the whole mapping point at its first
+    // key.
     let at = if is_flat { 0 } else { entries.len() };
     entries.splice(at..at, others);
     own

@@ -1,4 +1,4 @@
-//! `include`: joins other files with a pipeline's own.
+//! The key `include`: merges other files into a pipeline file.
 
 use std::collections::HashSet;
 
@@ -9,10 +9,10 @@ use crate::limits::FILE_BYTES_MAX;
 use crate::submission::Checkout;
 use crate::syntax::tree::{self, ALIASED_BYTES_MAX, Node, Value};
 
-/// Each is a read, and may name as many again.
+/// The maximum number of included files. Each file must be read, and may itself include as many files again.
 const FILES_MAX: usize = 100;
 
-/// What starts a pipeline, and what it is called, is read from its own file alone.
+/// The keys that an included file may have. A pipeline's triggers and name are read only from its main file.
 const SHARED_KEYS: [&str; 4] = ["steps", "defaults", "env", "include"];
 
 struct Reader<'a> {
@@ -21,13 +21,13 @@ struct Reader<'a> {
     diagnostics: &'a mut Diagnostics,
     /// The files that are being read, each included by the one before.
     chain: Vec<String>,
-    /// A file that two others include counts once.
+    /// The files that have been read. A file that is included twice is merged only once.
     done: HashSet<String>,
-    /// Of their trees, which aliases make larger than their texts.
+    /// The total size of the files' parsed trees. YAML aliases can make a tree larger than its text.
     bytes: usize,
 }
 
-/// `None` only after an error was added.
+/// Merges the included files into `root`. Returns `None` only after reporting an error.
 pub(super) fn join(
     root: Node,
     checkout: Option<&dyn Checkout>,
@@ -38,9 +38,9 @@ pub(super) fn join(
 }
 
 impl Reader<'_> {
-    /// A file wins over those that it includes, and a later one over an earlier one.
+    /// A file overrides the files that it includes, and a later include overrides an earlier one.
     fn join(&mut self, mut own: Node) -> Option<Node> {
-        // The schema tells of other kinds.
+        // Values of the wrong type are skipped here, because the schema check reports them.
         let paths = own.get("include").map(|paths| paths.items().iter().chain([paths])).into_iter().flatten();
         let paths: Vec<Node> = paths.filter(|path| path.kind() == "a string").cloned().collect();
         let mut others = Vec::new();
@@ -79,7 +79,7 @@ impl Reader<'_> {
         joined.map(Some)
     }
 
-    /// Its path in one spelling, and its text; `None` if it was read before.
+    /// Returns an included file's normalized path and its text, or `None` if the file has already been read.
     fn text_of(&self, written: &str) -> Result<Option<(String, String)>, String> {
         let parts: Vec<_> = written.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
         let path = parts.join("/");

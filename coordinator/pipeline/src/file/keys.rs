@@ -1,5 +1,5 @@
 //! The keys of a pipeline file. These types define the JSON schema; [`shape`](super::shape) checks each file against
-//! it, and then the file is read into them. Only keys that work are here.
+//! it, and then the file is read into them. Only keys that are implemented are listed here.
 
 use std::borrow::Cow;
 use std::iter;
@@ -34,22 +34,22 @@ use crate::triggers::keys::{RawCheckout, RawOn, RawStatuses};
 pub(crate) struct RawPipeline {
     /// The pipeline's name: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
     pub(crate) name: String,
-    /// The events of its repository that start it: `push`, `pull_request`, `schedule`, `manual`. With this key, all paths
-    /// in the file start at the repository's root.
+    /// The repository events that start the pipeline: `push`, `pull_request`, `schedule`, `manual`. With this key, all
+    /// paths in the file are relative to the repository's root.
     pub(crate) on: Option<RawOn>,
-    /// What the files of the commit include.
+    /// What the checkout of the commit includes.
     #[serde(default)]
     pub(crate) checkout: RawCheckout,
-    /// `run` (the default): the commit gets one status. `steps`: also one for each step.
+    /// `run` (the default): the commit gets one status. `steps`: the commit also gets one status for each step.
     pub(crate) statuses: Option<RawStatuses>,
-    /// Files whose `steps`, `defaults`, `env` and `x-` keys count as if they stood here.
+    /// Files whose `steps`, `defaults`, `env` and `x-` keys are treated as if they were written in this file.
     #[expect(dead_code, reason = "they are joined before the keys are read")]
     include: Option<Either<String, Vec<String>>>,
-    /// Values that the submitter gives with `--set NAME=VALUE`. Templates know them as `parameters.NAME`.
+    /// Values that the submitter gives with `--set NAME=VALUE`. Templates refer to them as `parameters.NAME`.
     #[serde(default)]
     pub(crate) parameters: IndexMap<String, RawParameter>,
-    /// The name of a group: only one of your runs in it runs at a time. Or a group, and whether this run cancels the
-    /// older ones.
+    /// The name of a concurrency group. Only one of your runs in the group runs at a time. A mapping can name the group
+    /// and say whether this run cancels the older ones.
     pub(crate) concurrency: Option<Either<String, RawRunGroup>>,
     /// Environment variables of every step.
     #[serde(default)]
@@ -61,8 +61,8 @@ pub(crate) struct RawPipeline {
     pub(crate) timeout: Option<Templated<DurationText>>,
     /// How long a step may wait for a worker, unless the step or `defaults` say otherwise.
     pub(crate) queue_timeout: Option<Templated<DurationText>>,
-    /// Priority of steps without their own: -100 to 100, 0 by default. Of a tenant's steps that wait for the same pool,
-    /// those with the highest priority go first.
+    /// The priority of steps that do not set one: -100 to 100, 0 by default. Among a tenant's steps that are waiting
+    /// for the same pool, those with the highest priority go first.
     #[schemars(range(min = -100, max = 100))]
     pub(crate) priority: Option<i32>,
     /// The steps, in any order.
@@ -70,7 +70,7 @@ pub(crate) struct RawPipeline {
 }
 
 impl RawPipeline {
-    /// Gives each name its one spelling.
+    /// Normalizes the names of the pipeline and its steps.
     pub(crate) fn with_normalized_names(mut self) -> Self {
         for name in iter::once(&mut self.name).chain(self.steps.iter_mut().map(|step| &mut step.name)) {
             *name = normalized(name).into_owned();
@@ -110,17 +110,17 @@ pub(crate) struct RawDefaults {
     pub(crate) resources: RawResources,
     /// The network that steps can use.
     pub(crate) network: Option<RawNetwork>,
-    /// The workers that run steps.
+    /// The pool of workers that runs steps.
     pub(crate) pool: Option<String>,
     /// The shell for `run`, with its flags but without `-c`.
     pub(crate) shell: Option<Vec<String>>,
-    /// Whether steps run although another step failed.
+    /// Whether steps run even if another step failed.
     pub(crate) keep_going: Option<bool>,
     /// Whether `sudo` and other set-user-id programs work in steps.
     pub(crate) sudo: Option<bool>,
     /// When images are pulled: `missing`, `always`, or an age such as `12h`.
     pub(crate) pull: Option<String>,
-    /// Whether steps always take a new container.
+    /// Whether steps always get a new container.
     pub(crate) fresh: Option<bool>,
     /// Local directories for the steps that start from an image.
     pub(crate) sources: Option<Vec<RawSource>>,
@@ -138,19 +138,21 @@ pub(crate) struct RawDefaults {
 pub(crate) struct RawStep {
     /// The step's name, unique in the file: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
     pub(crate) name: String,
-    /// Steps, or keys of the file that begin with `x-`, whose keys this step has unless it has its own.
+    /// The steps, or top-level keys beginning with `x-`, that this step inherits keys from. The step's own keys
+    /// override inherited ones.
     #[expect(dead_code, reason = "they are joined before the keys are read")]
     extends: Option<Either<String, Vec<String>>>,
-    /// Image that the step starts from, or how to build it. Not together with `from`.
+    /// Image that the step starts from, or how to build it. Cannot be combined with `from`.
     pub(crate) image: Option<RawImage>,
-    /// Step whose files this one continues with, once it has passed. Not together with `image`.
+    /// The parent step. Once the parent has passed, this step continues with its files. Cannot be combined with
+    /// `image`.
     pub(crate) from: Option<String>,
-    /// Steps that must pass before this one starts. It does not get their files.
+    /// Steps that must pass before this one starts. This step does not get their files.
     #[serde(default)]
     pub(crate) needs: Vec<String>,
-    /// Shell script. Not together with `command`.
+    /// Shell script. Cannot be combined with `command`.
     pub(crate) run: Option<String>,
-    /// Program and arguments, without a shell. Not together with `run`.
+    /// Program and arguments, without a shell. Cannot be combined with `run`.
     pub(crate) command: Option<Vec<Scalar>>,
     /// Environment variables of this step. They override those of the pipeline and of `defaults`.
     #[serde(default)]
@@ -164,30 +166,34 @@ pub(crate) struct RawStep {
     /// Outputs of other steps that are copied into the container, after the sources. The step waits for those steps.
     #[serde(default)]
     pub(crate) inputs: Vec<RawInput>,
-    /// Files and directories that the step hands out, also if it fails: paths or patterns, relative to `workdir`.
+    /// Files and directories that are collected from the step, even if it fails: paths or patterns, relative to
+    /// `workdir`.
     #[serde(default)]
     pub(crate) outputs: Vec<String>,
-    /// Files that say how each test ended. They are read also if the step fails.
+    /// Files that say how each test ended. They are read even if the step fails.
     pub(crate) reports: Option<RawReports>,
     /// `true`, or a question: the step waits until a person approves it.
     pub(crate) approval: Option<Either<bool, String>>,
-    /// Whether the run goes on and can pass although the step fails; `false` by default.
+    /// Whether the run continues and can pass even if the step fails; `false` by default.
     pub(crate) allow_failure: Option<Templated<bool>>,
-    /// `passed` (the default), `failed`, `always`, or an expression over outcomes, values and parameters.
+    /// When the step runs: `passed` (the default), `failed`, `always`, or an expression over outcomes, values and
+    /// parameters.
     pub(crate) when: Option<Scalar>,
     /// Patterns of files. The step is skipped for a push or a pull request that changes none of them.
     #[expect(dead_code, reason = "patterns are read with their places")]
     paths: Option<Vec<Scalar>>,
-    /// Secrets that the command gets: the name of one, which is then a variable, or a name and a file.
+    /// Secrets that the command gets. Each entry is a secret's name, which becomes an environment variable, or a
+    /// mapping with a name and a file.
     pub(crate) secrets: Option<Vec<Either<String, RawSecret>>>,
     /// Containers that run beside the step, which reaches them by their names.
     pub(crate) services: Option<Vec<RawService>>,
-    /// Directories that stay on the host between runs, and are in no snapshot.
+    /// Directories that stay on the host between runs and are not included in snapshots.
     pub(crate) caches: Option<Vec<RawCacheDir>>,
     /// Whether the image's own entrypoint runs, with `command` as its arguments; `false` by default.
     pub(crate) entrypoint: Option<bool>,
-    /// Runs the step once for each combination of these values. Each name has a list, a template that gives one, or
-    /// named cases with values of their own. `exclude` removes combinations, and `include` extends or adds some.
+    /// Runs the step once for each combination of these values. Each key has a list, a template that evaluates to a
+    /// list, or named cases with values of their own. `exclude` removes combinations, and `include` extends or adds
+    /// combinations.
     pub(crate) matrix: Option<RawMatrix>,
     /// Runs the step, and those that continue from it, once for each row of a file, of a range or of another step's
     /// output. A failed row cancels nothing.
@@ -199,14 +205,14 @@ pub(crate) struct RawStep {
     /// Priority, -100 to 100; the pipeline's by default.
     #[schemars(range(min = -100, max = 100))]
     pub(crate) priority: Option<i32>,
-    /// The name of a group: only one of your steps in it runs at a time, across all runs. Or a group and how many may
-    /// run at a time.
+    /// The name of a concurrency group. Only one of your steps in the group runs at a time, across all runs. A mapping
+    /// can name the group and say how many steps may run at a time.
     pub(crate) concurrency: Option<RawConcurrency>,
-    /// Retries after the command failed, 0 to 10; 0 by default. Failures of the fleet are retried anyway. Or a rule:
-    /// how many retries, after which failures, and how long to wait.
+    /// How many times a failed command is retried, 0 to 10; 0 by default. Infrastructure failures are retried
+    /// regardless. A mapping can say how many retries there are, after which failures, and how long to wait.
     pub(crate) retry: Option<RawRetry>,
-    /// `true`: the step does not run if an equal one has passed or is running. A mapping says what counts as equal, and
-    /// for how long.
+    /// `true`: the step does not run if an identical step has passed or is running. A mapping says what counts as
+    /// identical, and how long a result stays valid.
     pub(crate) cache: Option<RawCache>,
     /// When the step's files are saved as a snapshot; `auto` by default.
     pub(crate) snapshot: Option<SnapshotRule>,
@@ -218,11 +224,11 @@ pub(crate) struct RawStep {
     pub(crate) resources: RawResources,
     /// The network that the step can use; `none` by default.
     pub(crate) network: Option<RawNetwork>,
-    /// The workers that run the step; `default` by default.
+    /// The pool of workers that runs the step; `default` by default.
     pub(crate) pool: Option<String>,
     /// The shell for `run`, with its flags but without `-c`; `[/bin/sh, -e]` by default.
     pub(crate) shell: Option<Vec<String>>,
-    /// Whether the step runs although another one failed; `false` by default.
+    /// Whether the step runs even if another one failed; `false` by default.
     pub(crate) keep_going: Option<bool>,
     /// Whether two attempts must never run at the same time, as for a deployment; `false` by default. If its worker is
     /// lost, the attempt ends before the next one starts.
@@ -232,13 +238,13 @@ pub(crate) struct RawStep {
     /// When the step's image, the images of its services and the bases of its builds are pulled: `missing`, `always`, or
     /// an age such as `12h`. The default is the worker's `--pull`.
     pub(crate) pull: Option<String>,
-    /// Whether the step always takes a new container, and never one that another step or row has used; `false` by
+    /// Whether the step always gets a new container, and never one that another step or row has used; `false` by
     /// default.
     pub(crate) fresh: Option<bool>,
 }
 
 impl RawStep {
-    /// The name of the step that writes its rows.
+    /// The name of the step that writes this step's rows.
     pub(crate) fn source_of_rows(&self) -> Option<&str> {
         if let Some(Either::Long(rows)) = &self.for_each { rows.step.as_deref() } else { None }
     }
@@ -250,7 +256,7 @@ impl RawStep {
 pub(crate) struct RawSource {
     /// The directory, relative to the pipeline file.
     pub(crate) path: String,
-    /// Where its content goes in the container: absolute, created if missing.
+    /// The absolute path in the container that receives the directory's content. It is created if it is missing.
     pub(crate) target: String,
 }
 
@@ -266,13 +272,15 @@ pub(crate) enum RawCache {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawCacheRule {
-    /// A text that counts instead of the content of the step's sources. Each step needs its own.
+    /// A string that replaces the content of the step's sources in the cache key. Each step needs a different one.
     pub(crate) key: Option<String>,
-    /// Patterns of files whose content counts instead of that of the step's sources, relative to the pipeline file.
+    /// File patterns, relative to the pipeline file. The content of the matching files replaces the content of the
+    /// step's sources in the cache key.
     pub(crate) files: Option<Vec<String>>,
-    /// Whether the step gets only `files` of its sources. The steps that continue with its files get the rest.
+    /// Whether the step gets only the source files that match `files`. The steps that continue with its files get the
+    /// remaining sources.
     pub(crate) only_files: Option<bool>,
-    /// How old a result may be; no limit by default.
+    /// How old a cached result may be; no limit by default.
     pub(crate) ttl: Option<DurationText>,
 }
 
@@ -303,10 +311,10 @@ pub(crate) struct RawRetryRule {
     /// How many retries, 0 to 10.
     #[schemars(range(max = 10))]
     pub(crate) max: u32,
-    /// After which failures: exit statuses, `failed` (any exit status), `signaled`, `timed_out`, `oom_killed`; all by
-    /// default.
+    /// The failures that are retried: exit statuses, `failed` (any exit status), `signaled`, `timed_out`, `oom_killed`;
+    /// all by default.
     pub(crate) on: Option<Vec<Scalar>>,
-    /// How long to wait before the first retry, and twice as long before each further one; no wait by default.
+    /// How long to wait before the first retry; no wait by default. The wait doubles with each further retry.
     pub(crate) backoff: Option<DurationText>,
 }
 
@@ -356,7 +364,7 @@ impl JsonSchema for RawConcurrency {
 }
 
 /// Removes `null` and `default: null` from the schema: a key without a value is an error, not a way to leave the key
-/// out. Only an event needs none.
+/// out. Only the events under `on` may be written without a value.
 #[derive(Clone)]
 struct NoNull;
 
@@ -392,7 +400,7 @@ impl Transform for NoNull {
 
 static SCHEMA: LazyLock<serde_json::Value> = LazyLock::new(schema_of::<RawPipeline>);
 
-/// Without `$ref`: the types are not recursive, and editors show on hover what is in place.
+/// Generates a schema without `$ref`. The types are not recursive, and editors show inlined definitions on hover.
 pub(crate) fn schema_of<T: JsonSchema>() -> serde_json::Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
     settings.with_transform(NoNull).into_generator().into_root_schema_for::<T>().to_value()

@@ -1,8 +1,9 @@
-//! The text of a pipeline file to its keys and values.
+//! Parses the text of a pipeline file into its keys and values.
 //!
-//! 1. [`include`] and [`extends`] make one tree of what stands in several places and [`texts`];
+//! 1. [`include`] and [`extends`] merge definitions from several places and files ([`texts`]) into one tree;
 //! 2. [`shape`] checks the tree against the schema: [`unknown`] keys, missing keys, wrong kinds of values;
-//! 3. [`keys`] and [`nested_keys`] have a type for each value. They define the schema, so it cannot differ from what is read.
+//! 3. [`keys`] and [`nested_keys`] have a type for each value. They define the schema, so it cannot differ from what is
+//!    read.
 
 mod extends;
 mod include;
@@ -21,7 +22,7 @@ use keys::RawPipeline;
 pub use keys::json_schema;
 use texts::Texts;
 
-/// The keys of a file, and the tree with their places. `None` only after an error was added.
+/// Returns the keys of a file, and the tree with their source locations. Returns `None` only after reporting an error.
 pub(super) fn read(
     texts: &mut Texts,
     checkout: Option<&dyn Checkout>,
@@ -31,7 +32,8 @@ pub(super) fn read(
     keys_of(include::join(root, checkout, texts, diagnostics)?, diagnostics)
 }
 
-/// Like [`read`], without other files. If it includes some, it gets no steps: they may be incomplete.
+/// Like [`read`], but does not read included files. If the file has `include`, its steps are dropped, because they may
+/// be incomplete.
 pub(super) fn read_alone(text: &str, diagnostics: &mut Diagnostics) -> Option<(RawPipeline, Node)> {
     let mut root = tree::parse(text, diagnostics)?;
     if let (Some(include), Value::Map(entries)) = (root.entry("include").cloned(), &mut root.value) {
@@ -49,7 +51,7 @@ fn keys_of(root: Node, diagnostics: &mut Diagnostics) -> Option<(RawPipeline, No
     match RawPipeline::deserialize(value?) {
         Ok(raw) => Some((raw.with_normalized_names(), root)),
         // The value fits the schema of these very types, so one of them disagrees with its own schema. That is a bug,
-        // but still an error with a place rather than a panic.
+        // but it is still reported as an error with a location rather than a panic.
         Err(error) => {
             diagnostics.add(Diagnostic::new(error.to_string()).at(root.head(), "in this file"));
             None

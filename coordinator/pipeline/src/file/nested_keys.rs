@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use crate::syntax::scalars::{Either, Scalar};
 
-/// Names with a template, named cases or a list. The entries of `include` and `exclude` are mappings.
+/// Maps each matrix key to a template, named cases or a list. The entries of `include` and `exclude` are mappings.
 pub(crate) type RawMatrix = IndexMap<String, Either<Either<String, RawCases>, Vec<Either<Scalar, RawValues>>>>;
 type RawCases = IndexMap<String, RawValues>;
 type RawValues = IndexMap<String, Scalar>;
@@ -15,14 +15,14 @@ type RawValues = IndexMap<String, Scalar>;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawParameter {
-    /// Its type: `boolean` if the default is `true` or `false`, else `string`.
+    /// The parameter's type: `boolean` if the default is `true` or `false`, else `string`.
     #[serde(rename = "type")]
     pub(crate) kind: Option<ParameterKind>,
-    /// Its value without `--set`. Without a default, it must be set.
+    /// The value that is used unless `--set` gives one. A parameter without a default must be set.
     pub(crate) default: Option<Scalar>,
-    /// The values that it may have; any by default.
+    /// The values that the parameter may have; any by default.
     pub(crate) options: Option<Vec<Scalar>>,
-    /// What it means. Shown if it is missing.
+    /// What the parameter means. The description is shown if the parameter's value is missing.
     pub(crate) description: Option<String>,
 }
 
@@ -41,6 +41,7 @@ pub(crate) enum ParameterKind {
 pub(crate) struct RawRunGroup {
     /// The group's name: up to 200 characters. Each tenant has its own groups.
     pub(crate) group: String,
-    /// Whether this run cancels the group's older runs; `false` by default. It starts when they have ended.
+    /// Whether this run cancels the group's older runs; `false` by default. This run starts when the older runs have
+    /// ended.
     pub(crate) cancel: Option<bool>,
 }

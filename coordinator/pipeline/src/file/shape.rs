@@ -1,5 +1,5 @@
-//! Checks a tree against the schema: unknown keys, missing keys, wrong kinds of values. What fits is returned as JSON,
-//! so that one wrong value does not hide other errors.
+//! Checks a tree against the schema: unknown keys, missing keys, wrong kinds of values. The valid parts are returned as
+//! JSON, so that one wrong value does not hide other errors.
 
 use serde_json::{Map, Number, Value as Json};
 
@@ -9,7 +9,7 @@ use crate::expression::OPEN;
 use crate::syntax::scalars::TEMPLATE_PATTERN;
 use crate::syntax::tree::{Entry, Node, Value};
 
-/// `None` if the tree is unusable; then an error was added.
+/// Returns `None`, after reporting an error, if the tree is unusable.
 pub(super) fn shape(root: &Node, diagnostics: &mut Diagnostics) -> Option<Json> {
     node(root, keys::schema(), "the pipeline", diagnostics)
 }
@@ -29,7 +29,7 @@ pub(crate) fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Dia
             Some(Json::String(text.clone()))
         }
         Value::Scalar { text, .. } => match node.kind() {
-            // The text, not the value: 3.10 stays 3.10.
+            // Keep the text rather than the parsed value, so that 3.10 stays 3.10.
             "a number" | "a boolean" if fits("string") && fits("number") => Some(Json::String(text.clone())),
             "a number" if fits("number") || fits("integer") => number(node, text, schema, what, diagnostics),
             "nothing" if fits("null") => Some(Json::Bool(true)),
@@ -77,7 +77,7 @@ fn list(items: &[Node], schema: &Json, what: &str, diagnostics: &mut Diagnostics
         list => format!("an entry of {list}"),
     };
     let values: Vec<_> = items.iter().map(|item| node(item, &schema["items"], &what, diagnostics)).collect();
-    // All or none, because later stages find an entry's place in the file by its index.
+    // Keep either all entries or none, because later stages find an entry's place in the file by its index.
     values.into_iter().collect::<Option<Vec<_>>>().map(Json::Array)
 }
 
@@ -108,7 +108,7 @@ fn number(node: &Node, text: &str, schema: &Json, what: &str, diagnostics: &mut 
     }
 }
 
-/// A value that must be one of some words.
+/// Checks a value that must be one of `words`.
 fn word(node: &Node, words: &[&str], what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
     let must_be = format!("{what} must be {}", words.join(" or "));
     if let Value::Scalar { text, .. } = &node.value
@@ -166,7 +166,7 @@ fn hint(node: &Node, wanted: &str, what: &str) -> Option<String> {
         (_, "a number") if what == "`for_each`" => format!("for the numbers up to it, write `{{range: {text}}}`"),
         (_, "a list") if what == "`for_each`" => "put the rows into a file, or a short list under `matrix`".to_owned(),
         ("a string" | "a string or a mapping", "a number" | "a boolean") => format!("put it in quotes: \"{text}\""),
-        // In brackets, the whole command line would be the name of one program.
+        // Do not suggest brackets here: as a list of one item, the whole command line would be taken as a program name.
         ("a list", "a string") if what == "`command`" && text.contains(char::is_whitespace) => {
             if text.trim_end().contains('\n') {
                 unknown::RUN.to_owned()
@@ -197,7 +197,7 @@ fn is_number_or_template(schema: &Json) -> bool {
     schema["pattern"] == TEMPLATE_PATTERN
 }
 
-/// The values of `type`, without a string that can only be a template.
+/// The types that the schema allows. `string` is left out if it is allowed only for templates.
 fn kinds(schema: &Json) -> Vec<&str> {
     match &schema["type"] {
         Json::String(kind) => vec![kind],

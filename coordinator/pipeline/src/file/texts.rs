@@ -1,12 +1,12 @@
-//! The texts of a pipeline file and of those that it includes. They stand one after the other, so that a place is one
-//! range of bytes whichever file it is in.
+//! The text of a pipeline file and of the files that it includes. The texts are concatenated, so that a location in any
+//! of the files is a single byte range.
 
 use miette::{MietteError, MietteSpanContents, SourceCode, SourceSpan, SpanContents};
 
 #[derive(Debug)]
 pub(crate) struct Texts {
     all: String,
-    /// Where each file begins, and its name. INVARIANT: ascending, and the first begins at 0.
+    /// Where each file begins, and its name. INVARIANT: the offsets ascend, and the first is 0.
     files: Vec<(usize, String)>,
 }
 
@@ -15,9 +15,9 @@ impl Texts {
         Self { all: without_mark(text).to_owned(), files: vec![(0, name.to_owned())] }
     }
 
-    /// Returns where the file begins.
+    /// Appends a file, and returns the offset at which it begins.
     pub(super) fn add(&mut self, name: &str, text: &str) -> usize {
-        // The end of a file is a place too.
+        // Separate the files, because an error can also point at the end of a file.
         self.all.push_str("\n\n");
         let start = self.all.len();
         self.files.push((start, name.to_owned()));
@@ -29,7 +29,7 @@ impl Texts {
         &self.all
     }
 
-    /// That of the pipeline's own file.
+    /// The name of the main pipeline file.
     pub(crate) fn name(&self) -> &str {
         &self.files[0].1
     }
@@ -39,7 +39,7 @@ impl Texts {
         self.files.iter().map(|(_, name)| name.as_str())
     }
 
-    /// The file that has an offset: its name, where it begins, and its text.
+    /// The file that contains `offset`: its name, where it begins, and its text.
     pub(crate) fn at(&self, offset: usize) -> (&str, usize, &str) {
         let next = self.files.partition_point(|(start, _)| *start <= offset);
         let (start, name) = &self.files[next - 1];

@@ -7,11 +7,11 @@ use crate::diagnostic::{Diagnostic, nearest};
 use crate::syntax::not_yaml::hint_for_line;
 use crate::syntax::tree::Entry;
 
-/// How to write a script.
+/// The hint that explains how to write a script.
 pub(super) const RUN: &str = "put shell commands under `run: |`, one per line";
 
-/// Names that other tools use for our keys, in lower case and with `_` for `-`; then our key, and a hint if the name
-/// alone does not suffice.
+/// Each entry has the names that other tools use for one of our keys (in lower case, with `_` for `-`), then our key,
+/// and then a hint if the key's name alone is not enough.
 const OTHER_NAMES: [(&[&str], &str, Option<&str>); 32] = [
     (&["uses", "plugins"], "run", Some("there are no actions: an `image` brings the tools, and `run` calls them")),
     (&["stage"], "needs", Some("there are no stages: put the steps to wait for under `needs`")),
@@ -84,7 +84,7 @@ fn hint(key: &str, what: &str, known: &[&str]) -> String {
     }
 }
 
-/// Where the key belongs, if another mapping has it.
+/// A hint on where the key belongs, if it is valid in another mapping.
 fn elsewhere(key: &str, what: &str) -> Option<&'static str> {
     let pipeline = &keys::schema()["properties"];
     let step = &pipeline["steps"]["items"]["properties"];

@@ -1,5 +1,5 @@
-//! Finds the operators whose result depends on whether a text is meant as a number, and those that compare what is never
-//! equal.
+//! Finds operators whose result depends on whether a string is meant as a number, and comparisons between values that
+//! can never be equal.
 
 use minijinja::Value;
 use minijinja::machinery::ast::{BinOpKind, CallArg, CompareOpKind, Expr, Filter, Test, UnaryOpKind};
@@ -15,12 +15,12 @@ const ORDER: &str = "compare numbers with `| int` or `| float`; for the order of
 const ONE_KIND: &str = "put its default in quotes, as in `default(\"false\")`, or add `| int` or `| float`";
 const JOIN: &str = "add numbers with `| int` or `| float`; join texts with `~`";
 
-/// What a part of an expression may be.
+/// A type that a subexpression may have.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// A text that may spell a number.
+    /// A string that may contain a number.
     Text,
-    /// A text that is meant as one.
+    /// A string that is clearly meant as text, not as a number.
     Word,
     Number,
     Bool,
@@ -29,11 +29,11 @@ enum Kind {
 
 use Kind::{Bool, List, Number, Text, Word};
 
-/// All that a part may be; nothing if that is not known.
+/// All types that a subexpression may have. Empty if the type is unknown.
 #[derive(Clone, Default)]
 struct Kinds {
     own: Vec<Kind>,
-    /// Of the entries, if it is a list.
+    /// The possible types of the entries, if the subexpression is a list.
     entries: Vec<Kind>,
 }
 
@@ -84,7 +84,7 @@ impl Kinds {
 
 type Checked<T = Kinds> = Result<T, Refusal>;
 
-/// A part of an expression, and what it may be.
+/// A subexpression with its possible types.
 type Side<'a> = (&'a Expr<'a>, &'a Kinds);
 
 pub(super) fn check(expression: &Expr<'_>, context: &Value) -> Checked<()> {
@@ -145,7 +145,7 @@ impl Checker<'_> {
         })
     }
 
-    /// What any of them may be.
+    /// The union of the possible types of the expressions.
     fn all<'a>(&self, expressions: impl IntoIterator<Item = &'a Expr<'a>>) -> Checked {
         expressions.into_iter().try_fold(Kinds::default(), |all, next| Ok(all.or(self.kinds(next)?)))
     }
@@ -207,7 +207,7 @@ fn binary(operator: BinOpKind, left: Side<'_>, right: Side<'_>) -> Checked {
         Eq | Ne => comparable(left, right).map(|()| Kinds::of(Bool)),
         Lt | Lte | Gt | Gte => ordered(left, right).map(|()| Kinds::of(Bool)),
         In => comparable(left, (right.0, &right.1.entry())).map(|()| Kinds::of(Bool)),
-        // As in `CONDITION and "a" or "b"`.
+        // This is the idiom `CONDITION and "a" or "b"`.
         ScAnd if !left.1.may_be_text() => Ok(right.1.clone()),
         ScAnd | ScOr => Ok(both()),
         Concat => Ok(Kinds::of(if has_word { Word } else { Text })),
@@ -218,7 +218,7 @@ fn binary(operator: BinOpKind, left: Side<'_>, right: Side<'_>) -> Checked {
     }
 }
 
-/// The operator with the same rules.
+/// Maps a comparison to the binary operator that has the same type rules.
 fn like(operator: CompareOpKind) -> BinOpKind {
     match operator {
         CompareOpKind::Eq | CompareOpKind::Ne => BinOpKind::Eq,
@@ -255,7 +255,7 @@ fn is_text(expression: &Expr<'_>, hint: &'static str) -> Refusal {
     Refusal { message: format!("`{}` is a text", shown(expression)), hint }
 }
 
-/// Also a version, such as `v3.10.1`.
+/// Whether a string looks like a number or a version, such as `v3.10.1`.
 fn spells_number(text: &str) -> bool {
     let digits = text.strip_prefix(['-', '+', 'v']).unwrap_or(text);
     digits.contains(|c: char| c.is_ascii_digit()) && digits.chars().all(|c| c.is_ascii_digit() || c == '.')

@@ -1,9 +1,10 @@
-//! What operators mean for texts. Values, matrix values and what git says are texts, and to Jinja `"false"` is true and
-//! `"10" < "9"`. So an expression is [checked](kinds) and [rewritten](rewrite) before it is evaluated:
+//! Defines how operators treat strings. Step values, matrix values and Git values are all strings, and in Jinja
+//! `"false"` is true and `"10" < "9"`. So an expression is [checked](kinds) and [rewritten](rewrite) before it is
+//! evaluated:
 //!
-//! * `and`, `or`, `not` and `if` take `false`, `no`, `off`, `0` and `[]` for false;
-//! * `in`, `length`, `first` and `last` take a list in JSON for that list;
-//! * what could mean a number or a text is refused.
+//! * `and`, `or`, `not` and `if` treat `false`, `no`, `off`, `0` and `[]` as false;
+//! * `in`, `length`, `first` and `last` treat a string that holds a JSON list as a list;
+//! * an operation that could be meant for either numbers or strings is rejected.
 
 mod kinds;
 mod rewrite;
@@ -26,28 +27,29 @@ pub(super) const FILTERS: [(&str, Filter); 4] = [
 const TRUTH: &str = "_truth";
 const UNLESS_OFF: &str = "_unless_off";
 const UNLESS_FALSE: &str = "_unless_false";
-/// Makes a text again of what [`UNLESS_OFF`] left.
+/// The filter that turns the `none` from [`UNLESS_OFF`] back into the string `false`.
 const OR_FALSE: &str = "_or_false";
 
-/// The name of the filter [`listed`], which alone takes time.
+/// The name of the filter [`listed`], the only expensive one of these filters.
 pub(super) const LISTED: &str = "_listed";
 
-/// Why an expression could give another result than its reader expects.
+/// Why an expression could give a different result from what its reader expects.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) message: String,
     pub(super) hint: &'static str,
 }
 
-/// The code to evaluate in place of `code`. `context` has the parameters, which alone are not all texts.
+/// The code to evaluate in place of `code`. `context` holds the parameters, which are the only values that can have
+/// types other than string.
 pub(super) fn translate(code: &str, context: &Value, is_condition: bool) -> Result<String, Refusal> {
-    // Its evaluation says what is wrong with it.
+    // A syntax error is reported later, when the expression is evaluated.
     let Ok(expression) = parse_expr(code) else { return Ok(code.to_owned()) };
     kinds::check(&expression, context)?;
     Ok(rewrite::rewrite(&expression, is_condition))
 }
 
-/// Whether a value counts as true beside an operator.
+/// Whether a value counts as true when it is an operand.
 pub(super) fn is_true(value: &Value) -> bool {
     value.is_true() && !value.as_str().is_some_and(is_off)
 }
@@ -62,7 +64,7 @@ fn is_off(text: &str) -> bool {
     is_zero || ["false", "no", "off", "[]"].iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
-/// A text that is a list in JSON, as that list.
+/// Parses a string that holds a JSON list. Any other value is returned unchanged.
 pub(super) fn listed(value: Value) -> Value {
     let is_list = value.as_str().is_some_and(|text| text.trim_start().starts_with('['));
     is_list.then(|| list_of(&value).ok()).flatten().map_or(value, Value::from)

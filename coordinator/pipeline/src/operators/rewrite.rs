@@ -1,4 +1,4 @@
-//! Writes an expression again, with a filter wherever an operator would misread a text.
+//! Rewrites an expression, inserting a filter wherever an operator would misinterpret a string.
 
 use minijinja::machinery::ast::{BinOp, BinOpKind, CallArg, CompareOpKind, Expr, UnaryOpKind};
 
@@ -8,9 +8,9 @@ use super::{LISTED, OR_FALSE, TRUTH, UNLESS_FALSE, UNLESS_OFF};
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Use {
     Value,
-    /// Only whether it is true.
+    /// Only the truth value of the subexpression matters.
     Condition,
-    /// Before `or "a text"`: only an empty text gives way to that.
+    /// The left side of `or "a text"`. The fallback replaces only an empty string.
     BeforeFallback,
 }
 
@@ -18,7 +18,7 @@ pub(super) fn rewrite(expression: &Expr<'_>, is_condition: bool) -> String {
     Writer { has_filters: true }.write(expression, if is_condition { Use::Condition } else { Use::Value })
 }
 
-/// For a message.
+/// Formats an expression for an error message, without the inserted filters.
 pub(super) fn shown(expression: &Expr<'_>) -> String {
     Writer { has_filters: false }.write(expression, Use::Value)
 }
@@ -88,7 +88,7 @@ impl Writer {
                 let filter = match (used, op) {
                     (Use::Condition, _) => TRUTH,
                     (_, BinOpKind::ScAnd) => UNLESS_OFF,
-                    // `a or b` may choose between two numbers, and 0 is one.
+                    // `a or b` may choose between two numbers, and 0 is a valid choice.
                     _ => UNLESS_FALSE,
                 };
                 (self.filtered(left, used, filter), self.operand(right, used))
@@ -104,7 +104,7 @@ impl Writer {
         if may_be_off { format!("({both}) | {OR_FALSE}") } else { both }
     }
 
-    /// Without brackets within `a ~ b ~ c`: the parser limits their depth.
+    /// Writes the left side of a chain such as `a ~ b ~ c` without parentheses, because the parser limits their depth.
     fn chained(self, left: &Expr<'_>, operator: BinOpKind, used: Use) -> String {
         let goes_on = matches!(left, Expr::BinOp(inner) if symbol(inner.op) == symbol(operator));
         if goes_on { self.write(left, used) } else { self.operand(left, used) }
@@ -116,7 +116,7 @@ impl Writer {
         if self.has_filters && !stays_text { format!("{operand} | {filter}") } else { operand }
     }
 
-    /// What may stand beside any operator, or before a filter.
+    /// Writes an expression so that it can appear next to any operator, or before a filter.
     fn operand(self, expression: &Expr<'_>, used: Use) -> String {
         match expression {
             Expr::UnaryOp(_) | Expr::BinOp(_) | Expr::Compare(_) | Expr::IfExpr(_) | Expr::Test(_) => {
@@ -126,7 +126,7 @@ impl Writer {
         }
     }
 
-    /// What may stand before `.`, `[` and `(`.
+    /// Writes an expression so that it can appear before `.`, `[` and `(`.
     fn primary(self, expression: &Expr<'_>) -> String {
         let operand = self.operand(expression, Use::Value);
         if matches!(expression, Expr::Filter(_) | Expr::Const(_)) { format!("({operand})") } else { operand }
@@ -151,7 +151,7 @@ impl Writer {
     }
 }
 
-/// Whether the author wrote a text here, whatever the values are.
+/// Whether the expression's syntax alone shows that it is a string.
 fn is_text(expression: &Expr<'_>) -> bool {
     match expression {
         Expr::Const(constant) => constant.value.as_str().is_some(),

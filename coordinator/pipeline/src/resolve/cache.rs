@@ -12,7 +12,7 @@ use crate::syntax::tree::Node;
 use crate::{limits, units};
 
 impl Resolver<'_> {
-    /// The step's key, and the rest of its rule. `None` after an error.
+    /// Returns the step's cache key and its other cache settings, or `None` after an error.
     pub(super) fn cache(
         &mut self,
         step: &RawStep,
@@ -45,7 +45,8 @@ impl Resolver<'_> {
     }
 }
 
-/// Gives the children of each step with `only_files` that step's sources, before their own. `steps` are in topological order.
+/// Passes the sources of each step with `only_files` on to its children, ahead of their own sources. `steps` must be in
+/// topological order.
 pub(crate) fn pass_on_withheld_sources(steps: &mut [PlannedStep]) {
     let mut withheld: HashMap<_, Vec<SourceDir>> = HashMap::new();
     for step in steps {

@@ -1,12 +1,12 @@
-//! The named cases of a matrix. An instance has only the name of its case, so that alone names, pairs and excludes it.
-//! Templates also know the case's values.
+//! The named cases of a matrix. An instance stores only the name of its case, so only that name is used to name the
+//! instance, pair it with other instances, or exclude it. Templates can also read the case's values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::matrix::Values;
 
-/// By the name in the matrix, then by that of the case. A long chain of steps inherits them without a copy.
+/// The values of the cases, by matrix key and then by case name. A long chain of steps inherits them without copying.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cases(BTreeMap<String, Arc<BTreeMap<String, Values>>>);
 
@@ -22,7 +22,7 @@ impl Cases {
         self.0.iter().filter_map(|(key, cases)| cases.get(instance.get(key)?)).flatten()
     }
 
-    /// The name in the matrix whose cases have a value of this name.
+    /// The matrix key whose cases define a value called `name`.
     pub(super) fn owner(&self, name: &str) -> Option<&str> {
         let has_it = |cases: &BTreeMap<String, Values>| cases.values().any(|values| values.contains_key(name));
         self.0.iter().find(|(_, cases)| has_it(cases)).map(|(key, _)| key.as_str())

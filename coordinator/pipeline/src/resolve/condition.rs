@@ -4,11 +4,11 @@ use crate::expression::only_expression;
 use crate::file::keys::RawStep;
 use crate::model::When;
 
-/// What stands under `when`.
+/// The value of `when`.
 #[derive(Clone, Copy)]
 pub(super) enum Condition<'a> {
     Word(When),
-    /// Without braces, which the file may have or not.
+    /// An expression without its braces, which are optional in the file.
     Expression(&'a str),
 }
 

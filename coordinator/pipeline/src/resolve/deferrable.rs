@@ -1,5 +1,5 @@
-//! Checks an expression that depends on steps while the file is read. Later a mistake would cost a run, and a
-//! comparison that is never true would skip a step without a word.
+//! Checks a deferred expression early, while the file is read. A mistake that is found later would waste a run, and a
+//! comparison that is never true would silently skip a step.
 
 use crate::deferred::{check_code, subject_of};
 use crate::expression;
@@ -7,7 +7,7 @@ use crate::scope::{FILTERS, OUTCOMES, TESTS};
 use crate::tokens::Token::{Quoted, Sign, Word};
 use crate::tokens::{Token, tokens};
 
-/// `names` are its variables. The error has a message and a hint.
+/// `names` are the expression's variables. The error has a message and a hint.
 pub(super) fn check_deferred(code: &str, names: &[String]) -> Result<(), (String, Option<String>)> {
     check_code(code).map_err(|message| (message, None))?;
     expression::references(code).map_err(|message| (message.to_owned(), None))?;
@@ -22,7 +22,7 @@ pub(super) fn check_deferred(code: &str, names: &[String]) -> Result<(), (String
     found.map_or(Ok(()), |(message, hint)| Err((message, Some(hint))))
 }
 
-/// A filter, test or method at the beginning that the coordinator does not have.
+/// Returns an error if `tokens` start with a filter, test or method that the coordinator does not support.
 fn unavailable(subject: &str, tokens: &[Token]) -> Option<(String, String)> {
     let (what, name, known) = match tokens {
         [Sign('|'), Word(filter), ..] => ("filter", filter, &FILTERS[..]),
@@ -38,7 +38,7 @@ fn unavailable(subject: &str, tokens: &[Token]) -> Option<(String, String)> {
     (!known.contains(&name.as_str())).then(|| (message, format!("it can use {}", known.join(", "))))
 }
 
-/// A comparison at the beginning with an outcome that no step has.
+/// Returns an error if `tokens` start with a comparison against an outcome that does not exist.
 fn never_equal(tokens: &[Token]) -> Option<(String, String)> {
     match tokens {
         [Word(outcome), Sign('('), Quoted(_), Sign(')'), Sign('=' | '!'), Sign('='), Quoted(word), ..]

@@ -1,4 +1,4 @@
-//! The instances of every step: those of its own matrix, joined with those of its parent.
+//! Computes the instances of every step by combining its own matrix with its parent's instances.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use crate::limits::STEPS_MAX;
 use crate::normalize::comparable;
 use crate::syntax::tree::Node;
 
-/// In the order of the file. `None` if there are too many.
+/// Returns the instances of each step in file order, or `None` if there are too many.
 pub(super) fn expand(
     steps: &[RawStep],
     root: &Node,
@@ -23,7 +23,8 @@ pub(super) fn expand(
     let mut all: Vec<Option<Expansion>> = steps.iter().map(|_| None).collect();
     let (mut count, mut seen) = (0, vec![false; steps.len()]);
     for first in 0..steps.len() {
-        // Parents first. A cycle ends at a step that was seen, and gets its error later.
+        // Expand parents first. In a cycle, the walk stops at a step that was already seen. The cycle is reported
+        // later.
         let chain = std::iter::successors(Some(first), |at| parent_of(*at));
         let chain: Vec<usize> = chain.take_while(|at| !std::mem::replace(&mut seen[*at], true)).collect();
         for at in chain.into_iter().rev() {

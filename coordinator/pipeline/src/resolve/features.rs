@@ -1,4 +1,5 @@
-//! Gives each [feature](crate::features) its keys of a step. A step's list replaces that of `defaults`.
+//! Passes a step's keys to the [features](crate::features) that read them. A list in the step replaces the list in
+//! `defaults`.
 
 use longshore_protocol::features::{Features, Shape};
 
@@ -10,7 +11,8 @@ use crate::reader::Reader as _;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// Without the build, the network, and whether its values are read. `shape` is that of its `resources`.
+    /// Resolves a step's features, except its build, its network, and whether its values are read. `shape` comes from
+    /// the step's `resources`.
     pub(super) fn features(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Features> {
         let (defaults, named) = (&self.raw.defaults, self.builds);
         let [of_secrets, of_services, of_caches] =

@@ -20,7 +20,7 @@ pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics
         let services = services.iter().flatten().zip(node.get("services").map(Node::items).unwrap_or_default());
         let of_services = services.map(|(RawService { image, .. }, node)| (image, node));
         for (image, node) in image.iter().map(|image| (image, node)).chain(of_services) {
-            // A YAML alias repeats an image at the same place.
+            // An image that a YAML alias repeats has the same source location, and is not a duplicate.
             if let (Either::Long(build @ RawBuild { name: Some(name), .. }), Some(place)) = (image, node.get("image"))
                 && let Some((_, first)) = named.insert(name, (build, place))
                 && first.place("name") != place.place("name")
@@ -34,7 +34,7 @@ pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics
 }
 
 impl Resolver<'_> {
-    /// The image's name for people, and its build. In a computed matrix and with rows, the name may be deferred.
+    /// Returns the image's display name, and its build. In a computed matrix and with rows, the name may be deferred.
     pub(super) fn step_image(
         &mut self,
         image: &RawImage,

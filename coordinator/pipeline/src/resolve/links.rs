@@ -1,4 +1,5 @@
-//! Which steps each step waits for: by `from`, `needs`, `inputs` and `for_each`, in its expressions, and as a clean-up step.
+//! Finds the steps that each step waits for. Dependencies come from `from`, `needs`, `inputs`, `for_each` and
+//! expressions. A clean-up step can also have implicit ones.
 
 use super::condition::Condition;
 use super::errors::place_of;
@@ -12,14 +13,14 @@ use crate::syntax::tree::Node;
 pub(super) struct Links {
     pub(super) parent: Option<Link>,
     pub(super) needs: Vec<Link>,
-    /// One for each of its inputs; `None` after an error.
+    /// One link for each of the step's inputs. An entry is `None` after an error.
     pub(super) inputs: Vec<Option<Link>>,
     pub(super) named: Vec<Named>,
-    /// The step that writes its rows.
+    /// The other step that writes this step's rows.
     pub(super) rows: Option<Link>,
 }
 
-/// A step in an expression.
+/// A step that an expression refers to.
 pub(super) struct Named {
     pub(super) reference: Reference,
     pub(super) link: Link,
@@ -27,7 +28,7 @@ pub(super) struct Named {
 }
 
 impl Links {
-    /// The links that mean one instance of a matrix if the step's own values choose one.
+    /// The links that refer to a single instance of a matrix step if this step's own matrix values select one.
     pub(super) fn paired(&self) -> impl Iterator<Item = &Link> {
         let named = self.named.iter().map(|named| &named.link);
         self.parent.iter().chain(self.inputs.iter().flatten()).chain(named).chain(&self.rows)
@@ -76,14 +77,14 @@ pub(super) fn of_steps(
     links
 }
 
-/// The values of a step in which steps may be named.
+/// The values of a step whose expressions may refer to other steps.
 fn texts(step: &Node) -> impl Iterator<Item = &Node> {
     let values = ["env", "matrix"].into_iter().filter_map(|key| step.get(key)).flat_map(Node::entries);
     let words = step.get("command").map(Node::items).unwrap_or_default();
     values.map(|entry| &entry.node).chain(words).chain(step.get("run")).chain(step.get("image"))
 }
 
-/// Wrong expressions get their errors when they are rendered.
+/// Finds the step references in a value. Invalid expressions are skipped here, and reported when they are rendered.
 fn references(value: &Node, file: &str) -> Vec<(Reference, Span)> {
     let mut found = Vec::new();
     for piece in expression::pieces(value.text()) {
@@ -101,7 +102,8 @@ fn in_condition(step: &RawStep, node: &Node) -> Vec<(Reference, Span)> {
     references.into_iter().map(|reference| (reference, node.place("when"))).collect()
 }
 
-/// A clean-up step without `from` and `needs` waits for all steps, except clean-up steps and those behind them.
+/// A clean-up step without `from` and `needs` waits for all steps, except clean-up steps and the steps that depend on
+/// them.
 fn add_cleanups(steps: &[RawStep], nodes: &[Node], links: &mut [Links]) {
     let cleanups: Vec<usize> = (0..steps.len()).filter(|at| Condition::of(&steps[*at]).is_cleanup()).collect();
     let mut dependents = vec![Vec::new(); steps.len()];

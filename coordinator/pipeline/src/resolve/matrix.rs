@@ -20,11 +20,11 @@ use crate::syntax::tree::{Entry, Node, Value};
 /// The instances of a step.
 #[derive(Debug, Default)]
 pub(super) struct Expansion {
-    /// None after an error. Only the parent's values if there is no matrix, or if that is computed.
+    /// Empty after an error. If the step has no matrix, or a computed one, the instances hold only the parent's values.
     pub(super) instances: Vec<Values>,
-    /// A matrix that waits for a step's list, and what its expressions use.
+    /// A matrix with a list that another step computes, and the known values that its expressions use.
     pub(super) computed: Option<(ComputedMatrix, Known)>,
-    /// Its own and its parent's.
+    /// The named cases of the step and of its parent.
     pub(super) cases: Cases,
 }
 
@@ -80,7 +80,8 @@ impl MatrixReader<'_> {
             let error = Diagnostic::new("the matrix is empty").at(place.head(), "no names");
             self.errors.push(error.hint("write for example `cc: [gcc, clang]`"));
         }
-        // In 0.1.0 these were names like any other, and with a list of values they still are.
+        // In 0.1.0, `include` and `exclude` were ordinary matrix keys. They still are if they hold a list of plain
+        // values.
         let adjusts = |entry: &&Entry| {
             let has_mapping = entry.node.items().iter().any(|item| matches!(item.value, Value::Map(_)));
             has_mapping && matches!(&*entry.key, "include" | "exclude")
@@ -93,7 +94,7 @@ impl MatrixReader<'_> {
         }
         for entry in axes {
             self.errors.extend(check_name("matrix", "matrix", entry));
-            // Otherwise it has the wrong shape, and there is an error already.
+            // A key that is missing here failed the schema check, which has already reported an error.
             if step.matrix.iter().any(|matrix| matrix.contains_key(&entry.key)) {
                 let axis = self.axis(entry, &mut known);
                 if matches!(axis, Axis::Computed(_)) && parent.has_name(&entry.key) {
@@ -148,7 +149,7 @@ impl MatrixReader<'_> {
         Axis::Values(seen.into_keys().collect())
     }
 
-    /// Adds the values of a name's cases, if it has any.
+    /// Adds the values of a matrix key's cases, if it has any.
     fn cases(&mut self, entry: &Entry, matrix: &ComputedMatrix, parent: &Pairing<'_>, all: &mut Cases) {
         let (key, cases) = (&entry.key, entry.node.entries());
         if cases.is_empty() {
@@ -188,7 +189,8 @@ impl MatrixReader<'_> {
         all.insert(key, cases.iter().map(|case| (case.key.clone(), values_of(&case.node))).collect());
     }
 
-    /// Cases are matched by their names, so an entry with only a value of theirs would replace it in all of them.
+    /// Rejects an `include` entry that gives a value of a case without naming the case. Cases are matched by name, so
+    /// such an entry would overwrite that value in every case.
     fn check_includes(&mut self, matrix: &Node, cases: &Cases) {
         for entry in matrix.get("include").into_iter().flat_map(Node::items) {
             for value in entry.entries() {

@@ -1,8 +1,8 @@
-//! The errors for a `row` that stands where it cannot.
+//! The errors for a `row` that is used where it is not allowed.
 
 use super::template::TemplateError;
 
-/// Why `row` cannot stand in a text.
+/// Why `row` is not allowed in a string.
 #[derive(Clone, Copy)]
 pub(super) enum Misplaced {
     InScript,

@@ -1,11 +1,13 @@
 //! Resolves the keys of a file to a [`Pipeline`]: merges defaults and environments, expands matrices, finds steps by
 //! name, renders templates, and checks the limits of every value.
 //!
-//! 1. [`parameters`] takes the submitter's values, with which [`template`] renders `${{ … }}`, or finds it [`deferrable`];
-//! 2. [`matrix`] reads a step's matrix with its [`cases`], and [`expand`] joins it with its parent's by [`pairing`];
-//! 3. [`links`] finds the steps that each one waits for by their [`names`], which also orders all steps;
-//! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`features`],
-//!    [`results`] of other steps and its [`condition`], [`waiting`] (and retries), [`cache`], [`rows`].
+//! 1. [`parameters`] reads the submitter's values. [`template`] uses them to render each `${{ … }}`, unless the
+//!    expression must wait and is [`deferrable`].
+//! 2. [`matrix`] reads a step's matrix with its [`cases`]. [`expand`] combines it with the parent's matrix, using
+//!    [`pairing`].
+//! 3. [`links`] finds each step's dependencies. [`names`] looks them up, and also orders all steps.
+//! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`features`], [`results`]
+//!    of other steps and its [`condition`], [`waiting`] (and retries), [`cache`], [`rows`].
 
 pub(crate) mod cache;
 mod cases;
@@ -47,7 +49,7 @@ use names::{Link, Names, Target};
 use resolver::Resolver;
 use template::Templates;
 
-/// `None` only after an error was added. With a pipeline, there may be errors as well.
+/// Returns `None` only after reporting an error. Errors may also have been reported when a pipeline is returned.
 pub(super) fn resolve(
     submission: &Submission,
     raw: &RawPipeline,
@@ -108,7 +110,7 @@ pub(super) fn resolve(
         steps.extend(resolver.step(at, &nodes[at], &links[at], read.contains(&at)));
         check_text_bytes(resolver.text_bytes, root, resolver.diagnostics)?;
     }
-    // Without the steps that have errors, others would seem not to wait for what they do.
+    // Steps with errors are missing from `steps`, so this check would wrongly report missing dependencies.
     if resolver.diagnostics.is_empty() {
         rows::complete(&mut steps, raw, nodes, &links, resolver.diagnostics);
     }
@@ -175,7 +177,8 @@ fn check_text_bytes(bytes: usize, root: &Node, diagnostics: &mut Diagnostics) ->
     None
 }
 
-/// Rejects steps with the same cache key. The key stands for the sources too, so each step could get the other's files.
+/// Rejects steps with the same cache key. The key replaces the hash of the sources, so each step could get the other's
+/// files.
 fn check_cache_keys(raw: &RawPipeline, steps: &[PlannedStep], nodes: &[Node], diagnostics: &mut Diagnostics) {
     let mut seen: HashMap<&str, &StepName> = HashMap::new();
     for step in steps {

@@ -22,14 +22,15 @@ use crate::syntax::tree::Node;
 pub(super) struct Names<'a> {
     steps: HashMap<Cow<'a, str>, usize>,
     instances: HashMap<String, (usize, usize)>,
-    /// For each step: its name, and the names that its instances have values for, the longest list first.
+    /// For each step: its name, and the lists of matrix keys that its instances have, longest list first.
     matrices: Vec<(&'a str, Vec<Vec<&'a String>>)>,
     pairings: Vec<Pairing<'a>>,
     /// How many names were not found.
     misses: Cell<usize>,
 }
 
-/// How often a similar name is suggested. Each search compares all names, and further errors are not shown anyway.
+/// The maximum number of "did you mean" suggestions. Each search compares all names, and further errors are not shown
+/// anyway.
 const SUGGESTIONS_MAX: usize = 100;
 
 /// What a name in `from` or `needs` refers to.
@@ -83,7 +84,7 @@ impl<'a> Names<'a> {
                 exact.insert(instance_name(&step.name, values), (at, which));
             }
         }
-        // Matrix values are not normalized, so the names of two instances may read the same. The exact name wins.
+        // Matrix values are not normalized, so the names of two instances may look the same. The exact name wins.
         let mut instances: Vec<_> = exact.iter().map(|(name, at)| (comparable(name).into_owned(), *at)).collect();
         instances.retain(|(name, _)| !exact.contains_key(name));
         instances.sort_unstable_by_key(|(_, at)| Reverse(*at));
@@ -114,7 +115,8 @@ impl<'a> Names<'a> {
         Err(error.suggest(name, known))
     }
 
-    /// The instance of `parent` whose values `child` all has, else the only one that agrees on the names they share.
+    /// Finds the instance of `parent` whose matrix values are all contained in `child`. Failing that, finds the only
+    /// instance that agrees with `child` on the keys that they share.
     pub(super) fn same_values(&self, parent: usize, child: &Values) -> Option<usize> {
         let (name, lists) = &self.matrices[parent];
         let contained = lists.iter().find_map(|keys| {
@@ -125,8 +127,8 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Orders steps so that each comes after those it waits for, otherwise as in the file. If there are cycles, adds an
-/// error for each and returns `None`.
+/// Orders steps so that each comes after those it waits for, and keeps the file order otherwise. If there are cycles,
+/// adds an error for each and returns `None`.
 pub(super) fn order(steps: &[RawStep], links: &[Vec<Link>], diagnostics: &mut Diagnostics) -> Option<Vec<usize>> {
     let mut graph = DiGraph::<(), Span>::new();
     let nodes: Vec<NodeIndex> = steps.iter().map(|_| graph.add_node(())).collect();
@@ -171,7 +173,7 @@ fn cycle_error(steps: &[RawStep], graph: &DiGraph<(), Span>, component: &[NodeIn
     let name = |step: NodeIndex| steps[step.index()].name.as_str();
     let names: Vec<_> = path.iter().map(|&step| name(step)).collect();
     let mut error = Diagnostic::new(format!("steps wait for each other: {}", names.join(" → ")));
-    // More labels would cover the file.
+    // More labels would clutter the source excerpt.
     for pair in path.windows(2).take(8) {
         if let Some(edge) = graph.find_edge(pair[0], pair[1]) {
             let label = format!("`{}` waits for `{}`", name(pair[0]), name(pair[1]));

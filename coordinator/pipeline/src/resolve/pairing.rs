@@ -1,4 +1,4 @@
-//! Finds the instances of one step that agree with the values of another.
+//! Finds the instances of one step that match the matrix values of another step.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
@@ -8,10 +8,11 @@ use indexmap::IndexMap;
 use crate::limits::STEPS_MAX;
 use crate::matrix::Values;
 
-/// For a list of names: the instances by which of them they have, and then by their values of those.
+/// An index for one list of matrix keys. It groups instances by which of the keys they have, and then by their values
+/// for those keys.
 type Index<'a> = IndexMap<Vec<&'a str>, HashMap<Vec<&'a str>, Vec<usize>>>;
 
-/// The instances of a step. With `include`, they need not all have the same names.
+/// The instances of a step. With `include`, they need not all have the same matrix keys.
 pub(super) struct Pairing<'a> {
     instances: &'a [Values],
     names: HashSet<&'a str>,
@@ -32,7 +33,7 @@ impl<'a> Pairing<'a> {
         self.instances.iter().any(|values| values.get(name).is_some_and(|own| own == value))
     }
 
-    /// The instance that agrees with `own`, if they share names and no other does.
+    /// The instance that matches `own`, provided that they share a matrix key and no other instance matches.
     pub(super) fn only(&self, own: &Values) -> Option<usize> {
         if !own.keys().any(|name| self.has_name(name)) {
             return None;
@@ -40,8 +41,9 @@ impl<'a> Pairing<'a> {
         if let [one] = self.agreeing(own)[..] { Some(one) } else { None }
     }
 
-    /// Each of `own` becomes one for each instance that agrees with it, with the values that it lacks. One that agrees
-    /// with none stays, for its error. Stops soon after the limit of steps.
+    /// Replaces each entry of `own` with one copy for each matching parent instance, and adds that instance's other
+    /// values to the copy. An entry without a match is kept, so that its error is reported later. Stops soon after the
+    /// step limit is exceeded.
     pub(super) fn inherit(&self, own: Vec<Values>) -> Vec<Values> {
         let mut all = Vec::new();
         for values in own {
@@ -59,7 +61,8 @@ impl<'a> Pairing<'a> {
         all
     }
 
-    /// Those with the same values for all shared names. If there are none, those that differ only by lacking some.
+    /// The instances that have the same values as `own` for all shared keys. If there are none, returns the instances
+    /// that differ only by lacking some of those keys.
     fn agreeing(&self, own: &Values) -> Vec<usize> {
         let shared: Vec<&'a str> = own.keys().filter_map(|name| self.names.get(name.as_str()).copied()).collect();
         let mut indexes = self.indexes.borrow_mut();

@@ -1,4 +1,4 @@
-//! The values of a run's parameters: what was set, else the default.
+//! Resolves a run's parameters: each gets the submitted value, or else its default.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::file::nested_keys::{ParameterKind, RawParameter};
 use crate::submission::Submission;
 use crate::syntax::tree::Node;
 
-/// `None` after an error.
+/// Returns the value of each parameter, or `None` after an error.
 pub(super) fn values(
     submission: &Submission,
     raw: &RawPipeline,
@@ -26,7 +26,7 @@ pub(super) fn values(
     }
     let mut values = BTreeMap::new();
     for entry in root.get("parameters").map(Node::entries).unwrap_or_default() {
-        // If it is missing, there is an error already.
+        // If the parameter is missing here, an error has already been reported.
         let (name, parameter) = raw.parameters.get_key_value(&entry.key)?;
         errors.extend(check_name("parameter", "parameters", entry));
         let is_switch = entry.node.get("default").is_some_and(|default| default.kind() == "a boolean");
@@ -56,7 +56,7 @@ pub(super) fn values(
     valid.then_some(values)
 }
 
-/// The error is the rest of a sentence about the value.
+/// Converts a parameter's value to its type. The error completes a sentence whose subject is the value.
 fn typed(text: &str, kind: ParameterKind, parameter: &RawParameter) -> Result<Json, String> {
     if let Some(options) = &parameter.options
         && !options.iter().any(|option| option.0 == text)

@@ -1,4 +1,4 @@
-//! What all steps need to be resolved.
+//! The shared state that is needed to resolve steps.
 
 use std::collections::HashMap;
 
@@ -19,7 +19,7 @@ use crate::reader::Reader;
 use crate::row_value::uses_row;
 use crate::syntax::tree::Node;
 
-/// Its methods return `None` only after an error was added.
+/// Resolves steps. Its methods return `None` only after reporting an error.
 pub(super) struct Resolver<'a> {
     pub(super) raw: &'a RawPipeline,
     pub(super) root: &'a Node,
@@ -29,19 +29,20 @@ pub(super) struct Resolver<'a> {
     pub(super) builds: &'a NamedBuilds<'a>,
     pub(super) templates: Templates,
     pub(super) diagnostics: &'a mut Diagnostics,
-    /// The names of the current step's matrix whose values a step computes.
+    /// The keys of the current step's matrix whose values another step computes.
     pub(super) computed: Vec<String>,
-    /// Those of the current step's matrix.
+    /// The named cases of the current step's matrix.
     pub(super) cases: &'a Cases,
-    /// What is deferred of the current instance so far.
+    /// The deferred parts of the current instance that have been collected so far.
     pub(super) deferred: Deferred,
-    /// Whether the current step is a member.
+    /// Whether the current step runs once per row.
     pub(super) has_rows: bool,
-    /// The head of the current instance, if it continues one's rows.
+    /// The `for_each` step whose rows the current instance continues, if any.
     pub(super) head: Option<StepName>,
-    /// The head of each member so far.
+    /// Maps each per-row step resolved so far to its `for_each` step.
     pub(super) heads: HashMap<StepName, StepName>,
-    /// Of the instances so far. A short template can give each of them a long text.
+    /// The total text size of the instances resolved so far. A short template can expand to a long text in each
+    /// instance.
     pub(super) text_bytes: usize,
 }
 
@@ -54,7 +55,7 @@ impl<'a> Resolver<'a> {
         step.get(key).or_else(|| self.root.get("defaults")?.get(key))
     }
 
-    /// Renders what is known of a text.
+    /// Renders the expressions in a string whose values are already known, and defers the others.
     pub(super) fn template(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<Template> {
         let template = self.parsed(text, place, values)?;
         if self.has_rows { Some(template) } else { self.without_row(template, place, Misplaced::WithoutRows) }

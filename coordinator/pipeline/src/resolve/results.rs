@@ -21,8 +21,8 @@ use crate::row_value::uses_row;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// The instances that a link means. With `own` values that choose one, only that. If some have the same rows as
-    /// the current instance, only those.
+    /// The instances that a link refers to. If the matrix values in `own` select one instance, only that instance is
+    /// returned. If some instances have the same rows as the current instance, only those are returned.
     pub(super) fn linked(&self, link: &Link, own: Option<&Values>) -> Vec<StepName> {
         let (at, all) = (link.target.step(), &self.expansions[link.target.step()].instances);
         let instances = match link.target {
@@ -40,7 +40,7 @@ impl Resolver<'_> {
         names
     }
 
-    /// A condition that is not decided yet goes to the deferred parts.
+    /// Resolves `when`. A condition that cannot be decided yet is added to the step's deferred parts.
     pub(super) fn when(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<When> {
         let code = match Condition::of(step) {
             Condition::Word(when) => return Some(when),
@@ -63,7 +63,7 @@ impl Resolver<'_> {
             self.diagnostics.add(Misplaced::InCondition.error(code).at(place, self.text));
             return None;
         }
-        // It is decided before a matrix is computed.
+        // The condition is evaluated before the matrix is computed, so it cannot use computed values.
         let matrix = Matrix { values, cases: self.cases, computed: &[] };
         let spelled = self.templates.spelled(code, matrix);
         let holds = self.templates.evaluate(&spelled, code, matrix, &mut self.deferred.known, true, truth_of);
@@ -95,7 +95,7 @@ impl Resolver<'_> {
             };
             let path = outputs::as_stored(&path.unwrap_or_default());
             let is_fan_in = self.is_whole_matrix(link, values);
-            // The core adds the directories of a computed matrix.
+            // For a computed matrix, the core adds the per-instance directories later.
             let is_computed = self.expansions[link.target.step()].computed.is_some();
             for from in self.linked(link, Some(values)) {
                 let target =
@@ -106,7 +106,7 @@ impl Resolver<'_> {
         valid.then_some(inputs)
     }
 
-    /// Whether a link means every instance of a matrix, even if that has only one.
+    /// Whether a link refers to every instance of a matrix, even if the matrix has only one.
     fn is_whole_matrix(&self, link: &Link, own: &Values) -> bool {
         let Target::Step(at) = link.target else { return false };
         let has_matrix = self.expansions[at].instances.iter().any(|values| !values.is_empty());

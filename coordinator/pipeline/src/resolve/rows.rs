@@ -1,4 +1,4 @@
-//! Resolves `for_each`, and decides where `row` may stand.
+//! Resolves `for_each`, and decides where `row` may be used.
 
 use std::collections::HashSet;
 
@@ -20,7 +20,7 @@ use crate::rows::ForEach;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// `None` if the template uses `row`.
+    /// Reports an error and returns `None` if the template uses `row`.
     pub(super) fn without_row(&mut self, template: Template, place: Option<&Node>, why: Misplaced) -> Option<Template> {
         let Some(code) = template.codes().find(|code| uses_row(code)) else { return Some(template) };
         self.diagnostics.add(why.error(code).at(place, self.text));
@@ -37,7 +37,7 @@ impl Resolver<'_> {
     ) -> Option<Option<ForEach>> {
         let Some((written, place)) = step.for_each.as_ref().zip(node.get("for_each")) else { return Some(None) };
         let source = match step.source_of_rows() {
-            // If the name was not found, there is an error already.
+            // If the name was not found, an error has already been reported.
             Some(name) => Some(self.source_of_rows(name, links, values)?),
             None => None,
         };
@@ -66,7 +66,7 @@ pub(super) fn with_rows(nodes: &[Node], links: &[Links], order: &[usize]) -> Vec
     has_rows
 }
 
-/// Checks the rules between steps, and tells each head which fields its members use.
+/// Checks the rules between steps with rows, and records in each `for_each` step which fields its per-row steps use.
 pub(super) fn complete(
     steps: &mut [PlannedStep],
     raw: &RawPipeline,
@@ -84,7 +84,7 @@ pub(super) fn complete(
             Cause::Key(key) => nodes[at].entry(key).map(|entry| entry.key_span.clone()),
             Cause::Link(other) => {
                 let other = in_file(other);
-                // Inputs and expressions come last, and say more than `needs`.
+                // Point at the last link: inputs and expressions come last, and are more informative than `needs`.
                 links[at].all().filter(|link| Some(link.target.step()) == other).last().map(|link| link.span.clone())
             }
         };

@@ -23,7 +23,7 @@ use crate::syntax::tree::Node;
 /// An hour: long enough for most builds, short enough to notice a hung step on the same day.
 const TIMEOUT_DEFAULT_MS: u64 = 3600 * 1000;
 
-/// As long as `docker stop` waits.
+/// The grace period is the same as that of `docker stop`.
 const GRACE_MS: u64 = 10 * 1000;
 
 impl Resolver<'_> {
@@ -93,7 +93,7 @@ impl Resolver<'_> {
                 let words: Vec<_> = words.collect::<Option<_>>()?;
                 (Command::Argv(words.iter().map(ToString::to_string).collect()), words, place)
             }
-            // The image's own command.
+            // An empty command means that the image's own command runs.
             (None, None) if step.entrypoint == Some(true) => return Some(Command::Argv(Vec::new())),
             (None, None) => {
                 let message = format!("step `{}` has no `run` and no `command`", step.name);
@@ -135,7 +135,8 @@ impl Resolver<'_> {
         valid.then_some(env)
     }
 
-    /// Those of `defaults` are for steps that start from an image: the others have the files already.
+    /// Resolves a step's sources. The sources in `defaults` apply only to steps that start from an image, because other
+    /// steps inherit those files.
     pub(super) fn sources(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<SourceDir>> {
         let (written, place) = match (&step.sources, &step.from) {
             (None, None) => (&self.raw.defaults.sources, self.own_or_default(node, "sources")),

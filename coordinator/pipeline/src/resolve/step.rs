@@ -19,8 +19,8 @@ use crate::reader::Reader as _;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// The instances of a step. Stops at the first one with an error, because the others would have the same.
-    /// `has_readers`: another step uses its values.
+    /// The instances of a step. Stops at the first one with an error, because the others would have the same error.
+    /// `has_readers` says whether another step uses this step's values.
     pub(super) fn step(&mut self, at: usize, node: &Node, links: &Links, has_readers: bool) -> Vec<PlannedStep> {
         let (raw, expansion) = (self.raw, &self.expansions[at]);
         self.cases = &expansion.cases;
@@ -51,7 +51,7 @@ impl Resolver<'_> {
     fn instance(&mut self, at: usize, node: &Node, links: &Links, values: &Values) -> Option<PlannedStep> {
         let step = &self.raw.steps[at];
         let name = matrix::instance_name(&step.name, values);
-        // The name without values was checked before.
+        // The name without its matrix values was checked before.
         if !values.is_empty() && limits::name(&step.name).is_ok() {
             self.check(limits::instance_name(&name), node.get("matrix").or(node.get("from")));
         }
@@ -126,7 +126,7 @@ impl Resolver<'_> {
         values: &Values,
     ) -> Option<(Parent, Option<Box<Build>>)> {
         if step.from.is_some() {
-            // If the name was not found, there is an error already.
+            // If the name was not found, an error has already been reported.
             return Some((Parent::Step(self.parent_step(links.parent.as_ref()?, step, values)?), None));
         }
         let Some(image) = step.image.as_ref().or(self.raw.defaults.image.as_ref()) else {
@@ -150,7 +150,7 @@ impl Resolver<'_> {
             self.diagnostics.add(error.at(link.span.clone(), "no files of its own").hint(hint));
             return None;
         }
-        // If the parent's matrix is invalid, it has no instances, and there is an error already.
+        // If the parent's matrix is invalid, it has no instances, and an error has already been reported.
         let first = expansion.instances.first()?;
         let instance = match link.target {
             Target::Instance(_, instance) => Some(instance),
@@ -163,7 +163,7 @@ impl Resolver<'_> {
         Some(StepName::from(matrix::instance_name(&parent.name, &expansion.instances[instance?])))
     }
 
-    /// The instances that it waits for, each once and without the parent.
+    /// The step instances that this step waits for, without duplicates and without the parent.
     fn needs(&self, links: &Links, parent: Option<&Parent>, values: &Values) -> Vec<StepName> {
         let mut seen = HashSet::new();
         let needs = links.needs.iter().flat_map(|link| self.linked(link, None));

@@ -1,7 +1,7 @@
 //! Renders `${{ matrix.cc }}` in a text. Between the braces is a Jinja expression. The rest of the text stays as it is:
 //! `$VAR`, `${VAR}`, `${#VAR}`, `{{ … }}` and `{% … %}` belong to the shell or to other tools. So we look for the
-//! braces ourselves and only evaluate expressions: an engine's own templates would remove comments (`{#`), blocks and
-//! the last newline.
+//! braces ourselves and only evaluate expressions: rendering the whole text with the template engine would remove
+//! comments (`{#`), blocks and the last newline.
 //!
 //! An expression that depends on steps or on a row is not rendered, but checked and [deferred](crate::deferred).
 
@@ -43,12 +43,12 @@ pub(super) struct TemplateError {
 pub(super) struct Matrix<'a> {
     pub(super) values: &'a Values,
     pub(super) cases: &'a Cases,
-    /// The names whose values are not known yet.
+    /// The matrix keys whose values are not known yet.
     pub(super) computed: &'a [String],
 }
 
 impl<'a> Matrix<'a> {
-    /// Those of its cases first: `include` may replace them.
+    /// The known matrix values. The values of named cases come first, because `include` may override them.
     fn known(self) -> impl Iterator<Item = (&'a String, &'a String)> {
         self.cases.of(self.values).chain(self.values)
     }
@@ -88,7 +88,8 @@ impl Templates {
         Self { environment, parameters, run, event, checkout, git: OnceCell::new() }
     }
 
-    /// The text with every `${{ … }}` replaced that can be. What the others need is added to `known`.
+    /// Replaces every `${{ … }}` that can be evaluated now. The values that the deferred expressions need are added to
+    /// `known`.
     pub(super) fn render(&self, text: &str, matrix: Matrix<'_>, known: &mut Known) -> Result<Template, TemplateError> {
         let mut parts = Vec::new();
         for piece in expression::pieces(text) {
@@ -117,7 +118,7 @@ impl Templates {
         Ok(Template(parts))
     }
 
-    /// An expression as it is evaluated and stored.
+    /// Rewrites dashed names, to give the form in which an expression is evaluated and stored.
     pub(super) fn spelled(&self, code: &str, matrix: Matrix<'_>) -> String {
         expression::with_dashed_names(code, |group, name| match group {
             "matrix" => matrix.names().any(|it| it == name),
@@ -125,7 +126,8 @@ impl Templates {
         })
     }
 
-    /// An expression's result. `None` if it is deferred: then what it needs is added to `known`.
+    /// Evaluates an expression. If the expression must be deferred, returns `None` and adds the values that it needs to
+    /// `known`.
     pub(super) fn evaluate<T>(
         &self,
         code: &str,
@@ -141,18 +143,19 @@ impl Templates {
             error((format!("`{whole}` is not a valid expression{detail}"), hint_for_operators(code)))
         };
         let expression = self.environment.compile_expression(code).map_err(invalid)?;
-        // minijinja takes a character that it does not know for the end, so `a && b` would be `a`. Not before a bracket.
+        // minijinja treats an unknown character as the end of the expression, so `a && b` would evaluate as `a`. Inside
+        // parentheses, such a character is a syntax error.
         if self.environment.compile_expression_owned(format!("({code})")).is_err() {
             return Err(invalid(minijinja::Error::new(ErrorKind::SyntaxError, "unexpected character")));
         }
         // Sorted, so that a file always has the same errors.
         let mut names: Vec<_> = expression.undeclared_variables(true).into_iter().collect();
         names.sort();
-        // The names lack what is sliced, as in `row.commit[:7]`.
+        // `names` omits variables that are sliced, as in `row.commit[:7]`, so look for `row` separately.
         let (mut used, mut is_deferred) = (Known::new(), uses_row(code));
         for name in &names {
             is_deferred |= match self.look_up(name, matrix, &mut used) {
-                // `include` gives some names to only some instances.
+                // `include` can add a key to only some of the instances.
                 Err(_) if name.starts_with("matrix.") && allows_undefined(code) => {
                     used.entry("matrix".to_owned()).or_default();
                     false
@@ -186,7 +189,7 @@ impl Templates {
         Ok(None)
     }
 
-    /// Adds the value of a name to `used`. Returns whether it is only known later; the error has a hint.
+    /// Adds the value of a name to `used`. Returns whether the value is known only later. An error comes with a hint.
     fn look_up(&self, name: &str, matrix: Matrix<'_>, used: &mut Known) -> Result<bool, (String, Option<String>)> {
         let mut path = name.split('.');
         let (root, key) = (path.next().unwrap_or_default(), path.next());
@@ -253,7 +256,8 @@ fn group<const N: usize>(values: [(&str, String); N]) -> Group {
     values.into_iter().map(|(key, value)| (key.to_owned(), Json::from(value))).collect()
 }
 
-/// How the result of an expression is written. Those that 0.1.0 could evaluate keep its spelling of booleans.
+/// Chooses how an expression's result is formatted. Expressions that 0.1.0 could evaluate keep that version's spelling
+/// of booleans.
 fn text_in(code: &str) -> fn(&Value) -> Result<String, Failure> {
     let tokens = tokens(code);
     let is_new_root = |at: usize| {
@@ -275,7 +279,7 @@ fn allows_undefined(code: &str) -> bool {
     tokens(code).iter().any(|token| matches!(token, Token::Word(word) if word == "default" || word == "defined"))
 }
 
-/// `hash("Cargo.lock", …)`. Each pattern is read once, however many instances use it.
+/// Implements `hash("Cargo.lock", …)`. Each pattern is read once, however many instances use it.
 fn hash(
     checkout: Option<&dyn Checkout>,
     known: &Mutex<HashMap<String, BlobHash>>,

@@ -1,4 +1,4 @@
-//! The keys that say how a step waits, in which group, and what follows its failure.
+//! Resolves the keys for a step's waiting, its concurrency group, and what happens after it fails.
 
 use super::resolver::Resolver;
 use crate::file::keys::{RawConcurrency, RawGroup, RawRetry, RawRetryRule, RawStep};
@@ -29,7 +29,7 @@ impl Resolver<'_> {
         Some(Some(RunGroup { group: self.checked(group, place, &Values::new(), limits::group)?, cancel, kind: None }))
     }
 
-    /// The step's own value, that of `defaults`, or that of the pipeline.
+    /// The queue timeout from the step, or else from `defaults`, or else from the pipeline.
     pub(super) fn queue_timeout(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Option<u64>> {
         let defaults = self.root.get("defaults").and_then(|defaults| defaults.get("queue_timeout"));
         let place = node.get("queue_timeout").or(defaults).or_else(|| self.root.get("queue_timeout"));
@@ -82,7 +82,8 @@ impl Resolver<'_> {
         Some(Some(concurrency))
     }
 
-    /// The step's own rule, or that of `defaults`. The two are not mixed: half of each would be what nobody wrote.
+    /// The step's own retry rule, or else the rule in `defaults`. The two are not merged, because the result would be a
+    /// rule that nobody wrote.
     pub(super) fn retry(&mut self, step: &RawStep, node: &Node) -> Option<Retry> {
         let (rule, place) = match (&step.retry, &self.raw.defaults.retry) {
             (Some(rule), _) => (rule, node.get("retry")),

@@ -1,4 +1,4 @@
-//! The text of a pipeline file as values that know their place.
+//! Parses the text of a pipeline file into values with source locations.
 //!
 //! [`tree`] parses YAML or JSON, and [`not_yaml`] has hints if that fails. [`scalars`] are the types of single values.
 

@@ -1,8 +1,9 @@
-//! Hints for files that the YAML parser rejects. Its messages name rules of YAML, but people look for what they typed.
+//! Hints for files that the YAML parser rejects. The parser's messages cite YAML rules, while these hints refer to what
+//! the user typed.
 
 const COMMENT: &str = "comments begin with `#`, not with `//`";
 
-/// A hint for a line, or for a key that includes the beginning of one.
+/// A hint for a line, or for a key that includes the beginning of a line.
 pub(crate) fn hint_for_line(line: &str) -> Option<String> {
     special_space("it", line).or_else(|| line.trim_start().starts_with("//").then(|| COMMENT.to_owned()))
 }
@@ -32,7 +33,7 @@ pub(crate) fn hint(text: &str, at: usize) -> Option<String> {
         return Some(COMMENT.to_owned());
     }
     match text[at..].chars().next()? {
-        // After `key:` and a special space, the parser takes that line and this one for one text.
+        // If a non-ASCII space follows `key:` on the previous line, the parser reads both lines as one string.
         ':' => (text[..start].lines().rfind(|line| !line.trim().is_empty()))
             .and_then(|before| special_space("the line before", before))
             .or_else(|| Some("put a value that contains `: ` in quotes".to_owned())),

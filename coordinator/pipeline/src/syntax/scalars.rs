@@ -1,4 +1,4 @@
-//! The kinds of texts in a pipeline file, and values that have a short form beside a mapping.
+//! The string types of a pipeline file, and the types for values that can be written in a short form or as a mapping.
 
 use std::borrow::Cow;
 use std::marker::PhantomData;
@@ -41,7 +41,7 @@ impl JsonSchema for DurationText {
     }
 }
 
-/// A size with a unit. Only the schema needs it: each is [`Templated`].
+/// A size with a unit. Only the schema needs this type, because every size is [`Templated`].
 #[derive(Debug)]
 pub(crate) struct SizeText;
 
@@ -59,10 +59,10 @@ impl JsonSchema for SizeText {
     }
 }
 
-/// The pattern of a text with a template, in a schema.
+/// The JSON schema pattern that matches a string containing a template.
 pub(crate) const TEMPLATE_PATTERN: &str = r"\$\{\{";
 
-/// A number, a boolean, a size or a duration as a text, or a template that gives one.
+/// A number, a boolean, a size or a duration kept as a string, or a template that evaluates to such a value.
 #[derive(Debug)]
 pub(crate) struct Templated<T> {
     pub(crate) text: String,
@@ -106,7 +106,7 @@ pub(crate) enum Either<S, L> {
     Long(L),
 }
 
-/// The schema of `L`, which also takes the types of `S`: [`shape`](super::shape) knows no `anyOf`.
+/// The schema of `L`, extended with the types of `S`, because [`shape`](super::shape) does not support `anyOf`.
 impl<S: JsonSchema, L: JsonSchema> JsonSchema for Either<S, L> {
     fn schema_name() -> Cow<'static, str> {
         format!("{}Or{}", S::schema_name(), L::schema_name()).into()
@@ -125,7 +125,7 @@ impl<S: JsonSchema, L: JsonSchema> JsonSchema for Either<S, L> {
     }
 }
 
-/// Marks a schema whose key may stand without a value.
+/// Marks a schema whose key may be written without a value.
 pub(crate) const MAY_BE_EMPTY: &str = "x-may-be-empty";
 
 /// `true`, `false`, or a mapping `T`. A key without a value is `true`.

@@ -1,4 +1,4 @@
-//! Parses YAML or JSON into a tree whose nodes know their place in the file.
+//! Parses YAML or JSON into a tree whose nodes carry their location in the file.
 //!
 //! We build the tree from the parser's events ourselves (`docs/internals/decisions/dependencies.md`). Ready-made readers stop at the
 //! first error, and turn `3.10` into a number without the zero.
@@ -11,11 +11,11 @@ use super::not_yaml;
 use crate::diagnostic::{Diagnostic, Diagnostics, Span};
 use crate::limits::FILE_BYTES_MAX;
 
-/// The schema has seven levels. More are an error, or an attack on the stack.
+/// The schema has seven levels. Deeper nesting is a mistake, or an attempt to overflow the stack.
 const DEPTH_MAX: usize = 32;
 
-/// Most memory for copies of aliased nodes, counted as text and 64 bytes for each node: sixteen times the largest file.
-/// It stops nine levels of nine aliases each ("billion laughs").
+/// The memory limit for copies of aliased nodes, counted as their text plus 64 bytes for each node. The limit is
+/// sixteen times the largest file. It stops nine levels of nine aliases each ("billion laughs").
 pub(crate) const ALIASED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 #[derive(Clone, Debug)]
@@ -27,13 +27,13 @@ pub(crate) struct Node {
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     /// The text as it is written: `3.10` stays `3.10`. `plain` means without quotes, so that it may be a number, a
-    /// boolean or nothing.
+    /// boolean or null.
     Scalar {
         text: String,
         plain: bool,
     },
     List(Vec<Node>),
-    /// INVARIANT: no key comes twice.
+    /// INVARIANT: no key occurs twice.
     Map(Vec<Entry>),
 }
 
@@ -87,12 +87,12 @@ impl Node {
         }
     }
 
-    /// The place of the value of `key`; without such a key, that of the node itself.
+    /// The span of the value of `key`, or the span of the node itself if it has no such key.
     pub(crate) fn place(&self, key: &str) -> Span {
         self.get(key).map_or_else(|| self.head(), Node::head)
     }
 
-    /// Its kind, as messages name it.
+    /// The node's type, in the words that error messages use.
     pub(crate) fn kind(&self) -> &'static str {
         match &self.value {
             Value::List(_) => "a list",
@@ -100,7 +100,7 @@ impl Node {
             Value::Scalar { text, plain: true } => match text.as_str() {
                 "" | "~" | "null" | "Null" | "NULL" => "nothing",
                 "true" | "True" | "TRUE" | "false" | "False" | "FALSE" => "a boolean",
-                // Rust also parses `inf` and `nan`, which are words for everyone else.
+                // Require a digit, because Rust also parses `inf` and `nan` as numbers, while users mean them as words.
                 text if text.contains(|c: char| c.is_ascii_digit()) && text.parse::<f64>().is_ok() => "a number",
                 _ => "a string",
             },
@@ -116,7 +116,7 @@ impl Node {
         }
     }
 
-    /// Gives it and all in it the places that they have if their file begins at this offset.
+    /// Shifts the spans of the node and all its descendants by `offset`, which is where their file begins.
     pub(crate) fn move_by(&mut self, offset: usize) {
         let moved = |span: &Span| span.start + offset..span.end + offset;
         self.span = moved(&self.span);
@@ -136,7 +136,7 @@ impl Node {
         matches!(self.value, Value::Map(_))
     }
 
-    /// The memory of a copy.
+    /// The memory that a copy of the node takes.
     pub(crate) fn bytes(&self) -> usize {
         64 + match &self.value {
             Value::Scalar { text, .. } => text.len(),
@@ -146,7 +146,7 @@ impl Node {
     }
 }
 
-/// `None` only after an error was added.
+/// Returns `None` only after reporting an error.
 pub(crate) fn parse(text: &str, diagnostics: &mut Diagnostics) -> Option<Node> {
     if text.len() > FILE_BYTES_MAX {
         let message = format!("the file is too large: it has {} bytes, the limit is {FILE_BYTES_MAX}", text.len());
@@ -213,7 +213,7 @@ impl<'t> Reader<'t> {
             }
             Some(Err(error)) => {
                 let at = error.marker().byte_offset().unwrap_or_default();
-                // The scanner reads brackets ahead, up to a limit of its own.
+                // The scanner looks ahead through nested brackets, and has its own depth limit.
                 if error.info() == "recursion limit exceeded" {
                     check_depth(usize::MAX, &(at..at + 1))?;
                 }
@@ -292,7 +292,7 @@ impl<'t> Reader<'t> {
         let Some(node) = self.anchors.get(&id).cloned() else {
             return Err(Box::new(Diagnostic::new("an alias inside its own anchor").at(span, "would contain itself")));
         };
-        // The copy adds the levels of its original. Otherwise a chain of aliases could nest without limit.
+        // Count the depth of the aliased node too. Otherwise a chain of aliases could nest without limit.
         check_depth(depth + node.height() - 1, &span)?;
         self.count_copy(&node).map_err(|error| Box::new(error.at(span.clone(), "with this one")))?;
         Ok(Node { span, ..node })
@@ -309,7 +309,8 @@ impl<'t> Reader<'t> {
     }
 }
 
-/// Replaces the key `<<` by the entries of its mappings. Own keys win, then those of earlier mappings.
+/// Replaces the key `<<` by the entries of its mappings. The mapping's own keys take precedence, then those of earlier
+/// mappings.
 fn merged(mut own: Vec<Entry>) -> Vec<Entry> {
     let is_mappings =
         |node: &Node| node.is_map() || (!node.items().is_empty() && node.items().iter().all(Node::is_map));

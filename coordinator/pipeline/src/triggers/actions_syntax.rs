@@ -3,8 +3,9 @@
 
 use std::str::Chars;
 
-/// A regular expression without anchors. `None` if the pattern uses none of these forms, or uses `+` or `?` where they
-/// can repeat nothing, as in `c++`, `v??` and `routes/+page`. `pattern` must be a valid glob.
+/// Translates a pattern to a regular expression without anchors. `None` if the pattern uses none of the syntax that is
+/// specific to GitHub Actions, or uses `+` or `?` where they have nothing to repeat, as in `c++`, `v??` and
+/// `routes/+page`. `pattern` must be a valid glob.
 pub(super) fn regex(pattern: &str) -> Option<String> {
     let mut regex = String::new();
     let mut differs = false;
@@ -51,7 +52,7 @@ pub(super) fn regex(pattern: &str) -> Option<String> {
     differs.then_some(regex)
 }
 
-/// Takes the rest of a class, after its `[`.
+/// Consumes and translates the rest of a character class, after its `[`.
 fn class(rest: &mut Chars<'_>) -> Option<String> {
     let (members, after) = rest.as_str().split_once(']')?;
     *rest = after.chars();

@@ -1,4 +1,4 @@
-//! What has started a run.
+//! The event that started a run.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +8,26 @@ use serde_json::Value as Json;
 
 use super::patterns::Patterns;
 
-/// What templates know as `event`. The default is that of a file that somebody has submitted.
+/// The value of `event` in templates. The default describes a pipeline file that a user submitted directly.
 #[derive(Clone, Debug, Default)]
 pub struct Event {
-    /// Its kind.
+    /// The kind of event.
     pub name: EventName,
-    /// `HOST/OWNER/NAME`.
+    /// The repository, as `HOST/OWNER/NAME`.
     pub repository: String,
-    /// `refs/heads/BRANCH`, `refs/tags/TAG` or `refs/pull/NUMBER/head`.
+    /// The Git ref: `refs/heads/BRANCH`, `refs/tags/TAG` or `refs/pull/NUMBER/head`.
     pub reference: String,
     /// Who wrote the commit, opened the pull request or started the run.
     pub author: String,
-    /// The commit's first line, or the pull request's title.
+    /// The first line of the commit message, or the pull request's title.
     pub title: String,
     /// The number of the pull request.
     pub pull_request: Option<u64>,
-    /// The branch that the pull request is for.
+    /// The pull request's target branch.
     pub base: String,
     /// Whether the pull request comes from a fork.
     pub fork: bool,
-    /// The paths that have changed. `None`: any may have.
+    /// The paths that have changed. `None` means that any path may have changed.
     pub changed: Option<Vec<String>>,
 }
 
@@ -41,15 +41,15 @@ pub enum EventName {
     PullRequest,
     /// A schedule is due.
     Schedule,
-    /// Somebody has started a pipeline of a repository.
+    /// A user started a repository's pipeline manually.
     Manual,
-    /// Somebody has submitted a file.
+    /// A user submitted a pipeline file directly.
     #[default]
     Local,
 }
 
 impl EventName {
-    /// As in JSON.
+    /// The event's name as it is written in JSON.
     pub fn word(self) -> &'static str {
         match self {
             Self::Push => "push",

@@ -25,38 +25,38 @@ pub(crate) struct RawEvents {
     pub(super) push: Option<Switch<RawPush>>,
     /// A pull request was opened, or has a new commit.
     pub(super) pull_request: Option<Switch<RawPullRequest>>,
-    /// Times at which it runs on the default branch.
+    /// Times at which the pipeline runs on the default branch.
     #[serde(default)]
     pub(super) schedule: Vec<RawSchedule>,
-    /// People may start it, on the page or with `longshore repo run`.
+    /// Lets users start the pipeline manually, in the web UI or with `longshore repo run`.
     pub(super) manual: Option<Switch<RawManual>>,
 }
 
-/// Which pushes.
+/// Selects the pushes that start the pipeline.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "patterns are read with their places")]
 pub(crate) struct RawPush {
-    /// Patterns of branches; by default all, unless there are `tags`.
+    /// Branch patterns. By default all branches match, unless `tags` is set.
     branches: Option<Vec<Scalar>>,
-    /// Patterns of tags; by default all, unless there are `branches`.
+    /// Tag patterns. By default all tags match, unless `branches` is set.
     tags: Option<Vec<Scalar>>,
-    /// Patterns of files, of which the push to a branch must change one.
+    /// File patterns. A push to a branch must change at least one matching file.
     paths: Option<Vec<Scalar>>,
 }
 
-/// Which pull requests.
+/// Selects the pull requests that start the pipeline.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "patterns are read with their places")]
 pub(crate) struct RawPullRequest {
-    /// Patterns of the branches that it is for; by default all.
+    /// Patterns for the pull request's target branch. By default all branches match.
     branches: Option<Vec<Scalar>>,
-    /// Patterns of files, of which it must change one.
+    /// File patterns. The pull request must change at least one matching file.
     paths: Option<Vec<Scalar>>,
 }
 
-/// It has no keys: the form has the pipeline's `parameters`.
+/// `manual` has no keys. The form that starts the pipeline shows the pipeline's `parameters`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(extend("properties" = {}))]
@@ -72,17 +72,17 @@ pub(crate) struct RawSchedule {
     pub(super) timezone: Option<String>,
 }
 
-/// What the files of a commit include.
+/// What the checkout of the commit includes.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawCheckout {
     /// Whether there is a `.git` with the commit's history and its tags; `false` by default.
     pub(super) history: Option<bool>,
-    /// Whether submodules have their files; `true` by default.
+    /// Whether submodules are checked out; `true` by default.
     pub(super) submodules: Option<bool>,
 }
 
-/// What has a status on the commit.
+/// Whether the commit gets a status only for the run, or also for each step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum RawStatuses {

@@ -1,11 +1,11 @@
 //! `on`: the events of a repository that start a pipeline.
 //!
-//! * [`keys`] are what a file says, and [`read`] checks them;
-//! * an [`event`] is what has happened; [`patterns`] choose its branches, tags and paths, also in
-//!   [`actions_syntax`]; some are [`unmatchable`];
-//! * [`paths`] skips the steps that have passed with the same files;
-//! * a [`schedule`] says when it is due;
-//! * [`untrusted`] keeps the texts of an event out of shell code.
+//! * [`keys`] defines the trigger keys of a pipeline file, and [`read`] checks them.
+//! * An [`event`] describes what happened. [`patterns`] filter its branch, tag and paths, and may use
+//!   [`actions_syntax`]. [`unmatchable`] finds patterns that can never match.
+//! * [`paths`] skips the steps that have already passed with the same files.
+//! * [`schedule`] computes when a scheduled run is due.
+//! * [`untrusted`] keeps untrusted strings from an event out of shell code.
 
 mod actions_syntax;
 mod event;
@@ -25,20 +25,20 @@ pub use self::paths::{Baseline, PathFilters};
 pub use self::patterns::Patterns;
 pub use self::schedule::Schedule;
 
-/// What a file says about its repository.
+/// A pipeline file's settings for triggers, checkout and commit statuses.
 #[derive(Debug, Default)]
 pub struct Triggers {
     push: Option<Filter>,
     pull_request: Option<Filter>,
-    /// When it runs on the default branch.
+    /// When the pipeline runs on the default branch.
     pub schedules: Vec<Schedule>,
-    /// Its parameters, if people may start it.
+    /// The pipeline's parameters, if users may start it manually.
     pub manual: Option<Vec<Parameter>>,
-    /// Whether its checkout has a `.git` with the commit's history.
+    /// Whether the pipeline's checkout has a `.git` with the commit's history.
     pub history: bool,
-    /// Whether its checkout has the files of submodules.
+    /// Whether the pipeline's checkout has the files of submodules.
     pub submodules: bool,
-    /// Whether each step has a status of its own.
+    /// Whether each step has a commit status of its own.
     pub step_statuses: bool,
 }
 
@@ -52,23 +52,23 @@ struct Filter {
 /// A field of the form that starts a pipeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Parameter {
-    /// Its name.
+    /// The parameter's name.
     pub name: String,
-    /// What it means.
+    /// What the parameter means.
     pub description: Option<String>,
-    /// Its value unless it is set.
+    /// The parameter's default value.
     pub default: Option<String>,
-    /// The values that it may have; any if there are none.
+    /// The allowed values. If the list is empty, any value is allowed.
     pub options: Vec<String>,
 }
 
 impl Triggers {
-    /// The `paths` of the whole file, if the event changes none of them.
+    /// The `paths` filter under `on`, if the event changes no file that matches it.
     pub fn untouched_paths(&self, event: &Event) -> Option<&Patterns> {
         self.paths_for(event).filter(|paths| !event.touches(paths))
     }
 
-    /// The `paths` of the whole file that apply to this event.
+    /// The `paths` filter under `on` that applies to this event.
     fn paths_for(&self, event: &Event) -> Option<&Patterns> {
         let filter = match event.name {
             EventName::Push if event.branch().is_some() => self.push.as_ref(),
@@ -78,11 +78,12 @@ impl Triggers {
         filter?.paths.as_ref()
     }
 
-    /// Whether the file asks for this kind of event on this ref, [whatever it changes](Self::untouched_paths).
+    /// Whether the pipeline is triggered by this kind of event on this ref, [regardless of the changed
+    /// paths](Self::untouched_paths).
     pub fn wants(&self, event: &Event) -> bool {
         let fits = |patterns: &Option<Patterns>, name| patterns.as_ref().is_none_or(|patterns| patterns.matches(name));
         match event.name {
-            // Who names only branches means no tags, and the other way round.
+            // A filter that lists only branches matches no tags, and vice versa.
             EventName::Push => self.push.as_ref().is_some_and(|push| match (event.tag(), event.branch()) {
                 (Some(tag), _) => fits(&push.tags, tag) && (push.tags.is_some() || push.branches.is_none()),
                 (_, Some(branch)) => fits(&push.branches, branch) && (push.branches.is_some() || push.tags.is_none()),

@@ -1,7 +1,8 @@
 //! Decides which steps `paths` may skip.
 //!
-//! A skipped step counts as passed, so an event that changes none of its files is not enough: the step must also have
-//! passed at a commit that had the same files and the same pipeline. Earlier runs, the *baselines*, are that evidence.
+//! A skipped step counts as passed, so it is not enough that the event changes none of the step's files. The step must
+//! also have passed at a commit that had the same files and the same pipeline. Earlier runs, the *baselines*, provide
+//! that evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,20 +14,21 @@ use crate::model::{Parent, Pipeline, PlannedStep, When};
 /// The `paths` of a pipeline's steps.
 #[derive(Debug, Default)]
 pub struct PathFilters {
-    /// By the step's name in the file.
+    /// The patterns of each step, keyed by the step's name in the file.
     pub(crate) of_steps: BTreeMap<String, Patterns>,
-    /// The pipeline file and the files that it includes. A change of one may change what any step does.
+    /// The pipeline file and the files that it includes. A change to any of them may change what any step does.
     pub(crate) definitions: Vec<String>,
 }
 
 /// An earlier run of the same pipeline file.
 #[derive(Clone, Debug)]
 pub struct Baseline {
-    /// The commit that it ran.
+    /// The commit of the earlier run.
     pub commit: String,
-    /// The paths that differ between that commit and the new one.
+    /// The paths that differ between the baseline's commit and the new one.
     pub changed: Vec<String>,
-    /// Whether each step is known to pass at that commit. A step that the run was not meant to execute is absent.
+    /// Whether each step is known to pass at the baseline's commit. A step that the run was not meant to execute is
+    /// absent.
     pub passed: BTreeMap<StepName, bool>,
 }
 
@@ -36,8 +38,9 @@ impl PathFilters {
         self.of_steps.is_empty()
     }
 
-    /// Skips each step whose files the event has not `changed`, if the `baselines` show that it passes and no step that
-    /// runs needs it. A step without `paths` has those of the steps that it needs. The closest baseline comes first.
+    /// Skips a step if none of its files are in `changed`, the `baselines` show that it passes, and no step that will
+    /// run needs it. A step without `paths` inherits the `paths` of the steps that it needs. `baselines` must be
+    /// ordered closest first.
     pub fn skip_unchanged(&self, pipeline: &mut Pipeline, changed: &[String], baselines: &[Baseline]) {
         let touched = self.touched_by(changed);
         let baselines: Vec<_> = self.comparable(baselines).map(|it| (it, self.touched_by(&it.changed))).collect();
@@ -73,7 +76,7 @@ impl PathFilters {
         }
     }
 
-    /// Whether every step has passed at a commit with the same files under `paths`, which are those of the whole file.
+    /// Whether every step has passed at a commit with the same files under `paths`, which is the filter under `on`.
     pub fn have_all_passed(&self, pipeline: &Pipeline, paths: &Patterns, baselines: &[Baseline]) -> bool {
         let has_same_files = |baseline: &&Baseline| !baseline.changed.iter().any(|path| paths.matches(path));
         let baselines: Vec<_> = self.comparable(baselines).filter(has_same_files).collect();
@@ -82,7 +85,7 @@ impl PathFilters {
         enabled.all(|step| passed_at(step, baselines.iter().copied()).is_some())
     }
 
-    /// The baselines whose pipeline is that of the new commit.
+    /// The baselines whose pipeline definition is the same as in the new commit.
     fn comparable<'b>(&self, baselines: &'b [Baseline]) -> impl Iterator<Item = &'b Baseline> {
         baselines.iter().filter(|baseline| !baseline.changed.iter().any(|path| self.definitions.contains(path)))
     }
@@ -116,13 +119,14 @@ impl PlannedStep {
     }
 }
 
-/// The first baseline that has the step decides, so that an older pass never hides a newer failure.
+/// Returns the commit at which the step is known to pass. The first baseline that has the step decides, so that an
+/// older pass never hides a newer failure.
 fn passed_at<'b>(step: &PlannedStep, mut baselines: impl Iterator<Item = &'b Baseline>) -> Option<&'b str> {
     let (baseline, passed) = baselines.find_map(|baseline| Some((baseline, *baseline.passed.get(&step.name)?)))?;
     passed.then_some(&baseline.commit)
 }
 
-/// The steps without which this one is skipped. It only waits for the others.
+/// The dependencies without which this step is skipped. The step's other dependencies only make it wait.
 fn prerequisites(step: &PlannedStep) -> impl Iterator<Item = &StepName> {
     step.waits_for().filter(|name| {
         let is_parent = matches!(&step.parent, Parent::Step(parent) if parent == *name);

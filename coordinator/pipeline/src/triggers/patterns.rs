@@ -8,18 +8,19 @@ use super::actions_syntax;
 /// Longer than any branch's name.
 const PATTERN_BYTES_MAX: usize = 256;
 
-/// `*` stands for any text without a `/`, `**` for any parts of a path. A pattern that begins with `!` takes out again what
-/// it matches: the last one that matches decides.
+/// `*` stands for any text without a `/`, `**` for any parts of a path. A pattern that begins with `!` excludes what it
+/// matches. The last pattern that matches decides.
 ///
-/// The pattern of a filter matches what it matches as a glob, and also what it matches in GitHub Actions.
+/// In a trigger filter, a pattern matches a name if it does so either as a glob or under the rules of GitHub Actions.
 #[derive(Clone, Debug)]
 pub struct Patterns {
     globs: GlobSet,
-    /// The index of the pattern of each glob.
+    /// For each glob, the index of the pattern that it came from.
     glob_indices: Vec<usize>,
-    /// The patterns that Actions reads differently, last first: the first regular expression that matches is reported.
+    /// The patterns that GitHub Actions interprets differently from a glob. They are in reverse order, because the
+    /// library reports the first regular expression that matches.
     regexes: Option<Regex>,
-    /// The index of the pattern of each regular expression.
+    /// For each regular expression, the index of the pattern that it came from.
     regex_indices: Vec<usize>,
     written: Vec<String>,
 }
@@ -32,7 +33,8 @@ enum Kind {
 }
 
 impl Patterns {
-    /// For the branches or tags that get a secret. These are only globs: a second reading would widen stored rules.
+    /// Compiles the patterns for the branches or tags that get a secret. They are read only as globs, because adding
+    /// the GitHub Actions syntax would make stored rules match more.
     ///
     /// # Errors
     /// The index of a wrong pattern, and what is wrong with it.
@@ -40,12 +42,12 @@ impl Patterns {
         Self::new(patterns, Kind::Globs)
     }
 
-    /// For a filter of branches or tags.
+    /// Compiles the patterns of a branch or tag filter.
     pub(crate) fn of_names(patterns: &[&str]) -> Result<Self, (usize, String)> {
         Self::new(patterns, Kind::Names)
     }
 
-    /// One that matches a directory matches all in it.
+    /// Compiles the patterns of a path filter. A pattern that matches a directory also matches everything in it.
     pub(crate) fn of_paths(patterns: &[&str]) -> Result<Self, (usize, String)> {
         Self::new(patterns, Kind::Paths)
     }
@@ -59,7 +61,7 @@ impl Patterns {
             if !(1..=PATTERN_BYTES_MAX).contains(&pattern.len()) {
                 return Err((at, format!("a pattern has 1 to {PATTERN_BYTES_MAX} bytes")));
             }
-            // To the library, the `**.md` of other systems would be `*.md`.
+            // The glob library would treat `**.md`, which other systems use, as `*.md`.
             let glob = pattern.replace("**.", "**/*.");
             for ending in if kind == Kind::Paths { &["", "/**"][..] } else { &[""] } {
                 let glob = GlobBuilder::new(&format!("{glob}{ending}")).literal_separator(true).build();
@@ -82,8 +84,8 @@ impl Patterns {
         })
     }
 
-    /// A list that begins with a `!` begins with everything. A text that ends with `/` stands for unknown files in that
-    /// directory, as those of a submodule.
+    /// If the first pattern begins with `!`, everything matches unless it is excluded. A `text` that ends with `/`
+    /// represents unknown files in that directory, such as the files of a submodule.
     pub fn matches(&self, text: &str) -> bool {
         let last_glob = self.globs.matches(text).into_iter().max().map(|glob| self.glob_indices[glob]);
         let found = self.regexes.as_ref().and_then(|regexes| regexes.find(text));
@@ -105,7 +107,7 @@ fn may_include_within(written: &str, directory: &str) -> bool {
     !written.starts_with('!') && (names.starts_with(directory) || (descends && directory.starts_with(names)))
 }
 
-/// A pattern without its `!`, and without the ways to write the root or a directory.
+/// Strips a pattern's leading `!` and `./`, and the slashes at both ends.
 pub(super) fn trimmed(written: &str) -> &str {
     written.strip_prefix('!').unwrap_or(written).trim_start_matches("./").trim_matches('/')
 }

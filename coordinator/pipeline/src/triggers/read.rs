@@ -9,13 +9,14 @@ use crate::file::texts::Texts;
 use crate::syntax::scalars::Switch;
 use crate::syntax::tree::Node;
 
-/// Of all steps together, and of `on`. Each list is compared with each changed path.
+/// The maximum size of the patterns of all steps together, and separately of those under `on`. Each list of patterns is
+/// compared with each changed path.
 const PATTERNS_BYTES_MAX: usize = 16 * 1024;
 
-/// Each is looked at whenever its repository is.
+/// The number of schedules is limited, because all of them are checked whenever their repository is checked.
 const SCHEDULES_MAX: usize = 20;
 
-/// The events that need no keys.
+/// The events that can be named without any settings.
 const WORDS: [&str; 3] = ["push", "pull_request", "manual"];
 
 /// `None` for a file without `on`.
@@ -113,7 +114,7 @@ impl Reader<'_> {
         Filter { branches, tags, paths }
     }
 
-    /// `None` without that key, and after an error.
+    /// Reads the patterns under `key`. Returns `None` if the key is missing, or after an error.
     fn patterns(&mut self, mapping: &Node, key: &str) -> Option<Patterns> {
         let list = mapping.get(key)?;
         let texts: Vec<&str> = list.items().iter().map(Node::text).collect();

@@ -1,4 +1,4 @@
-//! A line of cron in a time zone.
+//! A cron expression with a time zone.
 
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
@@ -7,21 +7,21 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A longer one lists every minute.
+/// A cron expression would have to list every minute to be longer than this.
 const CRON_BYTES_MAX: usize = 400;
 
-/// When a pipeline runs by itself.
+/// When a pipeline runs automatically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Schedule {
     /// Minute, hour, day of the month, month and day of the week.
     pub cron: String,
-    /// As IANA names it.
+    /// The IANA name of the time zone.
     pub timezone: String,
 }
 
 impl Schedule {
-    /// The first time after this one, both in milliseconds since the Unix epoch. A time of day that the clocks skip is due
-    /// when they have changed, and one that they repeat is due the first time.
+    /// The next due time after `ms`, both in milliseconds since the Unix epoch. A time of day that a clock change skips
+    /// is due right after the change. A time of day that occurs twice is due the first time.
     pub fn next_after(&self, ms: u64) -> Option<u64> {
         let second = Timestamp::from_second(i64::try_from(ms / 1000).ok()?).ok()?;
         let next =

@@ -1,5 +1,5 @@
-//! Finds patterns that no branch, tag or path can match. They are warnings, since the rest of the file works. But a file
-//! that no event can start has no run to show a warning, so there they are an error.
+//! Finds patterns that no branch, tag or path can match. Such patterns normally cause warnings, since the rest of the
+//! file works. But a file that no event can start has no run to show a warning, so in that case they are an error.
 
 use crate::syntax::tree::Node;
 
@@ -12,7 +12,7 @@ pub(crate) fn warnings(root: &Node) -> Vec<String> {
     events.chain(steps).flat_map(problems).map(|(message, _)| message).collect()
 }
 
-/// Each such pattern of a filter or a step, with its message.
+/// Each unmatchable pattern of a filter or a step, with its message.
 pub(super) fn problems(filter: &Node) -> Vec<(String, &Node)> {
     let mut problems = Vec::new();
     for key in KEYS {
@@ -25,7 +25,7 @@ pub(super) fn problems(filter: &Node) -> Vec<(String, &Node)> {
     problems
 }
 
-/// Whether such patterns keep every event from passing a filter.
+/// Whether unmatchable patterns keep every event from passing a filter.
 pub(super) fn blocks(filter: &Node) -> bool {
     let [branches, tags, paths] = KEYS.map(|key| {
         let patterns = filter.get(key)?.items().iter().map(Node::text);
@@ -62,7 +62,7 @@ fn reason(key: &str, written: &str) -> Option<&'static str> {
     }
 }
 
-/// Replaces the characters of classes and alternatives, any one of which may match.
+/// Masks the characters inside `[…]` and `{…}`, because only one of the alternatives there needs to match.
 fn outside_brackets(pattern: &str) -> String {
     let mut depth = 0_usize;
     let masked = pattern.chars().map(|c| {

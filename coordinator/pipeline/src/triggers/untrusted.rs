@@ -1,5 +1,6 @@
-//! Strangers choose the names of branches and the titles of pull requests, and who starts a pipeline on a branch need not
-//! be allowed to change that. So in a file with `on`, no such text and no free parameter may stand where it could become code.
+//! Prevents script injection. Untrusted users choose branch names and pull request titles, and a user who may start a
+//! pipeline on a branch is not necessarily allowed to change that branch. So in a file with `on`, neither these strings
+//! nor free-text parameters may appear where they could become code.
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::expression::{self, Piece};
@@ -7,7 +8,7 @@ use crate::syntax::tree::Node;
 use crate::tokens::Token::{Sign, Word};
 use crate::tokens::tokens;
 
-/// Those of `git` and `event` whose form we decide.
+/// The fields of `git` and `event` that are safe, because Longshore controls their format.
 const HARMLESS: [&str; 5] = ["commit", "name", "repository", "pull_request", "fork"];
 
 /// `place_of` finds a part of a value in the file.
@@ -16,7 +17,7 @@ pub(crate) fn check(root: &Node, place_of: impl Fn(&str, &Node) -> std::ops::Ran
     let mut code = Vec::new();
     for step in steps.iter().chain(root.get("defaults")) {
         code.extend(step.get("run").map(|script| ("`run`", script)));
-        // From there it would reach `run` under another name.
+        // An untrusted value in `matrix` could reach `run` under another name.
         code.extend(step.get("matrix").map(|matrix| ("`matrix`", matrix)));
         let services = step.get("services").map(Node::items).unwrap_or_default();
         let with_commands = services.iter().flat_map(|service| [Some(service), service.get("ready")]).flatten();
@@ -39,7 +40,8 @@ pub(crate) fn check(root: &Node, place_of: impl Fn(&str, &Node) -> std::ops::Ran
     }
 }
 
-/// A command that is one text; else the program, and the first word after a flag such as `-c`, `-ec` or `-e`.
+/// The parts of a command that are code. That is the whole command if it is a single string. Otherwise it is the
+/// program, and the first word after a flag such as `-c`, `-ec` or `-e`.
 fn scripts(command: &Node) -> impl Iterator<Item = &Node> {
     let words = command.items();
     let takes_code = |flag: &Node| {
@@ -54,7 +56,7 @@ fn scripts(command: &Node) -> impl Iterator<Item = &Node> {
 
 fn untrusted_name(code: &str, parameters: Option<&Node>) -> Option<String> {
     let declared = parameters.map(Node::entries).unwrap_or_default();
-    // Tokens end at a `-` in a name.
+    // The tokenizer splits a name at `-`, so compare only the part before the first dash.
     let has_free = |start: &str| {
         let is_meant = |name: &str| start.is_empty() || name.split('-').next() == Some(start);
         declared.iter().any(|entry| is_meant(&entry.key) && is_free(&entry.node))
@@ -76,7 +78,7 @@ fn untrusted_name(code: &str, parameters: Option<&Node>) -> Option<String> {
     })
 }
 
-/// Whether a parameter takes any text.
+/// Whether a parameter accepts arbitrary text.
 fn is_free(parameter: &Node) -> bool {
     let is_switch = parameter.get("default").is_some_and(|default| default.kind() == "a boolean");
     parameter.get("options").is_none() && parameter.get("type").map_or(!is_switch, |kind| kind.text() == "string")

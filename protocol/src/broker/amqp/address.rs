@@ -5,22 +5,22 @@ use lapin::uri::AMQPUri;
 
 use crate::broker::BrokerError;
 
-/// Seconds. RabbitMQ closes a connection after two to three missed heartbeats. A frozen process's unacked messages must
-/// come back in less than 10 s (P21).
+/// The AMQP heartbeat interval, in seconds. RabbitMQ closes a connection after two to three missed heartbeats. A frozen
+/// process's unacked messages must return to their queue in less than 10 s (P21).
 const HEARTBEAT_SECS: u16 = 3;
 
-/// The largest AMQP frame: RabbitMQ's default, set in advance. If lapin negotiates it, it first allocates its four
-/// rings of 32 frames small and then grows them, which writes every page: 16 MiB in an idle worker. It must not be
-/// smaller than RabbitMQ's: the headers of a message must fit into one frame, and a foreign message with larger ones
-/// would close the consumer's connection (P1).
+/// The largest AMQP frame: RabbitMQ's default, set in advance. If lapin negotiates the size, it first allocates its
+/// four ring buffers of 32 frames small and then grows them, which writes every page: 16 MiB in an idle worker. The
+/// size must not be smaller than RabbitMQ's: the headers of a message must fit into one frame, and a foreign message
+/// with larger ones would close the consumer's connection (P1).
 const FRAME_BYTES_MAX: u32 = 128 * 1024;
 
-/// A URI for people: without user and password, and without the vhost `/`. `None` if it is invalid.
+/// Formats a URI for display, without user and password, and without the vhost `/`. `None` if the URI is invalid.
 pub fn shown_address(uri: &str) -> Option<String> {
     parse(uri).ok().map(|uri| shown(&uri))
 }
 
-/// The same for a parsed URI.
+/// Like [`shown_address`], for a URI that is already parsed.
 pub(super) fn shown(uri: &AMQPUri) -> String {
     let (host, port) = (&uri.authority.host, uri.authority.port);
     let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
@@ -38,7 +38,7 @@ pub(super) fn parse(text: &str) -> Result<AMQPUri, BrokerError> {
     })?;
     uri.query.heartbeat = Some(HEARTBEAT_SECS);
     uri.query.frame_max.get_or_insert(FRAME_BYTES_MAX);
-    // The parser supports names only, and replaces an IPv6 address with localhost.
+    // The parser supports only host names, and replaces an IPv6 address with localhost.
     if let Some(host) = ipv6_literal(text) {
         host.clone_into(&mut uri.authority.host);
     }
@@ -53,7 +53,7 @@ fn ipv6_literal(uri: &str) -> Option<&str> {
     Some(host.strip_prefix('[')?.split_once(']')?.0)
 }
 
-/// A name in AMQP, which has at most 255 bytes. Lapin panics if it is longer.
+/// Converts a string to an AMQP name, which has at most 255 bytes. Lapin would panic on a longer name.
 pub(super) fn name(text: &str) -> Result<ShortString, BrokerError> {
     ShortString::try_new(text).map_err(|_| BrokerError::Refused {
         reason: format!("{text:?} has more than the 255 bytes of a name in AMQP; use a shorter prefix"),

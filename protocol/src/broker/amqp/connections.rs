@@ -12,14 +12,14 @@ use super::publish::Publisher;
 
 /// Shared by all clones of an [`AmqpBroker`](super::AmqpBroker) and by its consumers.
 pub(super) struct Connections {
-    /// Only publishes. During a memory alarm, RabbitMQ stops reading a connection that has published, acks included
-    /// (P2).
+    /// The connection that is used only for publishing. During a memory alarm, RabbitMQ stops reading a connection that
+    /// has published, and would not read its acks either (P2).
     publishing: Link,
-    /// Consumes, and makes every other request.
+    /// The connection for consuming and for every other request.
     pub(super) consuming: Link,
     pub(super) publisher: Publisher,
     pub(super) declared: Arc<Declared>,
-    /// Stops the consumers. They stop before the links, so that they can cancel in order.
+    /// Stops the consumers. They stop before the links, so that they can cancel cleanly.
     pub(super) consumers_stop: CancellationToken,
     pub(super) consumers: TaskTracker,
     links_stop: CancellationToken,

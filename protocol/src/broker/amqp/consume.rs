@@ -53,7 +53,7 @@ impl Deliveries for AmqpConsumer {
             let consumer = *self;
             consumer.stop.disarm().cancel();
             if let Err(error) = consumer.task.await {
-                // The task panicked: nobody aborts it.
+                // The task must have panicked, because nothing aborts it.
                 tracing::error!(%error, "a consumer's task failed");
             }
         }
@@ -91,7 +91,7 @@ async fn keep_consuming(subscriber: &Subscriber, first: Subscription, inbox: &In
     while let Some(current) = subscription.take() {
         match current.forward(inbox, stop).await {
             Stopped::ByUs => break,
-            // The broker delivers these again. They could not be acked any more.
+            // Drop the buffered deliveries. They can no longer be acknowledged, and the broker redelivers them.
             Stopped::ByBroker => drop(inbox.take_all()),
         }
         subscription = subscriber.unless_stopped(stop, subscriber.subscribe_again()).await.flatten();

@@ -1,4 +1,4 @@
-//! How many messages wait in a queue.
+//! Counts the messages that are waiting in a queue.
 
 use std::time::{Duration, Instant};
 
@@ -12,13 +12,13 @@ use crate::broker::BrokerError;
 use crate::topology::Queue;
 
 /// RabbitMQ waits 250 ms for a quorum queue's numbers, and then reports zeros (`rabbit_quorum_queue:stat`). A zero that
-/// took less than this is the queue's own answer. The limit is a little below 250 ms, because the two clocks differ.
+/// arrives sooner than this limit is a real count. The limit is a little below 250 ms, because the two clocks differ.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(200);
-/// After this much time spent on late answers, a zero counts too: the broker may be far away, or the queue may have no
-/// leader. Much longer than an election, which takes a second.
+/// After this much time has been spent on late responses, even a late zero is accepted: the broker may be far away, or
+/// the queue may have no leader. This is much longer than an election, which takes a second.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The messages that wait in a queue; 0 if it does not exist.
+/// The number of messages waiting in a queue, or 0 if the queue does not exist.
 pub(super) async fn waiting(link: &Link, queue: &Queue) -> Result<u32, BrokerError> {
     let name = address::name(&queue.name)?;
     let mut late = Duration::ZERO;
@@ -30,7 +30,7 @@ pub(super) async fn waiting(link: &Link, queue: &Queue) -> Result<u32, BrokerErr
                 if answer.is_the_queues_own() || late > PATIENCE {
                     return Ok(answer.messages);
                 }
-                // Asks again without a pause: the broker has waited already.
+                // Retry without a pause, because the broker has already waited.
             }
             Err(error) if reply_code(&error) == Some(NOT_FOUND) => return Ok(0),
             Err(error) => session.pause_or_fail(&error, &queue.exchange).await?,
@@ -41,12 +41,13 @@ pub(super) async fn waiting(link: &Link, queue: &Queue) -> Result<u32, BrokerErr
 struct Answer {
     messages: u32,
     consumers: u32,
-    /// Without the round trip to the broker.
+    /// How long the broker took to respond, excluding the network round trip.
     took: Duration,
 }
 
 impl Answer {
-    /// For a queue that does not answer in time, RabbitMQ reports neither messages nor consumers.
+    /// Whether the counts really come from the queue. For a queue that does not answer in time, RabbitMQ reports
+    /// neither messages nor consumers.
     fn is_the_queues_own(&self) -> bool {
         self.messages > 0 || self.consumers > 0 || self.took < ANSWERED_WITHIN
     }

@@ -22,7 +22,7 @@ const LIMITED_BY_DEFAULT_SINCE: u32 = 4;
 /// disk.
 #[derive(Default)]
 pub(super) struct Declared {
-    /// By name. Bounded by the number of queues that a process uses.
+    /// The queues by name. The map is bounded by the number of queues that a process uses.
     queues: Mutex<BTreeMap<String, Queue>>,
 }
 
@@ -61,7 +61,7 @@ impl Declared {
         Ok(())
     }
 
-    /// Stops declaring a queue again.
+    /// Removes a queue from the set that is declared again after a reconnect.
     pub(super) fn forget(&self, queue: &str) {
         self.queues.lock().remove(queue);
     }
@@ -96,7 +96,7 @@ async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) ->
         };
         match session.answer(declaring).await {
             Ok(()) => return Ok(None),
-            // Keeps the last answer: an earlier one may say only that the type differs.
+            // Keeps the last error: an earlier one may say only that the type differs.
             Err(error) if reply_code(&error) == Some(PRECONDITION_FAILED) => difference = Some(error.to_string()),
             Err(error) => return Err(session.explain(&error, &queue.exchange)),
         }
@@ -106,8 +106,8 @@ async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) ->
     Ok(difference)
 }
 
-/// The error for queues that exist with other settings, with the command that deletes them. `difference` is the first
-/// one's.
+/// The error for queues that exist with other settings, with the command that deletes them. `difference` says how the
+/// first of the queues differs.
 fn refusal(session: &Session, differ: &[&Queue], difference: &str) -> BrokerError {
     let names: Vec<&str> = differ.iter().map(|queue| queue.name.as_str()).collect();
     let (others, them) = if names.len() > 1 {
@@ -115,7 +115,7 @@ fn refusal(session: &Session, differ: &[&Queue], difference: &str) -> BrokerErro
     } else {
         (String::new(), "it")
     };
-    // Of a queue's settings, only the lease comes from the command line.
+    // The lease is the only queue setting that comes from the command line.
     let is_lease = differ.iter().any(|queue| matches!(queue.kind, QueueKind::Expiring { .. }));
     let lease = if is_lease { "start the whole fleet with the same lease, or " } else { "" };
     let delete = session.account.delete(&names);

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use lapin::uri::AMQPUri;
 
-/// The user and virtual host of a connection, which the commands contain. Never the password (promise 8).
+/// The user and virtual host of a connection, for use in the suggested commands. The password is never included
+/// (promise 8).
 #[derive(Clone, Debug)]
 pub(super) struct Account {
     user: String,
@@ -16,17 +17,19 @@ impl Account {
         Self { user: uri.authority.userinfo.username.clone(), vhost: uri.vhost.clone() }
     }
 
-    /// Grants the user all permissions that a fleet needs. `exchange` is any exchange of the fleet. A queue with dead
-    /// letters needs write access to their exchange: the default one, which permissions call `amq.default`.
+    /// Returns the command that grants the user all permissions that a fleet needs. `exchange` is any exchange of the
+    /// fleet. A queue with dead letters needs write access to the dead-letter exchange. That is the default exchange,
+    /// which permissions call `amq.default`.
     pub(super) fn permit(&self, exchange: &str) -> String {
         let prefix = exchange.rsplit_once('.').map_or(exchange, |(prefix, _)| prefix);
-        // Not `\.`, because a JSON log would show two backslashes.
+        // Use `[.]` rather than `\.`, because a JSON log would show two backslashes.
         let ours = format!("{}[.]", prefix.replace('.', "[.]"));
         let (vhost, user) = (quote(&self.vhost), quote(&self.user));
         format!("`rabbitmqctl set_permissions --vhost {vhost} {user} '^{ours}' '^({ours}|amq[.]default$)' '^{ours}'`")
     }
 
-    /// Deletes queues with their messages. Without `--if-empty`, which RabbitMQ refuses for quorum queues.
+    /// Returns the command that deletes queues with their messages. It omits `--if-empty`, which RabbitMQ refuses for
+    /// quorum queues.
     pub(super) fn delete(&self, queues: &[&str]) -> String {
         let vhost = quote(&self.vhost);
         let command = |queue: &&str| format!("rabbitmqctl delete_queue --vhost {vhost} {}", quote(queue));

@@ -34,7 +34,7 @@ impl Inbox {
                     return None;
                 }
             }
-            // A notification that came since the check is stored.
+            // No wake-up is lost: `Notify` stores a notification that has arrived since the check above.
             self.changed.notified().await;
         }
     }

@@ -35,14 +35,15 @@ pub(super) struct Keeper {
 #[derive(Clone)]
 enum State {
     /// Not connected. That includes refused credentials, because a user, a vhost or an authentication service may be
-    /// added later. [`AmqpBroker::probe`](super::AmqpBroker::probe) tells the two apart.
+    /// added later. [`AmqpBroker::probe`](super::AmqpBroker::probe) tells an unreachable broker from refused
+    /// credentials.
     Down,
     Up(Arc<Session>),
     Closed,
 }
 
 impl Link {
-    /// A link, and the task that must run for it.
+    /// Creates a link, and the task that must run to keep it connected.
     pub(super) fn new(uri: AMQPUri, name: String, declared: Arc<Declared>) -> (Self, Keeper) {
         let (sender, receiver) = watch::channel(State::Down);
         (Self { state: receiver }, Keeper { uri, name, declared, state: sender })
@@ -113,7 +114,8 @@ impl Keeper {
         let session = Arc::new(Session::open(&self.uri, &self.name, number).await?);
         let restored = tokio::select! {
             restored = self.declared.restore(&session) => restored,
-            // `keep_connected` does not watch this session yet. Without this, a missing answer would block us for ever.
+            // `keep_connected` does not watch this session yet. Without this branch, a missing response would block us
+            // for ever.
             reason = session.until_lost() => Err(BrokerError::Lost { reason }),
         };
         match restored {
@@ -134,6 +136,6 @@ pub(super) fn backoff() -> impl Iterator<Item = Duration> {
         .without_max_times()
         .with_jitter()
         .build()
-        // The builder adds jitter to the maximum, too.
+        // Cap the pause again, because the builder also adds jitter to the maximum delay.
         .map(|pause| pause.min(BACKOFF_MAX))
 }

@@ -41,7 +41,7 @@ use connections::Connections;
 use consume::AmqpConsumer;
 use session::{NOT_FOUND, Session, reply_code};
 
-/// RabbitMQ. Clones share the connections.
+/// The RabbitMQ client. Clones share the connections.
 ///
 /// Does not use lapin's own recovery, which restores only what was declared on *open* channels, does not restore a
 /// consumer that the server cancelled, and waits for ever for a server that accepts connections but does not answer.
@@ -76,7 +76,7 @@ impl AmqpBroker {
 
 impl std::fmt::Debug for AmqpBroker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // Not the URI, which contains the password.
+        // Omit the URI, which contains the password.
         f.debug_struct("AmqpBroker").field("connected", &self.connected()).finish_non_exhaustive()
     }
 }
@@ -87,7 +87,7 @@ impl Broker for AmqpBroker {
             loop {
                 let session = self.connections.consuming.session().await?;
                 match self.connections.declared.declare(&session, queues).await {
-                    // Declaring can be repeated, so the caller need not know.
+                    // Declaring is idempotent, so retry without telling the caller.
                     Err(BrokerError::Lost { .. }) => session.pause().await,
                     done => return done,
                 }
@@ -115,7 +115,7 @@ impl Broker for AmqpBroker {
     fn delete<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<(), BrokerError>> {
         async move {
             let name = address::name(&queue.name)?;
-            // First, so that our own consumers of the queue end and do not declare it again.
+            // Forget the queue first, so that our own consumers of the queue end and do not declare it again.
             self.connections.declared.forget(&queue.name);
             loop {
                 let session = self.connections.consuming.session().await?;

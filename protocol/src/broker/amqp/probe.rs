@@ -1,8 +1,8 @@
 //! Reads the server's name and version from the first AMQP frame, before any credentials are sent.
 //!
-//! Lapin does not expose them, and `declare` needs the version. Lapin also starts a thread per attempt, which lives as
-//! long as a server accepts the connection and does not answer. So lapin connects only after this has received an
-//! answer.
+//! Lapin does not expose the server's name and version, and `declare` needs the version. Lapin also starts a thread per
+//! attempt, which lives as long as a server accepts the connection and does not answer. So lapin connects only after
+//! this probe has received a response.
 
 use std::io;
 
@@ -25,9 +25,9 @@ const FIRST_FRAME_BYTES_MAX: u32 = 64 * 1024;
 /// The name and version of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerInfo {
-    /// `RabbitMQ`.
+    /// The product name, such as `RabbitMQ`.
     pub product: String,
-    /// `3.10.8`.
+    /// The version, such as `3.10.8`.
     pub version: String,
 }
 
@@ -68,7 +68,8 @@ pub(super) async fn ask(uri: &AMQPUri) -> io::Result<ServerInfo> {
     }
 }
 
-/// A server that still starts, or a proxy before one, accepts connections and closes them.
+/// Explains an early EOF. A server that is still starting, or a proxy in front of it, accepts connections and then
+/// closes them.
 fn if_closed(error: io::Error) -> io::Error {
     match error.kind() {
         kind @ io::ErrorKind::UnexpectedEof => {

@@ -20,7 +20,8 @@ const BATCHES_MAX: usize = 32;
 /// The delivery mode with which RabbitMQ writes a message to disk before it confirms it.
 const PERSISTENT: u8 = 2;
 
-/// How many messages lapin gets before the first of them is written. It copies their bodies.
+/// How many messages are handed to lapin before waiting for them to be written. The number is limited, because lapin
+/// copies their bodies.
 const TOGETHER: usize = 32;
 
 pub(super) struct Publisher {
@@ -45,7 +46,7 @@ impl Publisher {
             match self.channel(&session).await {
                 Ok(channel) => break (session, channel),
                 // No message was sent, so the next connection can be used. Pauses, because the link's keeper may not
-                // have noticed the end of this one yet.
+                // have noticed yet that this connection has ended.
                 Err(error) => session.pause_or_fail(&error, &first.to.exchange).await?,
             }
         };
@@ -145,13 +146,13 @@ async fn send(session: &Session, channel: &Channel, batch: &[Ready<'_>]) -> Resu
     }
 }
 
-/// Hands all messages to lapin, in order, before it waits until they are written. One after the other, each would cost
-/// a write of its own and two hops to the connection's thread.
+/// Hands all messages to lapin, in order, before it waits until they are written. If they were sent one at a time, each
+/// message would cost a write of its own and two hops to the connection's thread.
 async fn send_together(channel: &Channel, batch: &[Ready<'_>]) -> Vec<lapin::Result<PublisherConfirm>> {
     let mut sending = Vec::with_capacity(batch.len());
     for ready in batch {
         let mut message = Box::pin(maybe_done(ready.send(channel)));
-        // The first poll hands it over.
+        // The first poll hands the message over.
         let _ = poll!(&mut message);
         sending.push(message);
     }

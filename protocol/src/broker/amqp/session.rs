@@ -12,11 +12,13 @@ use super::probe::{self, ServerInfo};
 use super::stream;
 use crate::broker::BrokerError;
 
-/// For one attempt to connect, the handshake included. RabbitMQ's own handshake timeout is 10 s.
+/// The timeout for one attempt to connect, the handshake included. RabbitMQ's own handshake timeout is 10 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// For closing a connection, a channel or a consumer. After that, the broker learns it from the closed socket.
+/// The timeout for closing a connection, a channel or a consumer. After the timeout, the broker finds out when the
+/// socket closes.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often the connection's state is checked: lapin sends an event for most ways to end, but not for all.
+/// How often the connection's state is checked: lapin sends an event for most ways in which a connection can end, but
+/// not for all.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The pause before a failed request is repeated on a connection that may still be open.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -30,7 +32,7 @@ const NOT_ALLOWED: u16 = 530;
 /// One connection.
 pub(super) struct Session {
     connection: Connection,
-    /// Counts the connections of one link.
+    /// The sequence number of this connection within its link.
     pub(super) number: u64,
     /// The server's name and version.
     pub(super) server: ServerInfo,
@@ -94,7 +96,7 @@ impl Session {
         }
     }
 
-    /// Waits for the answer to a request. Also fails when the connection ends and lapin does not fail the request.
+    /// Waits for the response to a request. Also fails when the connection ends and lapin does not fail the request.
     pub(super) async fn answer<T>(&self, request: impl Future<Output = lapin::Result<T>>) -> lapin::Result<T> {
         tokio::select! {
             biased;
@@ -123,8 +125,8 @@ impl Session {
         answer
     }
 
-    /// Handles the error of a request that may be repeated: returns it if a retry is pointless, else pauses. `exchange`
-    /// is the one that the request was about.
+    /// Handles the error of a request that can be retried. Returns the error if a retry is pointless, and pauses
+    /// otherwise. `exchange` is the one that the request was about.
     pub(super) async fn pause_or_fail(&self, error: &lapin::Error, exchange: &str) -> Result<(), BrokerError> {
         match self.explain(error, exchange) {
             BrokerError::Lost { .. } => {
@@ -135,8 +137,8 @@ impl Session {
         }
     }
 
-    /// Waits briefly for the end of the connection. Only a channel may have been lost, so this also keeps a loop of
-    /// retries from running hot.
+    /// Waits briefly for the end of the connection. Only a channel may have been lost, so this also keeps a retry loop
+    /// from spinning.
     pub(super) async fn pause(&self) {
         let _ = tokio::time::timeout(PAUSE, self.ended.cancelled()).await;
     }
@@ -165,7 +167,7 @@ pub(super) fn reply_code(error: &lapin::Error) -> Option<u16> {
     }
 }
 
-/// Converts the error of a request that can only fail with its connection or channel.
+/// Converts the error of a request that can only fail when its connection or channel is lost.
 pub(super) fn lost(error: &lapin::Error) -> BrokerError {
     BrokerError::Lost { reason: error.to_string() }
 }

@@ -1,6 +1,6 @@
 //! The stream to the broker's port, encrypted for `amqps://`.
 //!
-//! Why not with lapin's own TLS: `docs/internals/decisions/dependencies.md`.
+//! `docs/internals/decisions/dependencies.md` explains why lapin's own TLS is not used.
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,8 +28,8 @@ use crate::tls::trusting_the_system;
 /// A plain stream or an encrypted one.
 pub(super) type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
-/// Connects to the broker's port. With `amqps://`, its certificate must be for the address's host, and from an authority
-/// that the system trusts.
+/// Connects to the broker's port. With `amqps://`, its certificate must be for the address's host, and from a
+/// certificate authority that the system trusts.
 pub(super) async fn open(uri: &AMQPUri) -> io::Result<Stream> {
     let host = uri.authority.host.as_str();
     let stream = TcpStream::connect((host, uri.authority.port)).await?;
@@ -57,7 +57,7 @@ fn with_hint(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{error}; {hint}"))
 }
 
-/// Opens an AMQP connection on such a stream.
+/// Opens an AMQP connection on a stream from [`open`].
 pub(super) async fn connect(uri: AMQPUri, properties: ConnectionProperties) -> lapin::Result<Connection> {
     let runtime = Runtime::new(RuntimeParts::new(Tokio::current(), Streams(Tokio::current())));
     let stream = async |uri: AMQPUri, _| Ok(AsyncTcpStream::Plain(open(&uri).await?.compat()));
@@ -88,7 +88,7 @@ impl Reactor for Streams {
         self.0.interval(duration)
     }
 
-    /// Never called either.
+    /// Never called, because [`connect`] gives lapin the stream.
     fn tcp_connect_addr(
         &self,
         _address: SocketAddr,

@@ -21,7 +21,7 @@ use crate::topology::{Queue, QueueKind};
 /// How long one check for a queue's leader takes. An election takes a second. RabbitMQ itself gives up after 30 s and
 /// closes the connection, so a longer check would never end.
 const LEADER_CHECK_SECS: u32 = 16;
-/// After this many failed checks in a row the queue is deleted. Together they take longer than RabbitMQ's own patience.
+/// After this many failed checks in a row the queue is deleted. Together they take longer than RabbitMQ's own timeout.
 const LEADER_CHECKS: u32 = 2;
 
 /// Subscribes to one queue.
@@ -65,13 +65,14 @@ impl Subscriber {
                     let queue = self.queue.name.as_str().into();
                     return Ok(Subscription { session, channel, deliveries, queue });
                 }
-                // RabbitMQ may have given up on the leader. So `checks` is not reset.
+                // RabbitMQ may have given up waiting for the queue's leader, so `checks` is not reset.
                 Err(error) => session.pause_or_fail(&error, &self.queue.exchange).await?,
             }
         }
     }
 
-    /// Subscribes again after a loss, also after errors. `None` if this broker has deleted the queue or was closed.
+    /// Subscribes again after the subscription was lost, and retries after errors. `None` if this broker has deleted
+    /// the queue or was closed.
     pub(super) async fn subscribe_again(&self) -> Option<Subscription> {
         let mut pauses = backoff();
         let mut warned = false;
@@ -119,7 +120,7 @@ impl Subscriber {
         let mut consuming = pin!(session.answer(async {
             let channel = session.channel().await?;
             *self.unfinished() = Some(channel.clone());
-            // Per consumer, not per channel: quorum queues refuse the latter.
+            // Set the prefetch per consumer, because quorum queues refuse a per-channel prefetch.
             channel.basic_qos(self.prefetch, BasicQosOptions { global: false }).await?;
             let consume = BasicConsumeOptions::default();
             let deliveries = channel.basic_consume(name.clone(), "".into(), consume, FieldTable::default()).await?;
@@ -139,10 +140,10 @@ impl Subscriber {
         }
     }
 
-    /// Deletes a queue that has no leader and gets none; the next attempt declares it again. RabbitMQ 3.10 leaves such
-    /// a queue when it is killed shortly after it created the queue (`docs/internals/decisions/rabbitmq.md`). Its
-    /// messages cannot be read and no others can be added. Losing them is like losing the broker's disk, which every
-    /// rule allows for.
+    /// Deletes a queue that has no leader and cannot elect one; the next attempt declares it again. RabbitMQ 3.10
+    /// leaves such a queue when it is killed shortly after it created the queue
+    /// (`docs/internals/decisions/rabbitmq.md`). Its messages cannot be read and no others can be added. Losing them is
+    /// like losing the broker's disk, which every protocol rule tolerates.
     async fn recreate_queue(&self, session: &Session) {
         tracing::error!(queue = self.queue.name, "the queue has no leader: deleting it to create it again");
         let deleting = session.on_own_channel(async |channel| {
@@ -150,8 +151,8 @@ impl Subscriber {
         });
         if let Err(error) = deleting.await {
             tracing::warn!(queue = self.queue.name, %error, "cannot delete a queue without a leader");
-            // Another process may have deleted it, which ends the connections of its waiting consumers. If not, the
-            // next attempt notices.
+            // Another process may have deleted the queue, which ends the connections of its waiting consumers. If not,
+            // the next attempt notices.
             session.pause().await;
         }
         self.close_unfinished().await;
@@ -174,8 +175,8 @@ impl Subscriber {
     }
 }
 
-/// Ends after the time for one check. Counts only seconds in which this process ran: after it was stopped, it has yet
-/// to read answers that came meanwhile.
+/// Sleeps for the duration of one leader check. It counts only seconds in which this process was running, because a
+/// process that was suspended must first read the responses that arrived in the meantime.
 async fn leader_check() {
     for _ in 0..LEADER_CHECK_SECS {
         tokio::time::sleep(Duration::from_secs(1)).await;

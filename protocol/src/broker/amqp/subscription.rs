@@ -14,10 +14,11 @@ use super::inbox::Inbox;
 use super::session::{CLOSE_TIMEOUT, Session, lost};
 use crate::broker::{Acker, BrokerError, Delivery};
 
-/// Not `basic.nack`: from RabbitMQ 4.3 on, that does not count against a delivery limit.
+/// Messages are requeued with `basic.reject`, because since RabbitMQ 4.3 `basic.nack` does not count against a delivery
+/// limit.
 const REQUEUE: BasicRejectOptions = BasicRejectOptions { requeue: true };
 
-/// Ends with its channel.
+/// A subscription to a queue. It ends when its channel closes.
 pub(super) struct Subscription {
     pub(super) session: Arc<Session>,
     pub(super) channel: Channel,
@@ -27,7 +28,7 @@ pub(super) struct Subscription {
 
 /// Who ended a subscription.
 pub(super) enum Stopped {
-    /// This process cancelled it.
+    /// This process cancelled the subscription.
     ByUs,
     /// The connection, the channel or the queue is gone.
     ByBroker,
@@ -54,8 +55,8 @@ impl Subscription {
         }
     }
 
-    /// Waits for `cancel-ok` (P4), then returns to the queue what the caller has not taken: `basic.cancel` does not do
-    /// that.
+    /// Waits for `cancel-ok` (P4), then requeues the deliveries that the caller has not taken, because `basic.cancel`
+    /// does not do that.
     async fn cancel(&mut self, inbox: &Inbox) {
         let tag = self.deliveries.tag();
         if self.session.answer(self.channel.basic_cancel(tag, BasicCancelOptions::default())).await.is_err() {
@@ -78,7 +79,7 @@ impl Subscription {
     }
 }
 
-/// The headers that are texts. The broker's own (`x-death`) are tables, which Longshore does not use.
+/// The headers whose values are strings. The broker's own headers (`x-death`) are tables, which Longshore does not use.
 fn texts(headers: &FieldTable) -> BTreeMap<String, String> {
     let text = |value: &AMQPValue| match value {
         AMQPValue::LongString(text) => Some(text.to_string()),
@@ -92,8 +93,8 @@ fn texts(headers: &FieldTable) -> BTreeMap<String, String> {
 struct AmqpAcker {
     acker: lapin::Acker,
     session: Arc<Session>,
-    /// Lapin closes a channel with its last handle. The channel must outlive its consumer until every delivery is
-    /// acked, because P4 cancels before it acks.
+    /// Lapin closes a channel when its last handle is dropped. The channel must outlive its consumer until every
+    /// delivery is acked, because a worker cancels its consumer before it acks (P4).
     _channel: Channel,
 }
 

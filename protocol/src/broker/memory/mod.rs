@@ -17,14 +17,14 @@ use crate::topology::Queue;
 pub use queue::QUEUE_BYTES_MAX;
 use server::{ConsumerId, ROOM_TIMEOUT, Routing, Server, Taken};
 
-/// All queues of one process. A clone uses the same connection, [`another`](MemoryBroker::another) the same queues over
-/// a connection of its own.
+/// All queues of one process. A clone uses the same connection. [`another`](MemoryBroker::another) reaches the same
+/// queues over a connection of its own.
 #[derive(Clone, Debug)]
 pub struct MemoryBroker {
     connection: Arc<Connection>,
 }
 
-/// Closed when its last handle is dropped.
+/// A connection to the in-memory server. It is closed when its last handle is dropped.
 #[derive(Debug)]
 struct Connection {
     server: Arc<Server>,
@@ -43,7 +43,7 @@ impl MemoryBroker {
         Self::connect(Arc::new(Server::new(ROOM_TIMEOUT)))
     }
 
-    /// Another connection to the same queues. Each can be closed alone.
+    /// Another connection to the same queues. Each connection can be closed independently.
     #[must_use]
     pub fn another(&self) -> Self {
         Self::connect(Arc::clone(&self.connection.server))
@@ -77,7 +77,8 @@ impl Broker for MemoryBroker {
             for (index, message) in messages.into_iter().enumerate() {
                 match server.publish(*number, message).await? {
                     Routing::Routed => {}
-                    // Publishes the rest, as with RabbitMQ: it would be on its way when this one is returned.
+                    // Keep publishing the rest of the batch. With RabbitMQ, it would already be in flight when this
+                    // message is returned.
                     Routing::Returned(address) => {
                         returned = returned.or(Some(PublishError::Returned { index, address }));
                     }

@@ -19,7 +19,7 @@ pub(super) struct Message {
 }
 
 impl Message {
-    /// Its approximate size in memory.
+    /// The message's approximate size in memory.
     pub(super) fn bytes(&self) -> usize {
         self.body.len() + self.headers.iter().map(|(key, text)| key.len() + text.len()).sum::<usize>()
     }
@@ -29,7 +29,7 @@ impl Message {
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) message: Arc<Message>,
-    /// How often it was returned. Above 0 it is marked as redelivered.
+    /// How often the message was requeued. If this is above 0, the message is marked as redelivered.
     pub(super) returns: u32,
     expires: Option<Instant>,
 }
@@ -64,7 +64,7 @@ impl QueueState {
         self.ready.push_back(Entry { message, returns: 0, expires });
     }
 
-    /// Takes the next message. It uses room until it is [removed](Self::remove).
+    /// Takes the next message. The message counts towards the queue's size until it is [removed](Self::remove).
     pub(super) fn take(&mut self, now: Instant) -> Option<Entry> {
         self.expire(now);
         self.returned.pop_front().or_else(|| self.ready.pop_front())
@@ -88,7 +88,7 @@ impl QueueState {
         self.bytes = self.bytes.saturating_sub(entry.message.bytes());
     }
 
-    /// How many messages wait.
+    /// How many messages are waiting.
     pub(super) fn len(&mut self, now: Instant) -> usize {
         self.expire(now);
         self.returned.len() + self.ready.len()

@@ -44,11 +44,11 @@ struct ConsumerState {
     connection: u64,
     queue: String,
     prefetch: usize,
-    /// The number of its last delivery: the consumer that has waited longest is next.
+    /// The number of the consumer's last delivery: the consumer that has waited longest is next.
     served: u64,
     /// Unacked deliveries, in order. INVARIANT: at most `prefetch`.
     unacked: BTreeMap<u64, Entry>,
-    /// Those of them that `next` has not returned yet.
+    /// The unacked deliveries that `next` has not returned yet.
     inbox: VecDeque<u64>,
     status: Status,
     changed: Arc<Notify>,
@@ -56,11 +56,11 @@ struct ConsumerState {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
-    /// Receives deliveries.
+    /// The consumer receives deliveries.
     Open,
-    /// Receives no more. Its unacked deliveries can still be acked.
+    /// The consumer receives no more deliveries. Its unacked deliveries can still be acked.
     Cancelled,
-    /// Its own connection deleted the queue.
+    /// The consumer's own connection deleted the queue.
     QueueGone,
 }
 
@@ -106,14 +106,15 @@ impl Server {
         Ok(())
     }
 
-    /// Waits for room until the timeout.
+    /// Publishes a message. If a queue is full, waits for room until the timeout.
     pub(super) async fn publish(&self, connection: u64, outgoing: Outgoing) -> Result<Routing, BrokerError> {
         let Outgoing { to, body, headers } = outgoing;
         let message = Arc::new(Message { body, headers });
         let started = Instant::now();
         loop {
             let mut room = std::pin::pin!(self.room.notified());
-            // Before the check, so that an ack between the two wakes us.
+            // Register for the notification before checking for room, so that an ack right after the check still wakes
+            // this task.
             room.as_mut().enable();
             if let Some(routing) = self.lock_open(connection)?.route(&to, &message) {
                 return Ok(routing);
@@ -158,7 +159,7 @@ impl Server {
                 }
                 Arc::clone(&consumer.changed)
             };
-            // Only one task waits, and a notification that came since the check is stored.
+            // No wake-up is lost. Only one task waits, and a notification that came since the check is stored.
             changed.notified().await;
         }
     }
@@ -206,7 +207,8 @@ impl Server {
             bound.remove(queue);
         }
         if wanted && let Some(gone) = gone {
-            // As with RabbitMQ, where the consumers of other connections declare it again.
+            // Recreate the queue. This mirrors RabbitMQ, where consumers on other connections declare a deleted queue
+            // again.
             state.bindings.entry(gone.declared.address()).or_default().insert(queue.to_owned());
             state.queues.insert(queue.to_owned(), QueueState::new(gone.declared));
         }
@@ -330,7 +332,7 @@ impl State {
         }
     }
 
-    /// Does not wait for room, as RabbitMQ: if the dead letters are full, it drops the oldest of them.
+    /// Like RabbitMQ, this does not wait for room. If the dead-letter queue is full, its oldest messages are dropped.
     fn dead_letter(&mut self, letters: &str, message: Arc<Message>) {
         let now = Instant::now();
         let Some(queue) = self.queues.get_mut(letters) else { return };
