@@ -28,8 +28,8 @@ impl SnapshotId {
         Self(format!("longshore/cache:{recipe}"))
     }
 
-    /// The name of a *staged* snapshot: an image or a cached snapshot with sources added to it (P36). `description` must
-    /// cover everything that determines its files. It is evicted and deleted like a cached snapshot.
+    /// The name of a *staged* snapshot: an image or a cached snapshot with sources added to it (P36). `description`
+    /// must cover everything that determines its files. The snapshot is evicted and deleted like a cached snapshot.
     pub fn staged(description: &[u8], image: ImageHash) -> Self {
         Self::cached(&RecipeHash::of(&[b"staged ", description].concat())).on_image(image)
     }

@@ -8,8 +8,8 @@ use super::model::Pipeline;
 use super::rows::{RowData, RowSource};
 
 impl Pipeline {
-    /// Lets each step with `for_each` run only the rows with these keys, if any are given, and only the first `limit` of
-    /// those. Call it before the rows are read. It fails if something is selected and no step has rows.
+    /// Lets each step with `for_each` run only the rows with these keys, if any are given, and only the first `limit`
+    /// of those. Call it before the rows are read. The call fails if something is selected and no step has rows.
     pub fn select_rows(&mut self, limit: Option<u64>, keys: &[String]) -> Result<(), String> {
         if limit.is_none() && keys.is_empty() {
             return Ok(());

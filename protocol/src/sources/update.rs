@@ -1,5 +1,5 @@
-//! Decides whether a cached snapshot can be brought up to date, and what must be written for that (P36). The coordinator
-//! and the worker call the same function, so they agree.
+//! Decides whether a cached snapshot can be brought up to date, and what must be written to update it (P36). The
+//! coordinator and the worker call the same function, so they agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 

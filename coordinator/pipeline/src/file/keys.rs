@@ -235,8 +235,8 @@ pub(crate) struct RawStep {
     pub(crate) exclusive: Option<bool>,
     /// Whether `sudo` and other set-user-id programs work; `false` by default.
     pub(crate) sudo: Option<bool>,
-    /// When the step's image, the images of its services and the bases of its builds are pulled: `missing`, `always`, or
-    /// an age such as `12h`. The default is the worker's `--pull`.
+    /// When the step's image, the images of its services and the base images of its builds are pulled: `missing`,
+    /// `always`, or an age such as `12h`. The default is the worker's `--pull`.
     pub(crate) pull: Option<String>,
     /// Whether the step always gets a new container, and never one that another step or row has used; `false` by
     /// default.

@@ -1,7 +1,7 @@
 //! Parses YAML or JSON into a tree whose nodes carry their location in the file.
 //!
-//! We build the tree from the parser's events ourselves (`docs/internals/decisions/dependencies.md`). Ready-made readers stop at the
-//! first error, and turn `3.10` into a number without the zero.
+//! We build the tree from the parser's events ourselves (`docs/internals/decisions/dependencies.md`). Ready-made YAML
+//! readers stop at the first error, and turn `3.10` into a number without the zero.
 
 use std::collections::{HashMap, HashSet};
 
