@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Compares Longshore with what people use today, on this machine, in one run. Starts RabbitMQ, two Docker Engines, Celery
-# and other clients for this run. Writes target/bench/report.json, a table, and docs/reference/benchmarks.md. Takes hours, most
-# of them for the rows `core`, `scale` and `million`. Other work on the machine changes the results.
+# Compares Longshore with other tools on this machine. Starts its own RabbitMQ, two Docker Engines, Celery and other
+# clients. Prints a table, and writes target/bench/report.json, docs/reference/benchmarks.md and
+# docs/internals/benchmarks.md. A full run takes hours, mostly for the rows `core`, `scale` and `million`. Other work on
+# the machine changes the results.
 #
 #   bench.sh [--rows NAME,...] [--runs N]
 #   bench.sh --rows rest [--runs N]     continues the last run of all rows
@@ -15,8 +16,8 @@ set -euo pipefail
 . "$(dirname "$0")/lib/session.sh"
 cd "$root"
 
-# Those that are measured, one that SWE-ReX needs and does not name, and one that writes Parquet.
-# pip chooses the versions of all others.
+# The packages to compare with, plus aiohttp (an undeclared dependency of SWE-ReX) and pyarrow (to write Parquet).
+# pip chooses the versions of their dependencies.
 packages='celery==5.7.0 docker==7.2.0 sqlalchemy==2.1.9 e2b==2.68.0 swe-rex==1.4.0 aiohttp pyarrow==27.0.0'
 
 bench=$target/bench
@@ -40,18 +41,18 @@ make_venv() {
     echo "$packages" >"$venv/wanted"
 }
 
-# Builds the simulator, which only the row `scale` needs, separately: its features must not be in the measured binary.
+# Only the row `scale` needs the simulator. It is built separately to keep its cargo features out of the measured binary.
 build() {
     in_group cargo build --profile dist --locked -p longshore -p longshore-tests --bin longshore --bin longshore-bench
     [[ " $* " == *' --rows '* && ! "$*" =~ scale|rest ]] || in_group cargo build --profile dist --locked -p longshore-sim
 }
 
-# inside ARGUMENTS...: within the namespace.
+# inside ARGUMENTS...: the part of this script that runs inside the network namespace.
 inside() {
     at_exit stop
     ip link set lo up
     say "starting RabbitMQ and two Docker Engines in $services"
-    export GOGC=100 # Docker as users have it
+    export GOGC=100 # Go's default, so that Docker performs as it does for users
     "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2 --while "$LONGSHORE_BENCH_CALLER" 8>&-
     load_env "$services/env"
     DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test
@@ -77,13 +78,13 @@ case " $* " in
 esac
 
 [[ ! ${LONGSHORE_TEST_BINARY:-} || " $* " == *' --rows '* ]] ||
-    die "with LONGSHORE_TEST_BINARY, name the rows: a full run writes docs/reference/benchmarks.md"
+    die "with LONGSHORE_TEST_BINARY, name the rows: a full run overwrites the benchmark pages in docs/"
 "$root/scripts/setup.sh" bench
 mkdir -p "$bench"
 only_one "$bench/lock" "a benchmark"
 at_exit true # ends a build that is interrupted
 build "$@"
 make_venv
-# Another binary, such as an older release, may be measured in its place.
+# Another binary, such as an older release, can be measured by setting LONGSHORE_TEST_BINARY.
 as_root env "PATH=$PATH" "HOME=$HOME" "LONGSHORE_BENCH_CALLER=$$" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" \
     "LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/dist/longshore}" unshare --net "$root/scripts/bench.sh" --inside "$@"

@@ -3,7 +3,7 @@
 //! * [`rows`] are the measurements. [`measure`] alternates runs of Longshore with runs of a baseline.
 //!   [`kept`] has the finished ones, so that a run of hours can be continued.
 //! * [`figure`] has each result and its goal. [`report`] writes `target/bench/report.json`, a table and
-//!   `docs/reference/benchmarks.md`. [`profile`] shows where the time went if a goal was missed.
+//!   the two `benchmarks.md` pages. [`profile`] shows where the time went if a goal was missed.
 //! * Baselines are [`naive`] (a loop over the Engine's API), [`celery`], and the `docker` program.
 //! * [`testbed`] has the services and the image of the steps ([`proc`] their memory). [`client`] submits runs and waits
 //!   for them, [`follow`] notes when their results and lines arrive, [`probe`] how soon a heartbeat is answered.
@@ -108,8 +108,8 @@ async fn run(rows: &Rows, runs: usize) -> Result<Vec<String>> {
     println!("{machine}");
     // The page needs all rows, without a problem.
     if kept.is_some() && problems.is_empty() {
-        report::write_page(&entries, &machine, runs)?;
-        eprintln!("wrote docs/reference/benchmarks.md");
+        report::write_pages(&entries, &machine, runs)?;
+        eprintln!("wrote docs/reference/benchmarks.md and docs/internals/benchmarks.md");
     }
     eprintln!("wrote {}; took {:.0} s", file.display(), began.elapsed().as_secs_f64());
     Ok(problems)

@@ -8,7 +8,7 @@ pub(crate) const RUNS_MIN: usize = 5;
 pub(crate) const USAGE: &str = "\
 usage: longshore-bench [--rows NAME,... | --rows rest] [--runs N] [--list]
 
-  --rows NAME,...  only these rows; leaves docs/reference/benchmarks.md alone
+  --rows NAME,...  only these rows; does not update the benchmark pages in docs/
   --rows rest      continues the last run of all rows, with those that it has not finished
   --runs N         runs of each row and of its baseline, at least 5 [default: 5]
   --list           lists the rows and what they measure";

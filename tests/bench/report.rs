@@ -1,4 +1,4 @@
-//! The report: `report.json` for programs, a table for the terminal, and the page `docs/reference/benchmarks.md`.
+//! The report: `report.json` for programs, a table for the terminal, and the two benchmark pages in `docs/`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,9 +9,13 @@ use longshore_tests::services;
 use crate::failure::Result;
 use crate::figure::Entry;
 
-const TEMPLATE: &str = include_str!("page.md");
+/// The template of the page for users. It selects a figure by putting the figure's name in double braces.
+const USER_TEMPLATE: &str = include_str!("page.md");
 
-/// The figures that a user chooses by, each with a short name for its baseline. The page opens with them.
+/// The template of the page that lists every figure with its goal.
+const INTERNALS_TEMPLATE: &str = include_str!("internals.md");
+
+/// The figures in the first table of the internals page, each with a short name for its baseline.
 const HEADLINES: [(&str, &str); 10] = [
     ("chain10", "BuildKit"),
     ("chain10-keys", "BuildKit"),
@@ -62,7 +66,7 @@ fn verdict(entry: &Entry, missed: &'static str) -> &'static str {
     }
 }
 
-/// Three significant digits, and at most three decimals.
+/// Formats a value with three significant digits, and at most three decimals.
 fn figure(value: f64) -> String {
     match value.abs() {
         large if large >= 100.0 => format!("{value:.0}"),
@@ -77,9 +81,31 @@ pub(crate) fn write_json(file: &Path, entries: &[Entry]) -> Result<()> {
     Ok(std::fs::write(file, serde_json::to_string_pretty(entries)? + "\n")?)
 }
 
-/// Writes `docs/reference/benchmarks.md` from its template.
-pub(crate) fn write_page(entries: &[Entry], machine: &str, runs: usize) -> Result<()> {
-    Ok(std::fs::write(services::root().join("docs/reference/benchmarks.md"), page(entries, machine, runs))?)
+/// Writes `docs/reference/benchmarks.md` and `docs/internals/benchmarks.md` from their templates.
+pub(crate) fn write_pages(entries: &[Entry], machine: &str, runs: usize) -> Result<()> {
+    let docs = services::root().join("docs");
+    std::fs::write(docs.join("reference/benchmarks.md"), user_page(entries, machine, runs))?;
+    std::fs::write(docs.join("internals/benchmarks.md"), internals_page(entries, machine, runs))?;
+    Ok(())
+}
+
+/// Replaces each figure's name in the template with three table cells: the value, the baseline and the ratio.
+fn user_page(entries: &[Entry], machine: &str, runs: usize) -> String {
+    let mut text = USER_TEMPLATE.replace("{{machine}}", machine.trim_end()).replace("{{runs}}", &runs.to_string());
+    for entry in entries {
+        let unit = &entry.unit;
+        // The page for users has only throughputs and times.
+        let is_slower = if unit.ends_with("/s") { entry.ratio < 1.0 } else { entry.ratio > 1.0 };
+        let note = if is_slower { " (**slower**)" } else { "" };
+        let cells = format!(
+            "{} {unit} | {} {unit} | {}{note}",
+            figure(entry.value),
+            figure(entry.baseline_value),
+            figure(entry.ratio),
+        );
+        text = text.replace(&["{{", entry.name.as_str(), "}}"].concat(), &cells);
+    }
+    text
 }
 
 /// An entry on the page. Its number is the same in the tables and in the lists.
@@ -90,10 +116,10 @@ struct Line<'a> {
     rival: Option<&'static str>,
 }
 
-fn page(entries: &[Entry], machine: &str, runs: usize) -> String {
+fn internals_page(entries: &[Entry], machine: &str, runs: usize) -> String {
     let lines = lines(entries);
     let (headlines, others) = lines.split_at(lines.partition_point(|line| line.rival.is_some()));
-    TEMPLATE
+    INTERNALS_TEMPLATE
         .replace("{{headlines}}", markdown(headlines).trim_end())
         .replace("{{others}}", markdown(others).trim_end())
         .replace("{{baselines}}", baselines(&lines).trim_end())
@@ -112,7 +138,7 @@ fn lines(entries: &[Entry]) -> Vec<Line<'_>> {
     (1..).zip(sorted).map(line).collect()
 }
 
-/// A table for the page. A value that is compared with two baselines stands only in its first line.
+/// A table for the page. A value that is compared with two baselines is printed only in its first line.
 fn markdown(lines: &[Line<'_>]) -> String {
     let mut text =
         String::from("| | figure | Longshore | baseline | ratio | goal | |\n|---|---|---|---|---|---|---|\n");
@@ -141,7 +167,7 @@ fn long_rows(lines: &[Line<'_>]) -> String {
     numbers.collect::<Vec<_>>().join(", ")
 }
 
-/// The list of baselines. Settings that several figures share stand only at the first.
+/// The list of baselines. Settings that several figures share are printed only for the first figure.
 fn baselines(lines: &[Line<'_>]) -> String {
     let mut text = String::new();
     let mut first_with = BTreeMap::new();
@@ -157,7 +183,7 @@ fn baselines(lines: &[Line<'_>]) -> String {
     text
 }
 
-/// The list of missed goals. A reason that several figures share stands only at the first.
+/// The list of missed goals. A reason that several figures share is printed only for the first figure.
 fn limits(lines: &[Line<'_>]) -> String {
     let mut text = String::new();
     let mut first_with = BTreeMap::new();
@@ -201,12 +227,23 @@ mod tests {
     #[test]
     fn the_template_has_each_mark_once() {
         for mark in ["headlines", "others", "baselines", "limits", "machine", "long", "runs"] {
-            assert_eq!(TEMPLATE.matches(&["{{", mark, "}}"].concat()).count(), 1, "{mark}");
+            assert_eq!(INTERNALS_TEMPLATE.matches(&["{{", mark, "}}"].concat()).count(), 1, "{mark}");
         }
         assert!(
             markdown(&lines(&entries()))
                 .contains("| 2 | a chain of steps | 1.50 s | 2.00 s | 0.750 | ratio <= 0.5 | **missed** |")
         );
+    }
+
+    #[test]
+    fn the_page_for_users_is_filled_in_and_marks_losses() {
+        let runs = vec![Pair { value: 1.0, baseline: 2.0 }; 5];
+        let figures = Name::ALL.iter().flat_map(|row| row.figures());
+        let entries: Vec<Entry> = figures.map(|figure| Entry::of(figure, runs.clone(), "")).collect();
+        let text = user_page(&entries, "a machine", 5);
+        assert!(!text.contains("{{"), "{text}");
+        assert!(text.contains("| 1.00 s | 2.00 s | 0.500 |"), "{text}");
+        assert!(text.contains("| 1.00 rows/s | 2.00 rows/s | 0.500 (**slower**) |"), "{text}");
     }
 
     #[test]
@@ -221,7 +258,7 @@ mod tests {
         let mut entries = entries();
         entries.push(Entry { is_long: true, ..entries[1].clone() });
         entries.push(Entry { name: "noop".to_owned(), value: 0.25, ..entries[0].clone() });
-        let text = page(&entries, "a machine", 5);
+        let text = internals_page(&entries, "a machine", 5);
         let (opening, rest) = text.split_once("## Other figures").unwrap();
         assert!(opening.contains("| 1 | a chain of steps | 0.250 s | 2.00 s (Celery) |"), "{text}");
         assert!(rest.contains("| 4 | a chain of steps | as in row 3 |"), "{text}");

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use longshore_tests::{Fleet, FleetBuilder, services};
+use longshore_tests::{Fleet, FleetBuilder, binary, services};
 use tokio::process::Command;
 
 use crate::failure::{Failure, Result};
@@ -138,8 +138,11 @@ impl Testbed {
         };
         let python: Vec<&str> = python.lines().filter(measured).collect();
         let broker = output_of(Command::new("dpkg-query").args(["-W", "-f", "${Version}", "rabbitmq-server"])).await;
+        let version = output_of(Command::new(binary::longshore()).arg("--version")).await?;
         Ok(format!(
-            "- {cores} cores of {processor}, {memory:.0} GiB of memory, Linux {}\n- Docker Engine {}\n- RabbitMQ {}\n- {}\n",
+            "- {}\n- {cores} cores of {processor}, {memory:.0} GiB of memory, Linux {}\n\
+             - Docker Engine {}\n- RabbitMQ {}\n- {}\n",
+            version.trim(),
             kernel.trim(),
             engine.trim(),
             broker.unwrap_or_else(|_| "of unknown version".to_owned()),

@@ -67,8 +67,9 @@ const fn figure(name: &'static str, title: &'static str, least: f64) -> Figure {
 }
 
 const fn with_python(name: &'static str, title: &'static str) -> Figure {
-    let limit = "Most of the time is the rows' own command, Python above all, which the baseline runs too. A tenth is \
-        idle, and no function of Longshore has 1 % (docs/internals/decisions/siblings.md)";
+    let limit = "Most of the time is the rows' own command, Python above all, which the baseline runs too. The CPUs \
+        are idle for a tenth of the time, and no function in Longshore takes as much as 1 % \
+        (docs/internals/decisions/siblings.md)";
     Figure { limit: Some(limit), ..figure(name, title, 12.0) }
 }
 

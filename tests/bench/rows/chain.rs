@@ -24,9 +24,9 @@ const NETWORKS: [(&str, &str); 2] = [("none", "none"), ("bridge", "default")];
 pub(super) const WITHOUT_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache --network none";
 const WITH_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache, with its default network";
 
-const TEN_COMMITS: &str = "Ten commits, one after another, since a step's files must be committed before the next step \
-    changes them: 50 to 90 ms each on the reference machine (docs/internals/decisions/engine.md), mostly in the Engine. BuildKit \
-    keeps a layer without copying it";
+const TEN_COMMITS: &str = "The chain needs ten commits in sequence, because a step's files must be committed before \
+    the next step changes them. Each commit takes 50 to 90 ms on the reference machine \
+    (docs/internals/decisions/engine.md), mostly in the Engine. BuildKit keeps a layer without copying it";
 
 /// The row, with keys or without.
 pub(crate) struct Chain<K> {
@@ -56,11 +56,11 @@ impl Keys for Plain {
             unit: "s",
             baseline: WITHOUT_NETWORK,
             goal: Goal::RatioAtMost(0.15),
-            limit: Some("The one new container of the chain takes most of its time, and the Engine bounds that"),
+            limit: Some("Most of the time goes into the chain's one new container, and depends on the Docker Engine"),
         },
         Figure {
             name: "chain10-bridge",
-            title: "chain of 10 steps without cache keys, a bridge on both sides",
+            title: "chain of 10 steps without cache keys, a bridge network on both sides",
             unit: "s",
             baseline: WITH_NETWORK,
             goal: Goal::RatioAtMost(0.15),
@@ -77,7 +77,8 @@ impl Keys for Keyed {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "chain10-keys",
-            title: "chain of 10 steps, each with a new cache key (ten commits, no hit), no network on either side",
+            title: "chain of 10 steps, each with a new cache key (ten commits, no cache hit), no network on either \
+                side",
             unit: "s",
             baseline: WITHOUT_NETWORK,
             goal: Goal::RatioAtMost(0.35),
@@ -85,7 +86,7 @@ impl Keys for Keyed {
         },
         Figure {
             name: "chain10-keys-bridge",
-            title: "chain of 10 steps, each with a new cache key, a bridge on both sides",
+            title: "chain of 10 steps, each with a new cache key, a bridge network on both sides",
             unit: "s",
             baseline: WITH_NETWORK,
             goal: Goal::RatioAtMost(0.35),

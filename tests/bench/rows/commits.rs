@@ -27,7 +27,7 @@ pub(crate) struct Commits {
 impl Row for Commits {
     const FIGURES: &'static [Figure] = &[Figure {
         name: "commits",
-        title: "steps with a commit per second, 4 slots",
+        title: "throughput of steps that each commit a snapshot, on 4 slots",
         unit: "steps/s",
         baseline: "Celery and the Docker SDK, 4 processes",
         goal: Goal::RatioAtLeast(2.5),

@@ -22,12 +22,12 @@ impl Row for Core {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "scale-event",
-            title: "time of the core for an event, with 1,000,000 open steps on 10,000 workers",
+            title: "time that the core takes per event, with 1,000,000 open steps on 10,000 workers",
             unit: "us",
             baseline: "10,000 open steps on 100 workers",
             goal: Goal::RatioAtMost(1.2),
             limit: Some(
-                "The data is spread over a hundred times as much memory, so the same instructions miss the processor's \
+                "The data is spread over a hundred times as much memory, so the same instructions miss the CPU's \
                  caches more often",
             ),
         },
@@ -49,7 +49,7 @@ impl Row for Core {
         },
         Figure {
             name: "scale-delay",
-            title: "time until a run of 3 steps among them gets its first slot, p99 of 200; steps take 1 to 10 s",
+            title: "wait of a 3-step run for its first slot on that busy fleet, p99 of 200 runs; steps take 1 to 10 s",
             unit: "s",
             baseline: "10,000 steps on 100 workers",
             goal: Goal::AtMost(10.0),
@@ -75,7 +75,7 @@ impl Row for Core {
         let details = |[micros, _, _, median, _]: [f64; 5]| {
             format!("; {:.0} events/s, and the median of those delays is {median:.1} s", 1e6 / micros)
         };
-        format!("a new process for each{}", self.last.map(details).unwrap_or_default())
+        format!("each measurement runs in a new process{}", self.last.map(details).unwrap_or_default())
     }
 
     async fn finish(self) -> Result<()> {

@@ -38,7 +38,7 @@ const fn figure(name: &'static str, title: &'static str) -> Figure {
 impl Row for Download {
     const FIGURES: &'static [Figure] = &[
         figure("download-https", "download of 500 MB through an allow list, with TLS"),
-        figure("download-small", "the same for 1,000 files of 100 kB, 8 at once"),
+        figure("download-small", "download of 1,000 files of 100 kB through an allow list, with TLS, 8 at once"),
         figure("download-http", "download of 500 MB through an allow list, without TLS"),
     ];
 

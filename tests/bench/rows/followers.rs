@@ -29,7 +29,7 @@ impl Row for Followers {
         name: "followers",
         title: "chain of 200 steps while 200 clients follow a log of its run, 50 lines a second",
         unit: "s",
-        baseline: "the same without followers",
+        baseline: "the same chain with no client following a log",
         // Runs of the baseline differ by more than this.
         goal: Goal::RatioAtMost(1.1),
         limit: None,
@@ -48,7 +48,8 @@ impl Row for Followers {
     }
 
     fn settings(&self) -> String {
-        "they read the page's stream of lines, on the same cores at the lowest priority; each must get every line"
+        "the clients read the web UI's log stream, on the same cores at the lowest priority; each client must get \
+         every line"
             .to_owned()
     }
 

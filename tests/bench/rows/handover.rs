@@ -33,9 +33,9 @@ impl Row for Handover {
         baseline: "a loop over the Engine's API",
         goal: Goal::AtMost(10.0),
         limit: Some(
-            "Between two steps there are three messages (finished, job, accepted), each confirmed by a quorum queue, a \
-             transaction of the journal with synchronous=FULL, and the worker's record of the claim (P3, P4). Each \
-             waits for a disk before the next one begins",
+            "Between two steps there are three messages (finished, job, accepted), each confirmed by a quorum queue, \
+             a transaction of the journal with synchronous=FULL, and the worker's record of the claim (P3, P4). Each \
+             of these operations waits for a disk before the next one begins",
         ),
     }];
 

@@ -33,15 +33,16 @@ impl Row for Idle {
             baseline: "an idle Celery worker and its processes",
             goal: Goal::AtMost(20.0),
             limit: Some(
-                "Two thirds are pages of the program, mapped from its file and shared with other workers on the host. \
-                 The rest is the heap, the threads' stacks, and the frame buffers of two AMQP connections",
+                "Two thirds of the memory are pages of the program, mapped from its file and shared with other \
+                 workers on the host. The rest is the heap, the threads' stacks, and the frame buffers of two AMQP \
+                 connections",
             ),
         },
         Figure {
             name: "ready",
             title: "from a worker's start until it takes jobs",
             unit: "ms",
-            baseline: "a Celery worker's",
+            baseline: "the start of a Celery worker",
             goal: Goal::AtMost(200.0),
             limit: None,
         },

@@ -86,7 +86,7 @@ pub(crate) struct Inject {
 impl Row for Inject {
     const FIGURES: &'static [Figure] = &[Figure {
         name: "inject",
-        title: "100 MB in 2,000 files into a container, fetched from the coordinator",
+        title: "copying 100 MB in 2,000 files from the coordinator into a container",
         unit: "s",
         baseline: "docker cp",
         goal: Goal::RatioAtMost(1.0),
@@ -119,8 +119,8 @@ impl Row for Inject {
     }
 
     fn settings(&self) -> String {
-        "the same directory from the page cache into a running container, with the start of the docker program; both \
-         sides keep their containers until the row has ended"
+        "the same directory from the page cache into a running container, including the startup of the docker CLI; \
+         both sides keep their containers until the row has ended"
             .to_owned()
     }
 
@@ -154,9 +154,9 @@ impl Memory {
 impl Row for Memory {
     const FIGURES: &'static [Figure] = &[Figure {
         name: "inject-memory",
-        title: "largest memory of a worker that injects 2 GB of files",
+        title: "peak memory of a worker that copies 2 GB of files into a container",
         unit: "MiB",
-        baseline: "the same with 100 MB",
+        baseline: "peak memory when copying 100 MB",
         goal: Goal::RatioAtMost(CONSTANT),
         limit: None,
     }];

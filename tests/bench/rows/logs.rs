@@ -67,7 +67,7 @@ impl Row for Logs {
     }
 
     fn settings(&self) -> String {
-        "the same lines from the default json-file driver, with the start of the docker program; Longshore with \
+        "the same lines from the default json-file driver, including the startup of the docker CLI; Longshore with \
          longshore logs > /dev/null, from the coordinator by HTTP"
             .to_owned()
     }

@@ -37,7 +37,7 @@ impl Row for Million {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "million-memory",
-            title: "largest memory of the coordinator during 1,000,000 rows, with a fake Engine",
+            title: "peak memory of the coordinator during 1,000,000 rows, with a fake Engine",
             unit: "MiB",
             baseline: "10,000 rows",
             goal: Goal::RatioAtMost(1.5),
@@ -45,7 +45,7 @@ impl Row for Million {
         },
         Figure {
             name: "million-rate",
-            title: "rate of the last tenth of those rows, divided by that of the first",
+            title: "throughput of the last tenth of 1,000,000 rows, divided by the throughput of the first tenth",
             unit: "",
             baseline: "10,000 rows",
             goal: Goal::AtLeast(0.9),
@@ -53,7 +53,7 @@ impl Row for Million {
         },
         Figure {
             name: "million-restart",
-            title: "from a kill of the coordinator in their middle until rows get results again",
+            title: "from killing the coordinator halfway through 1,000,000 rows until rows get results again",
             unit: "s",
             baseline: "10,000 rows",
             goal: Goal::AtMost(5.0),
@@ -61,7 +61,7 @@ impl Row for Million {
         },
         Figure {
             name: "million-pages",
-            title: "then the run's page, its step's page and the answer for `show`, together",
+            title: "total time to serve the run's page, the step's page and `show` after 1,000,000 rows",
             unit: "ms",
             baseline: "10,000 rows",
             goal: Goal::RatioAtMost(1.5),
@@ -106,7 +106,7 @@ pub(crate) struct RowOutputs(Testbed);
 impl Row for RowOutputs {
     const FIGURES: &'static [Figure] = &[Figure {
         name: "row-outputs",
-        title: "largest memory of the coordinator during 100,000 rows with an output each, and a cleanup",
+        title: "peak memory of the coordinator during 100,000 rows with an output each, and a cleanup",
         unit: "MiB",
         baseline: "10,000 rows",
         goal: Goal::RatioAtMost(1.5),

@@ -15,19 +15,19 @@ use crate::testbed::{self, IMAGE, Testbed, WORKLOAD};
 
 const LARGE: Figure = Figure {
     name: "move300",
-    title: "layer of 300 MB, from the parent's end to the child's start on another Engine",
+    title: "moving a 300 MB layer, from the parent step's end to the child's start on another Docker Engine",
     unit: "s",
     baseline: "docker push, pull and run",
     goal: Goal::RatioAtMost(0.35),
     limit: Some(
-        "Longshore computes SHA-256 over the layer and over its blob, and the Engine again when it loads it. On a \
-         processor without instructions for that, Longshore's part alone takes 7.7 s of processor time",
+        "Longshore computes SHA-256 over the layer and over its blob, and the Engine hashes the layer again when \
+         loading it. On a CPU without SHA instructions, Longshore's part alone takes 7.7 s of CPU time",
     ),
 };
 
 const SMALL: Figure = Figure {
     name: "move1",
-    title: "layer of 1 MB, from the parent's end to the child's start on another Engine",
+    title: "moving a 1 MB layer, from the parent step's end to the child's start on another Docker Engine",
     goal: Goal::RatioAtMost(0.5),
     limit: Some("Nearly half of the time is the start of the child's container, which the baseline needs too"),
     ..LARGE

@@ -32,36 +32,35 @@ impl Row for Output {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "output",
-            title: "1 GB of output from one step into the store",
+            title: "storing 1 GB of log output from one step",
             unit: "MB/s",
             baseline: "docker exec > /dev/null",
             goal: Goal::RatioAtLeast(2.0),
             limit: Some(
-                "docker exec > /dev/null copies a pipe and keeps nothing. Longshore writes every byte to the worker's \
-                 disk before it is published (P16), to the broker's disk before it is confirmed, and compressed to the \
-                 store's. On the reference machine a gigabyte takes 5.7 s of processor time in the broker, 5 s in the \
-                 worker and 8 s in the coordinator. The goal leaves less than 6 s on two cores: the broker alone needs \
-                 that",
+                "docker exec > /dev/null copies a pipe and keeps nothing. Longshore writes every byte to the \
+                 worker's disk before it is published (P16), to the broker's disk before it is confirmed, and in \
+                 compressed form to the store's disk. On the reference machine a gigabyte takes 5.7 s of CPU time in \
+                 the broker, 5 s in the worker and 8 s in the coordinator. On two cores the goal allows less than 6 \
+                 s of CPU time, which the broker alone uses up",
             ),
         },
         Figure {
             name: "output-worker-memory",
-            title: "largest memory of the worker during 1 GB of output",
+            title: "peak memory of the worker during 1 GB of log output",
             unit: "MiB",
-            baseline: "dockerd's, over docker exec > /dev/null",
+            baseline: "the memory of dockerd during docker exec > /dev/null",
             goal: Goal::AtMost(64.0),
             limit: None,
         },
         Figure {
             name: "output-coordinator-memory",
-            title: "largest memory of the coordinator during 1 GB of output",
+            title: "peak memory of the coordinator during 1 GB of log output",
             unit: "MiB",
-            baseline: "dockerd's, over docker exec > /dev/null",
+            baseline: "the memory of dockerd during docker exec > /dev/null",
             goal: Goal::AtMost(64.0),
             limit: Some(
-                "Output on its way to the store is limited to 3 MiB without an ack (P15), but the coordinator holds it \
-                 several times: as AMQP frames, as JSON, as parsed lines, in the database's buffers, and in the chunk \
-                 that it seals",
+                "Unacknowledged output is limited to 3 MiB (P15), but the coordinator holds several copies of it: as \
+                 AMQP frames, as JSON, as parsed lines, in the database's buffers, and in the chunk that it seals",
             ),
         },
     ];
@@ -109,7 +108,7 @@ impl Row for Output {
     }
 
     fn settings(&self) -> String {
-        "the same program, lines of 100 bytes, with the start of the docker program".to_owned()
+        "the same program, lines of 100 bytes, including the startup of the docker CLI".to_owned()
     }
 
     fn breakdown(&self) -> String {

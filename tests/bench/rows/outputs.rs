@@ -19,7 +19,7 @@ const BYTES: u64 = 100_000_000;
 
 const WHOLE: Figure = Figure {
     name: "outputs",
-    title: "output of 100 MB, from its step's last instruction to the first of a step on another Engine",
+    title: "passing a 100 MB output, from the end of its step to the start of a step on another Engine",
     unit: "s",
     baseline: "docker cp out and in, with the second container's creation and start",
     goal: Goal::RatioAtMost(1.2),
@@ -28,7 +28,7 @@ const WHOLE: Figure = Figure {
 
 const COPIES: Figure = Figure {
     name: "outputs-copies",
-    title: "the same, compared with the two copies alone",
+    title: "passing a 100 MB output, compared with only the two `docker cp` commands",
     baseline: "docker cp out and in",
     ..WHOLE
 };
@@ -93,7 +93,7 @@ impl Row for Outputs {
     }
 
     fn settings(&self) -> String {
-        "through one file in the page cache, with the starts of the docker program; new random bytes in each run"
+        "through one file in the page cache, including each startup of the docker CLI; new random bytes in each run"
             .to_owned()
     }
 

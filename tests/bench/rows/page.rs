@@ -38,7 +38,7 @@ impl Row for Page {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "page-delay",
-            title: "from the print of a line in a container until it is in the browser's page, median",
+            title: "from printing a line in a container until the web UI shows the line, median",
             unit: "ms",
             baseline: "docker logs --follow",
             goal: Goal::AtMost(150.0),
@@ -46,7 +46,7 @@ impl Row for Page {
         },
         Figure {
             name: "page-first-line",
-            title: "from opening the page of a log of 1,000,000 lines until its first line is there",
+            title: "from opening a log of 1,000,000 lines in the web UI until the first line appears",
             unit: "ms",
             baseline: "docker logs | head -1",
             goal: Goal::AtMost(1000.0),
@@ -54,7 +54,7 @@ impl Row for Page {
         },
         Figure {
             name: "page-error",
-            title: "the same for a step that failed, until its first error is marked, in the last line",
+            title: "from opening a failed step's log of 1,000,000 lines until the error in the last line is marked",
             unit: "ms",
             baseline: "docker logs | grep -m1 error",
             goal: Goal::Shown,
@@ -99,8 +99,8 @@ impl Row for Page {
     }
 
     fn settings(&self) -> String {
-        "the default json-file driver, with the start of the docker program; Longshore in headless Chromium with an empty \
-         cache, without its start"
+        "the default json-file driver, including the startup of the docker CLI; Longshore in headless Chromium with \
+         an empty cache, excluding the browser's startup"
             .to_owned()
     }
 

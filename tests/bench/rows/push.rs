@@ -25,7 +25,7 @@ impl Row for Push {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "push",
-            title: "from the delivery of a push to the step's first instruction, with 10,000 files and a warm mirror",
+            title: "from a push's webhook to the step's first instruction, with 10,000 files and a warm mirror",
             unit: "ms",
             baseline: "`git clone --depth 1`, `docker run`",
             goal: Goal::RatioAtMost(0.25),
@@ -33,7 +33,7 @@ impl Row for Push {
         },
         Figure {
             name: "push_stored",
-            title: "sources that the coordinator stores for that push, which changes 5 files",
+            title: "size of the sources that the coordinator stores for a push that changes 5 files",
             unit: "kB",
             baseline: "all files of the commit",
             goal: Goal::RatioAtMost(0.01),
@@ -41,7 +41,7 @@ impl Row for Push {
         },
         Figure {
             name: "submit_uploaded",
-            title: "sources that `longshore submit` uploads for the same edit",
+            title: "size of the sources that `longshore submit` uploads after an edit of 5 files",
             unit: "kB",
             baseline: "all files of the commit",
             goal: Goal::RatioAtMost(0.01),
@@ -74,9 +74,9 @@ impl Row for Push {
     }
 
     fn settings(&self) -> String {
-        "both from one Gitea on the same cores, with a token; files of 6 kB on average, 5 changed by each push; the clone is \
-         mounted, while Longshore copies the changed files into a container of its staged base; after one whole \
-         pack and the edit that stages it"
+        "both from one Gitea on the same cores, with a token; files of 6 kB on average, 5 changed by each push; the \
+         clone is mounted, while Longshore copies the changed files into a container of its staged base; measured \
+         after one full pack of the sources and a first edit, which stages the base"
             .to_owned()
     }
 

@@ -44,7 +44,7 @@ impl Row for Reports {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "reports-page",
-            title: "from opening the page of a run with 100,000 tests, of which 1,000 failed, until it is there",
+            title: "loading the web UI's page for a run with 100,000 tests, of which 1,000 failed",
             unit: "ms",
             baseline: "the same run without `reports`",
             goal: Goal::RatioAtMost(1.5),
@@ -52,7 +52,7 @@ impl Row for Reports {
         },
         Figure {
             name: "reports-answer",
-            title: "the coordinator's answer alone",
+            title: "the coordinator's response time for the page of a run with 100,000 tests",
             unit: "ms",
             baseline: "the same run without `reports`",
             goal: Goal::Shown,

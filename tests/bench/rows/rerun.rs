@@ -76,7 +76,8 @@ impl Row for Rerun {
 
     fn settings(&self) -> String {
         format!(
-            "{CHAINS} chains of {STEPS_PER_CHAIN} steps on {SLOTS} slots, from submission until the client hears the end"
+            "{CHAINS} chains of {STEPS_PER_CHAIN} steps on {SLOTS} slots, from submission until the client sees the \
+             run finish"
         )
     }
 

@@ -14,8 +14,8 @@ use crate::testbed::{self, IMAGE, Testbed};
 /// A run of the row takes the median of so many commands: one is over too soon to be steady.
 const REPEATS: usize = 7;
 
-const LISTINGS: &str = "The command lists the Engine's snapshots at its start and at its end, and the Engine reads each \
-                        of them. With 140 of them, as after the earlier rows, a listing takes 50 to 90 ms";
+const LISTINGS: &str = "The command lists the Engine's snapshots at its start and at its end, and the Engine reads \
+    each of them. With the 140 snapshots that earlier benchmarks leave behind, a listing takes 50 to 90 ms";
 
 pub(crate) struct Run {
     testbed: Testbed,

@@ -42,22 +42,27 @@ impl Row for Sandboxes {
             "the Docker SDK's `exec_run`",
             0.2,
         ),
-        ms("sandbox-command-rex", "the same command", "SWE-ReX's `execute`", 1.0),
+        ms("sandbox-command-rex", "a command in a sandbox, compared with SWE-ReX", "SWE-ReX's `execute`", 1.0),
         ms(
             "sandbox-start-spare",
-            "from `create` to the first output, with a template in use",
+            "from creating a sandbox to its first output, with a template that is in use",
             "the Docker SDK's `run`",
             0.2,
         ),
-        ms("sandbox-start-new", "the same with a template that is not in use", "the Docker SDK's `run`", 1.2),
+        ms(
+            "sandbox-start-new",
+            "from creating a sandbox to its first output, with a template that is not in use",
+            "the Docker SDK's `run`",
+            1.2,
+        ),
         ms(
             "sandbox-fork",
-            "a fork into 8 with 10 MB of files, until each has printed",
+            "forking a sandbox with 10 MB of files into 8, until every fork has printed output",
             "`commit`, and 8 times `run` at once",
             0.7,
         ),
-        ms("sandbox-file-in", "100 MB into a sandbox", "`put_archive`, which `docker cp` uses", 1.5),
-        ms("sandbox-file-out", "100 MB out of a sandbox", "`get_archive`, which `docker cp` uses", 1.5),
+        ms("sandbox-file-in", "uploading 100 MB to a sandbox", "`put_archive`, which `docker cp` uses", 1.5),
+        ms("sandbox-file-out", "downloading 100 MB from a sandbox", "`get_archive`, which `docker cp` uses", 1.5),
     ];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
@@ -77,7 +82,8 @@ impl Row for Sandboxes {
 
     fn settings(&self) -> String {
         format!(
-            "{SETTINGS}; medians of 50 commands, and of 5 starts that are 2 s apart; SWE-ReX has a port, and the host's `/usr`"
+            "{SETTINGS}; medians of 50 commands, and of 5 starts that are 2 s apart; SWE-ReX gets a published port \
+             and the host's `/usr`"
         )
     }
 
@@ -103,7 +109,12 @@ impl Row for IdleSandboxes {
             goal: Goal::Shown,
             limit: None,
         },
-        ms("sandbox-idle-command", "a command in one of them", "the same in the only sandbox", 1.5),
+        ms(
+            "sandbox-idle-command",
+            "a command in one of 300 idle sandboxes",
+            "the same command when only one sandbox exists",
+            1.5,
+        ),
     ];
 
     const IS_LONG: bool = true;

@@ -20,11 +20,11 @@ pub(crate) struct Scale;
 impl Row for Scale {
     const FIGURES: &'static [Figure] = &[Figure {
         name: "scale-step",
-        title: "time of the coordinator for a step (no store, no broker), with 1,000,000 open steps on 4,000 workers",
+        title: "coordinator time per step (no store, no broker), with 1,000,000 open steps on 4,000 workers",
         unit: "us",
         baseline: "10,000 open steps on 40 workers",
         goal: Goal::RatioAtMost(1.2),
-        limit: Some("The same as for an event. Also, four thousand real workers use the processor's caches meanwhile"),
+        limit: Some("The same as for an event. Also, four thousand real workers use the CPU's caches meanwhile"),
     }];
 
     const IS_LONG: bool = true;
@@ -42,7 +42,7 @@ impl Row for Scale {
     }
 
     fn settings(&self) -> String {
-        "a new process for each".to_owned()
+        "each measurement runs in a new process".to_owned()
     }
 
     async fn finish(self) -> Result<()> {

@@ -119,7 +119,7 @@ impl Row for Start {
 
     fn settings(&self) -> String {
         format!(
-            "its two API calls, without the start of the docker program; median of {EXECS} execs and {STARTS} starts"
+            "its two API calls, excluding the startup of the docker CLI; median of {EXECS} execs and {STARTS} starts"
         )
     }
 

@@ -28,17 +28,17 @@ impl Row for Submits {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "submits-whole",
-            title: "1,000 runs submitted at once: those accepted and whole, or refused with 429 and absent",
+            title: "runs, out of 1,000 submitted at once, that are stored completely or cleanly refused with 429",
             unit: "runs",
-            baseline: "one after the other",
+            baseline: "submitting the runs one after another",
             goal: Goal::AtLeast(RUNS as f64),
             limit: None,
         },
         Figure {
             name: "submits",
-            title: "until the last of them has its answer",
+            title: "time until all of 1,000 simultaneous submissions have a response",
             unit: "s",
-            baseline: "one after the other",
+            baseline: "submitting the runs one after another",
             goal: Goal::Shown,
             limit: None,
         },

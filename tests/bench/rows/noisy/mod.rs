@@ -48,9 +48,9 @@ pub(crate) struct Noisy {
     noise: String,
 }
 
-const NO_FREE_CORE: &str = "The busy step leaves one of two cores free. Beside the printing one, worker, broker and \
-    coordinator also move 25 MB a second: they take about 130 s of processor time in a whole run, with its quiet parts. \
-    So every message waits for a core";
+const NO_FREE_CORE: &str = "The baseline's busy step leaves one of two cores free. With the noisy step, the worker, \
+    broker and coordinator also move 25 MB a second. They take about 130 s of CPU time in a whole run, including its \
+    quiet phases. So every message waits for a core";
 
 const fn with_goal(name: &'static str, title: &'static str) -> Figure {
     Figure { name, title, unit: "ms", baseline: BUSY, goal: Goal::RatioAtMost(1.2), limit: Some(NO_FREE_CORE) }
@@ -60,28 +60,34 @@ const fn shown(name: &'static str, title: &'static str, baseline: &'static str) 
     Figure { name, title, unit: "ms", baseline, goal: Goal::Shown, limit: None }
 }
 
-const P99: &str = "the same, 99th percentile";
-const MEDIAN: &str = "the same, median";
-const BUSY: &str = "the same beside a step that is as busy and prints nothing";
-const ALONE: &str = "the same without another step";
+const P99: &str = "the same delay as in the row above, 99th percentile";
+const MEDIAN: &str = "the same delay as in the row above, median, compared with no extra step";
+const BUSY: &str = "the delay next to a step that is equally busy but prints nothing";
+const ALONE: &str = "the delay without a noisy or busy step";
 
 impl Row for Noisy {
     const FIGURES: &'static [Figure] = &[
-        with_goal("noisy-heartbeat-p50", "beside a step that prints as fast as it can: a heartbeat's answer, median"),
+        with_goal(
+            "noisy-heartbeat-p50",
+            "heartbeat response time next to a noisy step (which prints at full speed), median",
+        ),
         shown("noisy-heartbeat-p99", P99, BUSY),
         shown("noisy-heartbeat-alone", MEDIAN, ALONE),
-        with_goal("noisy-result-p50", "beside it: from the end of a quiet step until a client has its result, median"),
+        with_goal(
+            "noisy-result-p50",
+            "delay of a quiet step's result on its way to a client, next to a noisy step, median",
+        ),
         shown("noisy-result-p99", P99, BUSY),
         shown("noisy-result-alone", MEDIAN, ALONE),
         with_goal(
             "noisy-line-p50",
-            "beside it: from the print of a line in a quiet step until a client has it, median",
+            "delay of a quiet step's log line on its way to a client, next to a noisy step, median",
         ),
         shown("noisy-line-p99", P99, BUSY),
         shown("noisy-line-alone", MEDIAN, ALONE),
         Figure {
             name: "noisy-log",
-            title: "size of the stored log of the printing step, every line in its place",
+            title: "size of the noisy step's stored log, with every line in the right order",
             unit: "MB",
             baseline: "the bytes that the step has printed",
             goal: Goal::RatioAtLeast(1.0),
