@@ -54,7 +54,7 @@ END
 # Names the sources: the commit's files, and the changes to them. Not the pages of figures, which a run
 # writes. Outside a repository, each call has a new name.
 sources() {
-    local files=(-- . ':!docs/'{internals/chaos,reference/benchmarks}.md)
+    local files=(-- . ':!docs/'{internals/{chaos,benchmarks},reference/benchmarks}.md)
     if git rev-parse 2>/dev/null; then git ls-files --stage "${files[@]}" && git diff "${files[@]}"; else date +%s%N; fi |
         sha256sum | cut -c1-12
 }
