@@ -117,6 +117,9 @@ pub enum InfraCause {
     /// The Engine lacks the step's image and cannot pull it, or has another one than the run uses: the retry goes to a
     /// host that has it (P24).
     ImageMissing,
+    /// The Engine cannot get the run's content for a service or the base of a build, or has an image for which the run
+    /// has found none: that image moves, or is resolved again, before the retry (P24).
+    ImageDiffers,
     /// A registry refused a pull with status 429: the step waits for the registry, and is retried without charge (P24).
     RateLimited,
     /// The parent's files were lost and could not be rebuilt (P20), or must not be (P18).

@@ -1,6 +1,6 @@
 //! When a worker asks a registry for an image, and which content the image's name has in a run (P24).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,9 @@ pub struct ImageRules {
     /// The names that the run has resolved.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub pinned: BTreeMap<String, PinnedImage>,
+    /// The names for which the run has found no image. If the worker finds one, the step must not run on it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unresolved: BTreeSet<String>,
 }
 
 impl ImageRules {

@@ -11,6 +11,7 @@ from registry import DOCKER_HUB_429, ENGINES, PLAIN_429, running_registry
 
 SHOW = "echo saw-$(cat /version)"
 USES = ["image", "service", "build"]
+UNKNOWN = (404, b'{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}')
 
 
 @pytest.fixture
@@ -84,7 +85,7 @@ def test_an_age_outlasts_the_process(user, registry):
 def test_only_a_steps_own_pull_refuses_an_old_copy_when_the_pull_fails(user, registry):
     step = showing(user, "image", registry.push("app", "one"))
     assert version(user, step) == "one"
-    registry.refusal = (404, b'{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}')
+    registry.refusal = UNKNOWN
     assert version(user, step, "--pull", "always") == "one"
     assert user.run(step | {"pull": "always"}).outcome() == "infra"
     registry.refusal = DOCKER_HUB_429
@@ -131,11 +132,85 @@ def test_a_run_keeps_its_content_when_its_image_is_built_again(user, store):
         build("one")
         step = showing(user, "image", "localhost/app")
         user.ok("submit", user.file(step, step | {"name": "later", "needs": ["s"], "approval": "go on?"}))
-        until("the first step has passed", lambda: "person's approval" in user.ok("why", "last", "later"))
+        await_approval(user, "later")
         build("two")
         user.ok("approve", "last", "later")
         user.ok("watch", "last")
         assert seen(user, "later") == "one"
+
+
+def commit(engine, image, text):
+    """Makes an image that is in no registry."""
+    docker(engine, "run", "--name", text, "--network", "none", BUSYBOX, "sh", "-c", f"echo {text} >/version")
+    docker(engine, "commit", text, image)
+    docker(engine, "rm", text)
+
+
+def await_approval(user, step):
+    until(f"{step} asks for its approval", lambda: "person's approval" in user.ok("why", "last", step))
+
+
+@pytest.mark.parametrize("use", ["image", "service"])
+def test_lost_content_ends_a_step_until_the_registry_has_its_digest_again(user, registry, use):
+    image = registry.push("app", "one")
+    step = showing(user, use, image)
+    start_fleet(user, [ENGINE])
+    gate = {"name": "gate", "run": "true", "needs": ["s"], "approval": "go on?"}
+    user.ok("submit", user.file(step, gate, step | {"name": "later", "needs": ["gate"]}))
+    await_approval(user, "gate")
+    remove = ["docker", "--host", ENGINE, "rmi", image]
+    until("no container has the image", lambda: subprocess.run(remove, check=False).returncode == 0)
+    docker(ENGINE, "pull", registry.push("app", "two"))
+    registry.refusal = UNKNOWN
+    user.ok("approve", "last", "gate")
+    text = user.call("watch", "last")[1]
+    assert (user.ended("", ADMIN).outcome("later"), seen(user, "later")) == ("infra", "")
+    assert "longshore repeat" in text
+    registry.refusal = None
+    user.ok("retry", "last")
+    user.ok("watch", "last")
+    assert seen(user, "later") == "one"
+
+
+@pytest.mark.parametrize("use", USES)
+def test_an_image_that_appears_during_a_run_has_one_content(user, registry, use):
+    step = showing(user, use, f"{registry.host}/app:latest") | {"keep_going": True}
+    start_fleet(user)
+    gate = {"name": "gate", "run": "true", "approval": "go on?"}
+    user.ok("submit", user.file(step, gate, *(step | {"name": name, "needs": ["gate"]} for name in "abcd")))
+    outcome = until("the first step has ended", lambda: user.ended("", ADMIN).steps["s"].get("outcome"))
+    assert "app:latest not found: manifest unknown" in outcome["reason"]
+    for engine, copy in zip(ENGINES, ["one", "two"], strict=True):
+        docker(engine, "pull", registry.push("app", copy))
+    user.ok("approve", "last", "gate")
+    user.call("watch", "last")
+    assert {seen(user, name) for name in "abcd"} in ({"one"}, {"two"})
+    user.ok("retry", "last")
+    user.ok("watch", "last")
+    assert seen(user) == seen(user, "a")
+
+
+def test_a_stage_that_is_not_built_may_name_a_missing_image(user, registry):
+    step = showing(user, "build", registry.push("app", "one"))
+    dockerfile = user.home / "build/Dockerfile"
+    dockerfile.write_text(f"FROM {registry.host}/missing AS unused\n{dockerfile.read_text()}")
+    start_fleet(user)
+    run = user.run(*(step | {"name": name} for name in "abcd"))
+    assert [(seen(user, name), len(run.steps[name]["attempts"])) for name in "abcd"] == [("one", 1)] * 4
+
+
+@pytest.mark.parametrize("use", USES)
+@pytest.mark.parametrize("copies", [["one", "two"], ["one"]], ids=["each_host", "one_host"])
+def test_a_local_image_has_one_content_and_travels(user, registry, use, copies):
+    image = f"{registry.host}/local"
+    for engine, copy in zip(ENGINES, copies, strict=False):
+        commit(engine, image, copy)
+    step = showing(user, use, image)
+    start_fleet(user)
+    names = "abcdefghijkl"
+    run = user.run(*(step | {"name": name} for name in names))
+    assert {seen(user, name) for name in names} in ({"one"}, {"two"})
+    assert len({step["attempts"][-1]["worker"] for step in run.steps.values()}) == 2
 
 
 def wait_out_the_limit(user, registry):

@@ -32,27 +32,22 @@ impl<'a, E: Engine> RunImages<'a, E> {
         Self { context, run: job.run, rules: job.images.clone() }
     }
 
-    /// Finds or pulls an image. If a pinned content cannot be had, this returns the Engine's own image of that name,
-    /// unless the pipeline has set `pull`.
+    /// Finds or pulls an image. If the run has pinned a content, this returns no other.
     pub(crate) async fn get(&self, name: &str) -> Result<LocalImage, EngineError> {
-        self.find_or_pull(name, self.rules.required).await
-    }
-
-    /// Like [`get`](Self::get), but never returns other content than the pinned one.
-    pub(crate) async fn get_exact(&self, name: &str) -> Result<Image, EngineError> {
         if let Some(PinnedImage { image: hash, id: Some(id), .. }) = self.rules.pinned.get(name)
             && let Some(image) = self.context.find_image(id).await?.filter(|image| image.hash == *hash)
         {
             self.context.host_caches.note_image(image.hash);
-            return Ok(image);
+            return Ok(LocalImage { reference: id.clone(), image });
         }
-        Ok(self.find_or_pull(name, true).await?.image)
+        self.get_named(name).await
     }
 
-    async fn find_or_pull(&self, name: &str, exact: bool) -> Result<LocalImage, EngineError> {
+    /// Like [`get`](Self::get), but the reference is never a bare id, which a Dockerfile cannot name.
+    pub(crate) async fn get_named(&self, name: &str) -> Result<LocalImage, EngineError> {
         let reference = on_this_platform(name);
         let mut found = match self.rules.pinned.get(name) {
-            Some(pinned) => Box::pin(self.get_pinned(reference, pinned, exact)).await,
+            Some(pinned) => Box::pin(self.get_pinned(reference, pinned)).await,
             None => Box::pin(self.get_by_policy(&reference)).await.map(|image| LocalImage { reference, image }),
         };
         self.context.note_pulls();
@@ -65,9 +60,9 @@ impl<'a, E: Engine> RunImages<'a, E> {
         found
     }
 
-    /// Whether any copy that the Engine has under this name will do.
-    pub(crate) fn accepts_any(&self, name: &str) -> bool {
-        self.policy() == PullPolicy::Missing && !self.rules.pinned.contains_key(name)
+    /// Whether any copy that the Engine has will do for a name that is not pinned.
+    pub(crate) fn accepts_any(&self) -> bool {
+        self.policy() == PullPolicy::Missing
     }
 
     /// Whether the policy demands a pull of this image, even if the Engine has it.
@@ -95,7 +90,7 @@ impl<'a, E: Engine> RunImages<'a, E> {
     }
 
     /// Looks under every name before it pulls: an image that came from another host may be in no registry.
-    async fn get_pinned(&self, tag: String, pinned: &PinnedImage, exact: bool) -> Result<LocalImage, EngineError> {
+    async fn get_pinned(&self, tag: String, pinned: &PinnedImage) -> Result<LocalImage, EngineError> {
         let hash = pinned.image;
         if let Some(image) = self.context.find_image(&tag).await?.filter(|image| image.hash == hash) {
             return Ok(LocalImage { reference: tag, image });
@@ -113,21 +108,22 @@ impl<'a, E: Engine> RunImages<'a, E> {
             return Ok(LocalImage { reference, image: Image { hash, ..copy } });
         }
         // The tag comes first, so that later runs find the image under it.
-        let tagged = self.get_by_policy(&tag).await?;
-        if tagged.hash != hash
-            && let Some(reference) = by_digest
-        {
+        let mut why = match self.get_by_policy(&tag).await {
+            Ok(image) if image.hash == hash => return Ok(LocalImage { reference: tag, image }),
+            Ok(image) => format!("this Engine has {} under that name", image.hash),
+            Err(error) => why_lacking(error)?,
+        };
+        if let Some(reference) = by_digest.filter(|reference| *reference != tag) {
             match self.ensure(&reference).await {
                 Ok(image) => return Ok(LocalImage { reference, image }),
-                Err(error @ EngineError::RateLimited { .. }) => return Err(error),
-                Err(error) => tracing::info!(reference, %error, "cannot pull a run's image by its digest"),
+                Err(error) => why = format!("{why}; by its digest: {}", why_lacking(error)?),
             }
         }
-        if tagged.hash != hash && exact {
-            let reason = format!("this Engine has {} under that name, and the run uses {hash}", tagged.hash);
-            return Err(EngineError::NoImage { reference: tag, reason });
-        }
-        Ok(LocalImage { reference: tag, image: tagged })
+        let reason = format!(
+            "the run uses the content {hash}, which this host cannot get ({why}). If no host has it any more, restore \
+             it and use `longshore retry`, or start a new run on the current image with `longshore repeat`"
+        );
+        Err(EngineError::NoImage { reference: tag, reason })
     }
 
     /// Applies the policy once for each run, not for each step.
@@ -189,5 +185,14 @@ impl<'a, E: Engine> RunImages<'a, E> {
 
     fn pull_time_file(&self, reference: &str) -> PathBuf {
         self.context.config.pull_times_dir.join(BlobHash::of(reference.as_bytes()).to_string())
+    }
+}
+
+/// Why a pull brought no image. An error that says nothing about the image stays an error.
+fn why_lacking(error: EngineError) -> Result<String, EngineError> {
+    match error {
+        EngineError::Unreachable { .. } | EngineError::RateLimited { .. } => Err(error),
+        EngineError::NoImage { reason, .. } => Ok(reason),
+        error => Ok(error.to_string()),
     }
 }

@@ -2,7 +2,7 @@
 
 use longshore_engine::{Engine, EngineError, Image};
 use longshore_protocol::outcome::InfraCause;
-use longshore_protocol::pull::PinnedImage;
+use longshore_protocol::pull::{ImageRules, PinnedImage};
 use longshore_protocol::{ImageHash, InfraStage};
 
 use super::task::End;
@@ -19,11 +19,27 @@ pub(crate) async fn find<E: Engine>(
     if let Some(image) = pinned {
         images.rules.pinned.entry(reference.to_owned()).or_insert(PinnedImage { image, digest: None, id: None });
     }
-    let image = images.get_exact(reference).await;
+    let image = images.get(reference).await.map(|found| found.image);
     let result = if image.is_ok() { "ok" } else { "failed" };
     metrics::counter!(IMAGE_PULLS, "result" => result).increment(1);
+    if image.is_ok() {
+        check_resolved(&images.rules, reference)?;
+    }
     image.map_err(|error| match error {
         EngineError::Unreachable { .. } | EngineError::RateLimited { .. } => End::unprepared(error),
         error => End::infra(InfraStage::Prepare, InfraCause::ImageMissing.with(error)),
     })
+}
+
+/// P24: the Engine has an image of this name. If the run has found none, other hosts may have other ones.
+pub(super) fn check_resolved(rules: &ImageRules, name: &str) -> Result<(), End> {
+    if !rules.unresolved.contains(name) {
+        return Ok(());
+    }
+    Err(End::infra(InfraStage::Prepare, InfraCause::ImageDiffers.with(has_appeared(name))))
+}
+
+/// Why an attempt does not use an image for which its run has found none.
+pub(super) fn has_appeared(name: &str) -> String {
+    format!("image {name}: it was missing when the run asked for it, and is here now; a retry asks again")
 }

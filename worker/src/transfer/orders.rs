@@ -164,7 +164,7 @@ async fn describe<E: Engine>(
 ) -> Result<Option<Layered>, EngineError> {
     let mut reference = on_this_platform(name);
     if pull {
-        reference = images.get(name).await?.reference;
+        reference = images.get_named(name).await?.reference;
     } else if images.rules.required && images.is_pull_due(&reference).await? {
         return Ok(None);
     }

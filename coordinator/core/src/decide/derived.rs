@@ -371,6 +371,7 @@ impl Core {
         self.row_ended_at.remove(&run);
         self.fleet.transfers.forget(run);
         self.resolving.retain(|(asker, _), _| *asker != run);
+        self.to_resolve_again.retain(|(asker, _), _| *asker != run);
         if let Some(at) = self.state.runs[&run].deadline() {
             self.deadlines.remove(&(at, run));
         }

@@ -1,7 +1,8 @@
 //! Resolves an image's name once for a run, or for a row that names it (P24).
 //!
 //! One worker is asked, and pulls the image if it must. It is the same one each time for a name, so that cache keys do
-//! not depend on which host is free. If it fails or takes long, the others are asked what they have.
+//! not depend on which host is free. If it fails or takes long, the others are asked what they have. If no
+//! host has the image, attempts run on none of that name, and the run asks again after each that could not start.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +14,7 @@ use longshore_protocol::{BlobHash, ExecutionId, RunId, SnapshotId, WorkerId};
 use super::{Core, Decision};
 use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
 use crate::schedule::WorkerSlots;
+use crate::state::AttemptKey;
 
 /// Ticks after which the first worker is pulling the image, or dead: a look at its Engine takes milliseconds.
 const FIRST_TICKS: u64 = 2;
@@ -76,6 +78,9 @@ impl Core {
     pub(super) fn waits_for_images(&mut self, id: RunId, index: usize, out: &mut Decision) -> bool {
         let run = &self.state.runs[&id];
         let is_open = |question @ (_, name): &Question| match run.image_named(index, name) {
+            Some(_) if run.found_none(name) && !run.is_named_by_row(index, name) => {
+                self.to_resolve_again.contains_key(question) || self.resolving.contains_key(question)
+            }
             Some(image) if image.resolved => {
                 self.resolving.get(question).is_some_and(|it| it.pulling != Pulling::Allowed)
             }
@@ -127,8 +132,10 @@ impl Core {
         } else {
             open.next()
         };
+        let finder = self.to_resolve_again.remove(question).flatten();
+        let finder = finder.and_then(|finder| workers().find(|(worker, _)| **worker == finder));
         // Workers of 0.1.0 cannot answer. They look for cached files on their own Engines.
-        let Some((first, _)) = open.or_else(|| workers().next()) else { return false };
+        let Some((first, _)) = finder.or(open).or_else(|| workers().next()) else { return false };
         let rules = if is_known { rules } else { ImageRules::default() };
         let pulling = if self.is_rate_limited(&question.1.reference) { Pulling::Held } else { Pulling::Allowed };
         let resolving =
@@ -189,7 +196,12 @@ impl Core {
             None => self.ask_others(&question, out),
         }
         if found.is_some() || (!is_held && self.resolving[&question].silent.is_empty()) {
-            let askers = self.askers(&question);
+            let mut askers = self.askers(&question);
+            // P32: only the first answer without an image is journaled, however many rows ask again.
+            if found.is_some() && self.state.runs[&run].found_none(&question.1) {
+                askers.insert(None);
+                self.decide_ready_steps_again(run);
+            }
             self.end_question(&question);
             for row in askers {
                 self.append(
@@ -201,17 +213,46 @@ impl Core {
         }
     }
 
+    /// A name of a run gets content, which changes the cache keys of steps and where they can run.
+    fn decide_ready_steps_again(&mut self, id: RunId) {
+        for step in self.state.runs[&id].unsettled().collect::<Vec<_>>() {
+            self.leave_lane(id, step);
+        }
+        self.look_at_unsettled(id);
+    }
+
+    /// After an attempt that could not start, the run asks again for those of its images that no host had.
+    pub(super) fn note_unresolved_images(&mut self, key: AttemptKey) {
+        let (run, attempt) = (&self.state.runs[&key.run], self.state.attempt(key));
+        let has_failed = attempt.result().is_some_and(|result| !result.outcome.is_passed());
+        if !has_failed || attempt.has_run() || run.outcome.is_some() {
+            return;
+        }
+        for name in run.unresolved_images(key.step) {
+            let finder = self.to_resolve_again.entry((key.run, name)).or_default();
+            if attempt.had_differing_image() {
+                finder.clone_from(&attempt.owner);
+            }
+        }
+    }
+
+    /// Drops the content of one of a step's images. The run resolves the name anew; a row leaves it to its worker.
+    pub(super) fn give_up_image(&mut self, id: RunId, index: usize, name: ImageName, now: Millis, out: &mut Decision) {
+        let row = self.state.runs[&id].row_that_names(index, &name);
+        if row.is_none() {
+            self.to_resolve_again.insert((id, name.clone()), None);
+        }
+        self.append(Entry::ImageResolved { run: id, name, found: None, row }, now, out);
+        self.changed.insert((id, index));
+    }
+
     /// Who still needs an answer: rows that name the image, and as `None` the run.
     fn askers(&self, question @ (id, name): &Question) -> BTreeSet<Option<ExecutionId>> {
         let run = &self.state.runs[id];
         let steps = self.resolving[question].steps.iter().copied().filter(|step| run.steps.get(*step).is_some());
         let unanswered = steps.filter(|step| run.image_named(*step, name).is_none_or(|image| !image.resolved));
-        let asker = |step| {
-            let row = run.row_with_image(step).filter(|_| run.is_named_by_row(step, name))?;
-            Some(run.steps[row].execution)
-        };
         let for_run = run.images.get(name).is_some_and(|image| !image.resolved);
-        unanswered.map(asker).chain(for_run.then_some(None)).collect()
+        unanswered.map(|step| run.row_that_names(step, name)).chain(for_run.then_some(None)).collect()
     }
 
     /// On each tick: asks more workers, asks again, or begins again if all that were asked are gone.

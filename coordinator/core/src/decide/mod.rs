@@ -41,6 +41,7 @@ mod retry;
 mod room;
 mod rows;
 mod sandboxes;
+mod scarce_images;
 mod secrets;
 mod settle;
 mod sources;
@@ -97,6 +98,9 @@ pub struct Core {
     sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
     pulls: Pulls,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
+    /// Names for which a run has found no image, and asks again before the next attempt: a worker that has one by now,
+    /// if any has said so. A new leader learns them from the next attempt, which runs on no such image (P24).
+    to_resolve_again: BTreeMap<(RunId, ImageName), Option<WorkerId>>,
     /// The registries that refuse pulls with status 429, by host.
     rate_limits: BTreeMap<String, RateLimit>,
     /// By pool: lanes of a worker or an Engine that have a free slot and still wait, because a step in the pool's lane goes
@@ -213,6 +217,7 @@ impl Core {
             sources_checks: BTreeMap::new(),
             pulls: Pulls::default(),
             resolving: BTreeMap::new(),
+            to_resolve_again: BTreeMap::new(),
             rate_limits: BTreeMap::new(),
             yielding: BTreeMap::new(),
             reading_rows: BTreeSet::new(),

@@ -7,11 +7,11 @@ use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::capacity::Size;
 use longshore_protocol::job::Base;
 use longshore_protocol::outcome::{InfraCause, InfraReason};
-use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
+use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId, WorkerId};
 
 use super::room::SizedStep;
 use super::{Core, Decision};
-use crate::journal::{Entry, JobQueue, Millis};
+use crate::journal::{ImageName, JobQueue, Millis};
 use crate::schedule::{Lane, Needs};
 use crate::state::{Run, StartSnapshot, StepFiles};
 
@@ -21,10 +21,14 @@ pub(super) enum Placement {
     Pool(Base),
     /// To workers whose Engines have the files.
     Beside(Beside),
-    /// Nowhere yet: a host of its pool must fetch the files first (P23).
-    Transfer,
-    /// Nowhere, because no host can get the image that the run has resolved (P24).
-    ImageLost,
+    /// Nowhere yet: a host of its pool must fetch the files or an image first (P23).
+    Transfer {
+        snapshot: SnapshotId,
+        /// The workers that have what the step needs before this snapshot. `None`: any worker will do.
+        to: Option<Vec<WorkerId>>,
+    },
+    /// Nowhere, because no host can get the content that was found for this name. Another one will do (P24).
+    ImageLost(ImageName),
     /// Nowhere yet: the files are with workers that are away, and no live one could rebuild them; or the pool's
     /// workers lack what the run needs (P28), or the step's devices.
     Stranded,
@@ -34,10 +38,11 @@ pub(super) enum Placement {
     Impossible(InfraReason),
 }
 
+#[derive(Clone)]
 pub(super) struct Beside {
     pub(super) workers: Vec<WorkerId>,
     /// The one of them that has the parent's parked container.
-    owner: Option<WorkerId>,
+    pub(super) owner: Option<WorkerId>,
     lane: Lane,
     pub(super) base: Base,
 }
@@ -49,12 +54,8 @@ impl Core {
         match self.place(run, index) {
             Placement::Pool(_) => return Some(lane_anywhere(run, index)),
             Placement::Beside(Beside { lane, .. }) => return Some(lane.for_size(run.size(index))),
-            Placement::Transfer => self.add_demand(id, index, None, now),
-            Placement::ImageLost => {
-                let row = run.row_with_image(index).map(|row| run.steps[row].execution);
-                self.append(Entry::ImageResolved { run: id, name: run.image_name(index), found: None, row }, now, out);
-                self.changed.insert((id, index));
-            }
+            Placement::Transfer { .. } => self.add_demand(id, index, None, now),
+            Placement::ImageLost(name) => self.give_up_image(id, index, name, now, out),
             Placement::Stranded => {
                 self.stranded.insert((id, index));
             }
@@ -117,34 +118,20 @@ impl Core {
         if gpus.is_some() || self.lacking(run, index).is_some() {
             return Placement::Stranded;
         }
-        if let Some(files) = run.kept_files(index) {
-            return self.place_on_kept_files(run, index, files);
-        }
-        match (run.parent(index), &run.planned(index).image) {
-            (Some(parent), _) => self.place_child(run, index, parent),
-            (None, Some(image)) => self.place_on_image(run, index, image),
-            (None, None) => unreachable!("a step without a parent has an image"),
-        }
+        let placed = match (run.kept_files(index), run.parent(index), &run.planned(index).image) {
+            (Some(files), ..) => self.place_on_kept_files(run, index, files),
+            (None, Some(parent), _) => self.place_child(run, index, parent),
+            (None, None, Some(image)) => self.place_on_image(run, index, image),
+            (None, None, None) => unreachable!("a step without a parent has an image"),
+        };
+        self.place_beside_images(run, index, placed)
     }
 
-    /// Any worker of the pool, with two exceptions. If not every host can get the image, the step goes to one that has
-    /// it or can fetch it. If an Engine has the step's cached files, the step goes there.
+    /// Any worker of the pool, unless an Engine has the step's cached files.
     fn place_on_image(&self, run: &Run, index: usize, image: &str) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let base =
             Base::Image { reference: image.to_owned(), pinned: run.resolved_image(index).map(|found| found.image) };
-        if let Some(start) = run.start_snapshot(index) {
-            // Without any worker, the first to return may be the one that has it.
-            let nowhere = if self.slots.of_pool(pool).workers == 0 {
-                Placement::Stranded
-            } else if run.planned(index).spec.features.pull.is_some() {
-                // It runs on no other content. Its worker may still get this one from the registry.
-                Placement::Pool(base.clone())
-            } else {
-                Placement::ImageLost
-            };
-            return self.place_on_snapshot(self.needs(run, index), pool, &start, None, base).unwrap_or(nowhere);
-        }
         let Some(cached) = run.local_cache_name(index) else { return Placement::Pool(base) };
         let name = self.fleet.cached_name(&cached, image);
         let engines = self.fleet.who_has(&name).filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine));
@@ -214,8 +201,20 @@ impl Core {
         if workers.iter().any(|worker| self.takes_steps(worker)) {
             workers.retain(|worker| self.takes_steps(worker));
         } else if self.can_transfer(pool, needs, start) {
-            return Some(Placement::Transfer);
+            return Some(Placement::Transfer { snapshot: start.id.clone(), to: None });
         }
+        self.place_on_workers(needs, pool, workers, owner, base)
+    }
+
+    /// On one of these workers. `None` if there is none.
+    pub(super) fn place_on_workers(
+        &self,
+        needs: Needs,
+        pool: &PoolName,
+        workers: Vec<WorkerId>,
+        owner: Option<WorkerId>,
+        base: Base,
+    ) -> Option<Placement> {
         // An Engine's lane has room whenever any of its workers has.
         let freest = self.freest(workers.iter())?;
         let engine = &self.slots.of_worker(&freest)?.engine;

@@ -21,7 +21,8 @@ impl Run {
             ))
         };
         let pinned = self.pulled_images(step).filter_map(pin).collect();
-        ImageRules { pinned, ..self.rules_with(self.planned(step).spec.features.pull) }
+        let unresolved = self.unresolved_images(step).map(|name| name.reference).collect();
+        ImageRules { pinned, unresolved, ..self.rules_with(self.planned(step).spec.features.pull) }
     }
 
     /// A policy in the pipeline takes precedence over `--no-cache`.
@@ -45,8 +46,8 @@ impl Run {
 }
 
 impl Core {
-    /// Whether the run must resolve one of a step's images so that all of its steps get the same content. An image with
-    /// one user is left to that step's worker, which saves a pull on a second host.
+    /// Whether the run must resolve one of a step's images so that all of its steps get the same content. An image that
+    /// only one step starts from is left to that step's worker, which saves a pull on a second host.
     pub(super) fn must_pin(&self, run: &Run, step: usize, name: &ImageName) -> bool {
         if run.is_named_by_row(step, name) {
             return false;
@@ -56,7 +57,11 @@ impl Core {
         // P20: a rebuild of the step's files must not pull a newer image.
         let rebuild_would_pull =
             run.steps[step].children > 0 && (policy != PullPolicy::Missing || run.pipeline.no_cache);
+        // A service or a build without its image is an `error`, after which no other host would be asked.
+        let may_be_elsewhere =
+            self.slots.of_pool(&name.pool).workers > 1 && run.other_images(step).any(|it| it == *name);
         rebuild_would_pull
+            || may_be_elsewhere
             || is_of_row(step)
             || run.pipeline.steps.len() > SEARCHED_STEPS_MAX
             || run.policies_for(name).nth(1).is_some()

@@ -76,6 +76,7 @@ pub(super) fn retry_cause(step: &Step, attempt: &AttemptState) -> Option<RetryCa
         Some(InfraCause::RateLimited) => Some(RetryCause::RateLimited),
         // P24: another host may have it.
         Some(InfraCause::ImageMissing) if step.charged.infra == 0 => Some(RetryCause::Infra),
+        Some(InfraCause::ImageDiffers) if step.charged.infra <= 1 => Some(RetryCause::Infra),
         _ => None,
     }
 }

@@ -36,6 +36,8 @@ impl Core {
         } else {
             self.copy_committed(key);
         }
+        self.other_images_not_found(key);
+        self.note_unresolved_images(key);
         self.note_refused_attempt(key);
         if self.state.attempt(key).detached {
             self.discard_failed_files(key, out);

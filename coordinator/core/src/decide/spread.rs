@@ -7,7 +7,7 @@ use std::sync::Arc;
 use longshore_protocol::capacity::Size;
 use longshore_protocol::control::Control;
 use longshore_protocol::transfer::{Fetch, Push};
-use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
+use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId, WorkerId};
 
 use super::placement::Placement;
 use super::ready_step::ready_step;
@@ -25,6 +25,15 @@ const FETCHES_MAX: usize = 16;
 /// Ancestors whose copies count in the cost of a move. A chain may have thousands.
 const ANCESTORS_MAX: usize = 16;
 
+/// The workers among which a snapshot moves.
+#[derive(Clone, Copy)]
+struct Hosts<'a> {
+    /// Those that can run the waiting steps already.
+    holders: &'a [WorkerId],
+    /// Those to which it is of use. `None`: all that have what the steps need.
+    to: Option<&'a [WorkerId]>,
+}
+
 impl Core {
     /// Notes that a ready step waits for a host with its snapshot: in the lane of this Engine, or in none.
     pub(super) fn add_demand(&mut self, id: RunId, index: usize, engine: Option<EngineId>, now: Millis) {
@@ -35,8 +44,9 @@ impl Core {
 
     pub(super) fn demand_key(&self, id: RunId, index: usize) -> Option<DemandKey> {
         let run = &self.state.runs[&id];
-        let start = run.start_snapshot(index)?;
-        Some(Arc::new((run.planned(index).spec.pool.clone(), start.id, start.home.clone(), self.needs(run, index))))
+        let snapshots: Vec<_> = run.needed_snapshots(index).map(|it| (it.id, it.home.clone())).collect();
+        (!snapshots.is_empty())
+            .then(|| Arc::new((run.planned(index).spec.pool.clone(), snapshots, self.needs(run, index))))
     }
 
     /// Looks at the steps of one snapshot that still wait when the queues are full. `false` once nothing is left to do.
@@ -46,10 +56,15 @@ impl Core {
         let is_current = self.demand_key(id, index).as_ref() == Some(&key);
         match (self.place(&self.state.runs[&id], index), self.demands.has_no_host((id, index))) {
             (Placement::Beside(beside), false) if is_current => {
-                self.order_transfers(&key, (id, index), &beside.workers, now, out);
+                let hosts = Hosts { holders: &beside.workers, to: None };
+                for (snapshot, _) in &key.1 {
+                    self.order_transfers(&key, (id, index), snapshot, hosts, now, out);
+                }
                 self.share_steps(&key, &beside.workers, now);
             }
-            (Placement::Transfer, true) if is_current => self.order_transfers(&key, (id, index), &[], now, out),
+            (Placement::Transfer { snapshot, to }, true) if is_current => {
+                self.order_transfers(&key, (id, index), &snapshot, Hosts { holders: &[], to: to.as_deref() }, now, out);
+            }
             // The snapshot has arrived, or is lost. The other steps follow, because this changes their demand.
             _ => {
                 self.leave_lane(id, index);
@@ -77,7 +92,7 @@ impl Core {
                     && self.slots.beside(engine).any(|worker| self.fits(worker, last.as_ref()))
             };
             let count = (steps.len() / 2).max(usize::from(starts_on(engine) && !starts_on(from)));
-            if count == 0 || !self.all_can_run(&key.0, engine, key.3) {
+            if count == 0 || !self.all_can_run(&key.0, engine, key.2) {
                 continue;
             }
             for (id, index) in steps.iter().rev().take(count).copied().collect::<Vec<_>>() {
@@ -97,30 +112,37 @@ impl Core {
         &mut self,
         key: &DemandKey,
         (id, index): (RunId, usize),
-        holders: &[WorkerId],
+        snapshot: &SnapshotId,
+        hosts: Hosts,
         now: Millis,
         out: &mut Decision,
     ) {
         let run = &self.state.runs[&id];
-        let (Some(start), Some(copies)) = (run.start_snapshot(index), self.fleet.transfers.get(&key.1)) else { return };
+        let Some(start) = run.needed_snapshots(index).find(|needed| needed.id == *snapshot) else { return };
+        let Some(copies) = self.fleet.transfers.get(snapshot) else { return };
         // Rows outside the window will start from the same files.
         let is_first_of_row = is_of_row(index) && run.rows.row_index(index) == index;
         let unopened = run.rows.set_of(index).filter(|_| is_first_of_row).map_or(0, RowSet::unopened);
-        let receivers = self.receivers(key, &start, &self.bytes_held(run, index), holders, unopened, now);
+        let receivers = self.receivers(key, &start, &self.bytes_held(run, index), hosts, unopened, now);
         if receivers.is_empty() || copies.pushing.is_some() {
             return;
         }
-        let (snapshot, base) = (start.id.clone(), run.image_name(index).reference);
+        let image = run.scarce_images(index).find(|(_, image)| image.id == *snapshot).map(|(name, _)| name);
+        let id_at_home = image.as_ref().and_then(|name| run.image_named(index, name)?.found.as_ref()?.id.clone());
+        let base = image.unwrap_or_else(|| run.image_name(index)).reference;
         let (workers, order) = if let Some(from) = copies.pushed.clone() {
             let built_from = run.build(index).map(|build| build.bases.clone()).unwrap_or_default();
-            (receivers, Control::Fetch(Fetch { snapshot, base, built_from, from }))
+            (receivers, Control::Fetch(Fetch { snapshot: snapshot.clone(), base, built_from, from }))
         } else {
-            let sender = self.senders(&start).into_iter().find(|worker| self.may_order(worker, &start));
-            (sender.into_iter().cloned().collect(), Control::Push(Push { snapshot, base, whole: copies.whole }))
+            let Some(sender) = self.senders(&start).into_iter().find(|it| self.may_order(it, &start)) else { return };
+            // The name may depend on the platform, or belong to a newer build by now.
+            let is_home = self.slots.of_worker(sender).is_some_and(|slots| slots.engine == *start.home);
+            let base = id_at_home.filter(|_| is_home).unwrap_or(base);
+            (vec![sender.clone()], Control::Push(Push { snapshot: snapshot.clone(), base, whole: copies.whole }))
         };
         for worker in workers {
             self.tell(&worker, order.clone(), out);
-            self.fleet.transfers.ordered(&worker, &key.1, order.clone(), self.fleet.tick);
+            self.fleet.transfers.ordered(&worker, snapshot, order.clone(), self.fleet.tick);
         }
     }
 
@@ -142,19 +164,21 @@ impl Core {
         key: &DemandKey,
         start: &StartSnapshot,
         bytes_held: &BTreeMap<&EngineId, u64>,
-        holders: &[WorkerId],
+        Hosts { holders, to }: Hosts,
         unopened: u64,
         now: Millis,
     ) -> Vec<WorkerId> {
-        let (pool, snapshot, _, needs) = &**key;
-        let (Some(demand), Some(copies)) = (self.demands.get(key), self.fleet.transfers.get(snapshot)) else {
+        let (pool, _, needs) = &**key;
+        let (Some(demand), Some(copies)) = (self.demands.get(key), self.fleet.transfers.get(&start.id)) else {
             return Vec::new();
         };
-        let is_able = |slots: &WorkerSlots| slots.pool == *pool && slots.meets(*needs);
+        let is_able = |worker: &WorkerId, slots: &WorkerSlots| {
+            to.map_or_else(|| slots.pool == *pool && slots.meets(*needs), |to| to.contains(worker))
+        };
         let (id, index) = demand.any();
         let size = self.state.runs[&id].size(index);
         let places = |slots: &WorkerSlots| slots.slots.min(slots.capacity.places_for(size));
-        let of_pool = |worker| self.slots.of_worker(worker).filter(|slots| is_able(slots));
+        let of_pool = |worker| self.slots.of_worker(worker).filter(|slots| is_able(worker, slots));
         let held: usize = holders.iter().filter_map(of_pool).map(places).sum();
         let mut coming: usize = copies.fetching.iter().filter_map(of_pool).map(places).sum();
         let mut served = self.engines_with(start);
@@ -166,7 +190,7 @@ impl Core {
         // Without any host, a busy one is better than none.
         let busy = (held + coming == 0).then(|| self.slots.transferring(pool)).into_iter().flatten();
         let mut receivers = Vec::new();
-        for (worker, slots) in self.slots.idle(pool).chain(busy).filter(|(_, slots)| is_able(slots)) {
+        for (worker, slots) in self.slots.idle(pool).chain(busy).filter(|(worker, slots)| is_able(worker, slots)) {
             let enough = coming >= demand.len() || copies.fetching.len() + receivers.len() >= FETCHES_MAX;
             let wait_ms = demand.wait_ms(unopened, held + coming, now);
             if enough || wait_ms <= least_ms || (coming > 0 && slots.spare() == 0) {

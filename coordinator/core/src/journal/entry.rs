@@ -264,7 +264,8 @@ pub enum Entry {
         run: RunId,
         /// The name.
         name: ImageName,
-        /// `None`: no host has it (any more), so each worker takes what it finds under the name.
+        /// `None`: no host has it (any more), so no step runs on it until a later entry has found one. For a row,
+        /// each worker takes what it finds under the name.
         found: Option<ResolvedImage>,
         /// The first step of the row that names the image. Then this holds for that row alone, and leaves with it (P32).
         #[serde(default, skip_serializing_if = "Option::is_none")]

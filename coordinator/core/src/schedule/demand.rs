@@ -12,9 +12,9 @@ use crate::journal::Millis;
 /// steps have waited as long as the move takes.
 const FIRST_STEP_MS: Millis = 1000;
 
-/// With the Engine that had the snapshot first. Two runs may have found one image on different hosts, and all steps of a
-/// demand must be able to run in the same places.
-pub(crate) type DemandKey = Arc<(PoolName, SnapshotId, EngineId, Needs)>;
+/// The snapshots that a host needs for a step, each with the Engine that had it first. Two runs may have found one image
+/// on different hosts, and all steps of a demand must be able to run in the same places.
+pub(crate) type DemandKey = Arc<(PoolName, Vec<(SnapshotId, EngineId)>, Needs)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Demands {

@@ -78,6 +78,18 @@ impl AttemptState {
         self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageMissing))
     }
 
+    /// Whether it ended because its host and its run disagree about an image.
+    pub(crate) fn had_differing_image(&self) -> bool {
+        self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageDiffers))
+    }
+
+    /// Whether it has ended, and certainly without a command or a result of one.
+    pub(crate) fn ended_before_start(&self) -> bool {
+        let is_early =
+            |outcome| matches!(outcome, Outcome::Infra { stage: InfraStage::Queue | InfraStage::Prepare, .. });
+        self.end.is_some() && !self.has_run() && self.outcome().is_none_or(is_early)
+    }
+
     /// Whether it ended because its parent's files were not where it was sent.
     pub(crate) fn missed_its_files(&self) -> bool {
         let sent_after = matches!(self.base, Some(JournaledBase::Parent { .. } | JournaledBase::Snapshot { .. }));

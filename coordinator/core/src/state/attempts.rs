@@ -109,9 +109,7 @@ impl State {
         current.end = Some(end.clone());
         current.ended_at = Some(at);
         let owner = current.owner.clone();
-        if run.steps[index].attempt(attempt).is_some_and(|ended| run.lacked_own_image(index, ended)) {
-            run.must_resolve(index).scarce = true; // P24
-        }
+        run.note_lacked_images(index, attempt); // P24
         if !detached {
             let step = &mut run.steps[index];
             step.stage = Stage::Ended;

@@ -116,8 +116,13 @@ impl Run {
             let files = self.available_files(parent)?;
             return Some(StartSnapshot { id: files.snapshot.clone()?, home: &files.engine, bytes: files.bytes });
         }
-        let found = self.image(step).filter(|image| image.scarce)?.found.as_ref()?;
-        Some(StartSnapshot { id: SnapshotId::of_image(found.image), home: &found.engine, bytes: 0 })
+        self.image(step)?.as_snapshot()
+    }
+
+    /// A step's [start](Self::start_snapshot), and the images of its services and builds that hosts cannot pull.
+    pub(crate) fn needed_snapshots(&self, step: usize) -> impl Iterator<Item = StartSnapshot<'_>> {
+        let others = self.other_images(step).filter_map(move |name| self.image_named(step, &name)?.as_snapshot());
+        self.start_snapshot(step).into_iter().chain(others)
     }
 
     /// Every step that continues with a step's files, hidden ones included.

@@ -2,11 +2,11 @@
 
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::features::{Build, ImageContents};
-use longshore_protocol::{ExecutionId, ImageHash, RunId};
+use longshore_protocol::{Attempt, ExecutionId, ImageHash, RunId, SnapshotId};
 
 use super::check::{Checked, ensure};
 use super::compact::CompactStep;
-use super::{AttemptState, Run, State, is_of_row};
+use super::{AttemptState, Run, StartSnapshot, State, is_of_row};
 use crate::journal::{ImageName, Millis, ResolvedImage};
 
 /// An image whose name must be resolved: cache keys depend on it, several steps use it, or a host lacked it.
@@ -17,6 +17,14 @@ pub(crate) struct RunImage {
     pub(crate) found: Option<ResolvedImage>,
     /// A host could not get it, so steps go only to hosts that have it.
     pub(crate) scarce: bool,
+}
+
+impl RunImage {
+    /// The snapshot as which the image moves, once it is scarce.
+    pub(crate) fn as_snapshot(&self) -> Option<StartSnapshot<'_>> {
+        let found = self.found.as_ref().filter(|_| self.scarce)?;
+        Some(StartSnapshot { id: SnapshotId::of_image(found.image), home: &found.engine, bytes: 0 })
+    }
 }
 
 impl Run {
@@ -106,6 +114,12 @@ impl Run {
         self.has_image_of_row(step) && self.image_name(step) == *name
     }
 
+    /// The first step of a step's row, if that row names this image.
+    pub(crate) fn row_that_names(&self, step: usize, name: &ImageName) -> Option<ExecutionId> {
+        let row = self.row_with_image(step).filter(|_| self.is_named_by_row(step, name))?;
+        Some(self.steps[row].execution)
+    }
+
     /// What the run, or the step's row, knows about one of a step's images.
     pub(crate) fn image_named(&self, step: usize, name: &ImageName) -> Option<&RunImage> {
         if self.is_named_by_row(step, name) { self.image(step) } else { self.images.get(name) }
@@ -116,6 +130,68 @@ impl Run {
         let refused = attempt.result().and_then(|result| result.rate_limited_image.as_deref());
         attempt.missed_its_image()
             || refused.is_some_and(|refused| self.pulled_image(step).is_some_and(|own| own.reference == refused))
+    }
+
+    /// The other images whose content in this run an attempt's host could not get.
+    pub(crate) fn lacked_other_images(&self, step: usize, attempt: &AttemptState) -> Vec<ImageName> {
+        let Some(result) = attempt.result().filter(|_| attempt.had_differing_image()) else { return Vec::new() };
+        let is_pinned = |name: &ImageName| self.images.get(name).is_some_and(|image| image.found.is_some());
+        let pinned = self.other_images(step).filter(is_pinned);
+        pinned.filter(|name| !result.other_images.contains_key(&name.reference)).collect()
+    }
+
+    /// The images that an ended attempt's host could not get are scarce from now on.
+    pub(super) fn note_lacked_images(&mut self, step: usize, attempt: Attempt) {
+        let Some(ended) = self.steps[step].attempt(attempt) else { return };
+        let others = self.lacked_other_images(step, ended);
+        if self.lacked_own_image(step, ended) {
+            self.must_resolve(step).scarce = true;
+        }
+        for name in others {
+            self.images.entry(name).and_modify(|image| image.scarce = true);
+        }
+    }
+
+    /// Those of a step's images that move like snapshots, its own first.
+    pub(crate) fn scarce_images(&self, step: usize) -> impl Iterator<Item = (ImageName, StartSnapshot<'_>)> {
+        let starts_from_image = self.parent(step).is_none() && self.kept_files(step).is_none();
+        let own = starts_from_image.then(|| self.start_snapshot(step)).flatten();
+        let with_snapshot = move |name| self.image_named(step, &name)?.as_snapshot().map(|image| (name, image));
+        let others = self.other_images(step).filter_map(with_snapshot);
+        own.map(|image| (self.image_name(step), image)).into_iter().chain(others)
+    }
+
+    /// Those of a step's images that the run has asked for in vain.
+    pub(crate) fn unresolved_images(&self, step: usize) -> impl Iterator<Item = ImageName> {
+        self.pulled_images(step).filter(move |name| self.found_none(name) && !self.is_named_by_row(step, name))
+    }
+
+    /// Whether the run has asked for an image in vain.
+    pub(crate) fn found_none(&self, name: &ImageName) -> bool {
+        self.images.get(name).is_some_and(|image| image.resolved && image.found.is_none())
+    }
+
+    /// Whether a name may get other content for a step, because its present content is out of reach.
+    pub(crate) fn may_give_up(&self, step: usize, name: &ImageName) -> bool {
+        if self.is_named_by_row(step, name) {
+            return self.planned(step).spec.features.pull.is_none();
+        }
+        // The digest is tried first. Each new content then costs an attempt, so a step does not ask for ever.
+        let has_tried = |attempt: &AttemptState| {
+            attempt.dispatched_at >= self.images[name].resolved_at
+                && (attempt.missed_its_image() || attempt.had_differing_image())
+        };
+        self.steps[step].attempts.iter().any(has_tried) && !self.may_have_used(name)
+    }
+
+    /// Whether an attempt may have run on an image, may still do so, or has taken a result that was made on it.
+    fn may_have_used(&self, name: &ImageName) -> bool {
+        let names_it = |step| self.pulled_images(step).any(|image| image == *name);
+        // P32: the attempts of closed rows are forgotten.
+        let with_closed_rows =
+            self.rows.sets.values().filter(|set| set.checkpoint.cursor.begun > set.open || self.retries > 0);
+        let begun = self.steps.iter().filter(|(_, step)| !step.attempts.iter().all(AttemptState::ended_before_start));
+        with_closed_rows.flat_map(|set| set.members.iter().copied()).chain(begun.map(|(index, _)| index)).any(names_it)
     }
 
     /// What a step's other images are in this run; `None` until all are resolved. One that no host has is left out: a stage of a
@@ -171,7 +247,7 @@ impl State {
             }
             None => run.images.entry(name.clone()).or_default(),
         };
-        ensure(!image.resolved || (image.found.is_some() && found.is_none()), "the image is resolved")?;
+        ensure(!image.resolved || image.found.is_some() != found.is_some(), "the image is resolved")?;
         (image.resolved, image.found) = (true, found.cloned());
         image.resolved_at = at;
         Ok(())

@@ -32,6 +32,7 @@ mod timeouts;
 mod cache_names;
 mod jobs;
 mod parked_containers;
+mod pins;
 mod placement;
 mod pulls;
 mod rebuilds;

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use longshore_core::Decision;
 use longshore_core::journal::{Entry, JobQueue};
 use longshore_protocol::control::Control;
-use longshore_protocol::event::Event;
 use longshore_protocol::job::{Base, Job};
 use longshore_protocol::{Outcome, RunId};
 
@@ -60,6 +59,12 @@ impl Fleet {
                 assert!(self.hosts.get_mut(worker.as_str()).unwrap().told.insert(reference));
             }
         }
+    }
+
+    /// A host has found the image that it was asked for.
+    fn resolve(&mut self, host: &'static str, reference: &str) {
+        let decision = self.core.resolve_name(host, self.run, reference, Some(image()));
+        self.follow(&decision);
     }
 
     /// Ends one job of each of these hosts in turn, until they have none.
@@ -122,18 +127,7 @@ fn cached_rows_are_resolved_by_all_hosts_and_few_at_a_time() {
     assert!(told[0].len() + told[1].len() == 8 && told.iter().all(|told| !told.is_empty()), "{told:?}");
     for (host, told) in HOSTS.into_iter().zip(told) {
         for reference in told {
-            let decision = fleet.core.event(
-                host,
-                Event::Resolved {
-                    run: fleet.run,
-                    reference,
-                    image: Some(image()),
-                    digest: None,
-                    id: None,
-                    rate_limited: false,
-                },
-            );
-            fleet.follow(&decision);
+            fleet.resolve(host, &reference);
         }
     }
     assert!(fleet.hosts.values().all(|host| host.jobs.len() == 1));
@@ -148,18 +142,7 @@ fn the_image_of_a_row_leaves_journal_and_state_with_the_row() {
         let open: Vec<_> = told.filter(|question| answered.insert(question.clone())).collect();
         assert!(!open.is_empty(), "rows wait for nothing");
         for (host, reference) in open {
-            let decision = fleet.core.event(
-                host,
-                Event::Resolved {
-                    run: fleet.run,
-                    reference,
-                    image: Some(image()),
-                    digest: None,
-                    id: None,
-                    rate_limited: false,
-                },
-            );
-            fleet.follow(&decision);
+            fleet.resolve(host, &reference);
         }
         fleet.work(&HOSTS);
     }

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use crate::blobs::PIPE_BYTES;
 use crate::state::context::Context;
 use crate::state::images::RunImages;
+use crate::step::image::{check_resolved, has_appeared};
 use crate::step::task::{End, Task, unless_stopped};
 use crate::workspace::commit;
 
@@ -28,8 +29,21 @@ const PROGRESS_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub(crate) struct Present {
     /// The image's name with these bases.
     pub(crate) reference: String,
-    bases: ImageContents,
+    pub(super) bases: ImageContents,
     pub(crate) image: Option<Image>,
+}
+
+/// The image, if it was built on the contents that the run has pinned. The Engine need not have those any more.
+pub(super) async fn find_on_pins<E: Engine>(
+    images: &RunImages<'_, E>,
+    tenant: &str,
+    build: &Build,
+) -> Result<Option<Present>, EngineError> {
+    let pin = |name: &String| Some((name.clone(), images.rules.pinned.get(name)?.image));
+    let bases: Option<ImageContents> = build.bases.iter().map(pin).collect();
+    let Some(bases) = bases.filter(|bases| !bases.is_empty() && !build.no_cache) else { return Ok(None) };
+    let reference = build.reference_on(tenant, &bases);
+    Ok(images.context.find_image(&reference).await?.map(|image| Present { reference, bases, image: Some(image) }))
 }
 
 /// Pulls the bases if the run's rules demand it, or the image is not here.
@@ -38,6 +52,9 @@ pub(crate) async fn find<E: Engine>(
     tenant: &str,
     build: &Build,
 ) -> Result<Present, EngineError> {
+    if let Some(present) = find_on_pins(images, tenant, build).await? {
+        return Ok(present);
+    }
     let context = images.context;
     let with = async |bases| {
         let reference = build.reference_on(tenant, &bases);
@@ -47,8 +64,8 @@ pub(crate) async fn find<E: Engine>(
     for name in &build.bases {
         // The build says what is wrong with one, if it needs it.
         let mut base = context.find_image(&on_this_platform(name)).await.ok().flatten();
-        if base.is_some() && !images.accepts_any(name) {
-            base = Some(images.get(name).await?.image);
+        if images.rules.pinned.contains_key(name) || (base.is_some() && !images.accepts_any()) {
+            base = Some(images.get_named(name).await?.image);
         }
         bases.extend(base.map(|base| (name.clone(), base.hash)));
     }
@@ -57,9 +74,9 @@ pub(crate) async fn find<E: Engine>(
         return Ok(present);
     }
     for name in &build.bases {
-        match images.get(name).await {
+        match images.get_named(name).await {
             Err(error @ EngineError::RateLimited { .. }) => return Err(error),
-            Err(error) if images.rules.required && images.rules.pinned.contains_key(name) => return Err(error),
+            Err(error) if images.rules.pinned.contains_key(name) => return Err(error),
             found => bases.extend(found.ok().map(|found| (name.clone(), found.image.hash))),
         }
     }
@@ -81,6 +98,7 @@ async fn ensure_one<E: Engine>(context: &Context<E>, task: &mut Task, build: &Bu
     let found = unless_stopped(&mut stop, InfraStage::Prepare, find(&images, &task.job.tenant, build)).await?;
     let Present { reference, bases, mut image } = found.map_err(End::unprepared)?;
     task.other_images.extend(bases);
+    task.other_images.keys().try_for_each(|name| check_resolved(&images.rules, name))?;
     context.host_caches.note_use(&HostCache::Image(reference.clone()));
     if build.no_cache {
         let turn = context.rebuilt.turn(task.job.run, &reference);
@@ -131,14 +149,12 @@ pub(crate) async fn run<E: Engine>(
     };
     let source = &Source::whole((blob, bytes), "");
     let context = images.context;
-    let mut parents = BTreeMap::new();
-    // P24: where a base's tag has other content than the run's, the Dockerfile gets the name of the run's content.
-    for name in build.bases.iter().filter(|name| images.rules.pinned.contains_key(*name)) {
-        let renamed = images.get(name).await.ok().filter(|found| found.reference != on_this_platform(name));
-        parents.extend(renamed.map(|found| (name.clone(), found.reference)));
-    }
+    let Renamed { names: mut parents, missing } = rename_bases(images, build).await?;
     for parent in &build.from {
-        let Present { reference, image, .. } = find(images, tenant, parent).await?;
+        let Present { reference, image, bases } = find(images, tenant, parent).await?;
+        if let Some(name) = bases.keys().find(|name| images.rules.unresolved.contains(*name)) {
+            return Err(base_changed(has_appeared(name)));
+        }
         context.host_caches.note_use(&HostCache::Image(reference.clone()));
         if image.is_none() {
             run_boxed(images, tenant, &reference, parent, progress.clone()).await?;
@@ -154,7 +170,53 @@ pub(crate) async fn run<E: Engine>(
         tokio::try_join!(biased; copied, context.engine.build_image(reference, build, &parents, tar, progress.clone()))
             .map(|((), image)| image)
     };
-    context.retrying("build_image", call).await
+    context.retrying("build_image", call).await.map_err(|error| {
+        // Only the text of `BuildKit` says which image a build has missed.
+        let text = error.to_string();
+        missing.into_iter().find(|(digest, _)| text.contains(digest)).map_or(error, |(_, of_registry)| of_registry)
+    })
+}
+
+/// What a Dockerfile names in place of its bases.
+#[derive(Default)]
+struct Renamed {
+    names: BTreeMap<String, String>,
+    /// Why each missing base cannot be pulled, by the digest in its new name.
+    missing: BTreeMap<String, EngineError>,
+}
+
+/// P24: a pinned base gets the name of the run's content. One that the run has not found gets a digest that no image
+/// has, or `BuildKit` might pull it by itself. A stage that is not built may name that too.
+async fn rename_bases<E: Engine>(images: &RunImages<'_, E>, build: &Build) -> Result<Renamed, EngineError> {
+    let mut renamed = Renamed::default();
+    for name in &build.bases {
+        let tag = on_this_platform(name);
+        if images.rules.pinned.contains_key(name) {
+            match images.get_named(name).await {
+                Ok(found) => renamed.names.extend((found.reference != tag).then(|| (name.clone(), found.reference))),
+                Err(error @ EngineError::NoImage { .. }) => return Err(base_changed(error.to_string())),
+                Err(error) => return Err(error),
+            }
+        } else if images.rules.unresolved.contains(name) && !tag.contains('@') {
+            let Err(error) = images.get_named(name).await else { return Err(base_changed(has_appeared(name))) };
+            if !is_of_other_platform(&error) {
+                let digest = format!("sha256:{:064}", renamed.missing.len());
+                renamed.names.insert(name.clone(), format!("{tag}@{digest}"));
+                renamed.missing.insert(digest, error);
+            }
+        }
+    }
+    Ok(renamed)
+}
+
+/// Whether an image exists only for other platforms. `BuildKit` alone can pull it, for a `FROM --platform`.
+fn is_of_other_platform(error: &EngineError) -> bool {
+    matches!(error, EngineError::NoImage { reason, .. } if reason.contains("no matching manifest"))
+}
+
+/// A base has come or gone since the attempt looked for it. That is no fault of the step's author.
+fn base_changed(reason: String) -> EngineError {
+    EngineError::Refused { operation: "build", status: 409, reason }
 }
 
 /// [`run`] calls itself through this.

@@ -10,6 +10,7 @@ pub(crate) mod inputs;
 pub(super) mod limits;
 pub(super) mod network;
 mod outputs;
+mod pins;
 mod problem;
 mod reports;
 pub(crate) mod rows;

@@ -10,9 +10,10 @@ use longshore_protocol::features::Service;
 use longshore_protocol::observed::{LimitHit, LimitKind};
 use tokio::time::{Instant, sleep};
 
-use super::builds;
+use super::{builds, pins};
 use crate::state::context::Context;
 use crate::state::images::RunImages;
+use crate::step::image::check_resolved;
 use crate::step::task::{End, Task, unless_stopped};
 
 /// The pause between two probes doubles up to the maximum: each costs the Engine a process.
@@ -41,6 +42,7 @@ pub(super) struct Found {
 
 /// Pulls or builds the images. Call before the step's container is created.
 pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+    pins::find_all(context, task).await?;
     let services = task.job.spec.features.services.clone();
     for build in services.iter().filter_map(|service| service.build.as_deref()) {
         builds::ensure(context, task, build).await?;
@@ -50,10 +52,11 @@ pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task
         let pulled = images.get(&service.image).await;
         pulled.map(|found| (service.image.clone(), found.image.hash)).map_err(|error| not_started(service, error))
     };
-    let pulls: Vec<_> = services.iter().filter(|service| service.build.is_none()).map(pull).collect();
+    let is_left = |service: &&Service| service.build.is_none() && !images.rules.pinned.contains_key(&service.image);
+    let pulls: Vec<_> = services.iter().filter(is_left).map(pull).collect();
     let pulled = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, try_join_all(pulls)).await??;
     task.other_images.extend(pulled);
-    Ok(())
+    task.other_images.keys().try_for_each(|name| check_resolved(&images.rules, name))
 }
 
 /// Starts all services, and waits until they are ready. The log of one that is not goes into the step's.
@@ -93,7 +96,7 @@ async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Servi
         Some(build) => build.reference_on(&task.job.tenant, &task.other_images),
         None if task.job.images.pinned.contains_key(&service.image) => {
             let found = RunImages::of_job(context, &task.job).get(&service.image).await;
-            found.map_err(|error| not_started(service, error))?.reference
+            found.map_err(End::unprepared)?.reference
         }
         None => service.image.clone(),
     };

@@ -41,10 +41,18 @@ impl TestCore {
     }
 
     pub(crate) fn resolve(&mut self, worker: &'static str, run: RunId, image: Option<ImageHash>) -> Decision {
-        self.event(
-            worker,
-            Event::Resolved { run, reference: "base".to_owned(), image, digest: None, id: None, rate_limited: false },
-        )
+        self.resolve_name(worker, run, "base", image)
+    }
+
+    pub(crate) fn resolve_name(
+        &mut self,
+        worker: &'static str,
+        run: RunId,
+        name: &str,
+        image: Option<ImageHash>,
+    ) -> Decision {
+        let reference = name.to_owned();
+        self.event(worker, Event::Resolved { run, reference, image, digest: None, id: None, rate_limited: false })
     }
 
     /// Submits a run a moment later, and `a` resolves its image. Returns what that led to.
