@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, OwnedFd};
+use std::rc::Rc;
 
 use longshore_supervisor::mask::Masker;
 use longshore_supervisor::wire::{
@@ -10,7 +11,7 @@ use longshore_supervisor::wire::{
 };
 use rustix::io::Errno;
 
-use crate::authorities;
+use crate::authorities::Authorities;
 use crate::cgroup::Groups;
 use crate::clock;
 use crate::directory::Owner;
@@ -99,6 +100,8 @@ pub(crate) struct Command {
     pub(crate) sandbox: Option<Box<Sandbox>>,
     /// Until its processes are gone.
     provided: Option<Provided>,
+    /// Until its processes are gone.
+    authorities: Option<Rc<Authorities>>,
     /// Why its files are not as they should be, now that its secrets are gone.
     damage: Option<String>,
     /// Set when both streams have ended and nothing runs any more.
@@ -111,7 +114,11 @@ pub(crate) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 
 impl Command {
     pub(crate) fn start(start: &StartCommand, groups: &Groups, link: &Link) -> Result<Self, CannotStart> {
-        let start = &*authorities::trust(start, link.path())?;
+        let authorities = Authorities::beside(link.path()).map(Rc::new);
+        // Each process of a sandbox has its own variables, and gets the certificates when it starts.
+        let of_step = authorities.as_ref().filter(|_| !start.guards.sandbox);
+        let trusting = of_step.map(|authorities| authorities.trust(start.clone())).transpose()?;
+        let start = trusting.as_ref().unwrap_or(start);
         let plan = prepare::prepare(start)?;
         let provided = Some(Provided::new(start, Owner { uid: plan.uid, gid: plan.gid })?);
         let io = |error: std::io::Error| CannotStart {
@@ -134,7 +141,8 @@ impl Command {
         // Taken before the start, so that the reported time is never too short.
         let now = clock::boot_ms();
         let watch = Watch::begin(start, groups, now);
-        let sandbox = start.guards.sandbox.then(|| Box::new(Sandbox::new(start, link, groups, now)));
+        let sandbox =
+            start.guards.sandbox.then(|| Box::new(Sandbox::new(start, link, authorities.clone(), groups, now)));
         let pid = match sandbox {
             Some(_) => std::process::id(),
             None => sys::spawn(&plan, stdio).map_err(|error| prepare::explain(start, &error))?,
@@ -163,6 +171,7 @@ impl Command {
             proxy,
             sandbox,
             provided,
+            authorities,
             damage: None,
             exit: None,
             exit_sent: false,
@@ -320,6 +329,7 @@ impl Command {
         if !self.processes_gone {
             self.processes_gone = !sys::signal_all(libc::SIGKILL);
             self.proxy.take_if(|_| self.processes_gone);
+            self.authorities.take_if(|_| self.processes_gone);
             self.damage = self.provided.take_if(|_| self.processes_gone).and_then(|mut it| it.withdraw().err());
         }
         let Some(mut status) = self.main_status else { return };

@@ -4,7 +4,7 @@
 //! [`prepare`]d and [`provide`]d for, keeps its output in a [`ring`], [`unpack`]s tars, [`extract`]s files, and
 //! [`clean`]s the container for the next command. It keeps a [`watch`] on the command's limits, and may offer it a
 //! [`proxy`]. A command without a program of its own is a [`sandbox`]. A second process of this program may [`probe`] a
-//! service.
+//! service, or give the operator's [`authorities`] to a service or a build.
 //! There is one thread, for ever: when a step has filled the process table, nothing here needs a new entry to end it.
 
 mod authorities;
@@ -54,6 +54,9 @@ const OPEN_FILES_RAISED_MAX: u64 = 1024 * 1024;
 fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|first| first == "probe") {
         return run_probe(&std::env::args().skip(2).collect::<Vec<_>>());
+    }
+    if let Some(code) = authorities::wrapper::run() {
+        return code;
     }
     let mut arguments = std::env::args_os().skip(1);
     let (socket, orphan, more) = (arguments.next(), arguments.next(), arguments.next());

@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
 
 use longshore_supervisor::calls::{Cause, Failure, Settings, Start};
 use longshore_supervisor::wire::StartCommand;
 
+use crate::authorities::Authorities;
 use crate::directory::Owner;
 use crate::users::{self, Names};
 
@@ -37,6 +39,7 @@ unset LONGSHORE_PATH
 pub(super) struct Defaults {
     image: StartCommand,
     pub(super) settings: Settings,
+    pub(super) authorities: Option<Rc<Authorities>>,
 }
 
 /// The files as one user finds them.
@@ -49,11 +52,11 @@ pub(super) struct View {
 }
 
 impl Defaults {
-    pub(super) fn of(start: &StartCommand) -> Self {
+    pub(super) fn of(start: &StartCommand, authorities: Option<Rc<Authorities>>) -> Self {
         // Without it a login shell keeps the profile's `PATH`.
         drop(fs::write(AFTER_PROFILE, RESTORE_PATH));
         write_names();
-        Self { image: start.clone(), settings: Settings::default() }
+        Self { image: start.clone(), settings: Settings::default(), authorities }
     }
 
     pub(super) fn view(&self, user: Option<&str>) -> Result<View, Failure> {

@@ -1,8 +1,11 @@
 //! Until when a sandbox runs, and whether its processes are stopped.
 
+use std::rc::Rc;
+
 use longshore_supervisor::calls::UNCLAIMED_MS;
 
 use super::tree::Stopped;
+use crate::authorities::Authorities;
 use crate::sys;
 
 pub(super) struct Life {
@@ -14,11 +17,13 @@ pub(super) struct Life {
     is_held: bool,
     /// INVARIANT: set while it is paused or held.
     stopped: Option<Stopped>,
+    /// Their rule for sudo is withdrawn while the processes are stopped, which is when snapshots are taken.
+    authorities: Option<Rc<Authorities>>,
 }
 
 impl Life {
-    pub(super) fn new(now_ms: u64) -> Self {
-        Self { until_ms: Some(now_ms + UNCLAIMED_MS), pauses: false, is_held: false, stopped: None }
+    pub(super) fn new(now_ms: u64, authorities: Option<Rc<Authorities>>) -> Self {
+        Self { until_ms: Some(now_ms + UNCLAIMED_MS), pauses: false, is_held: false, stopped: None, authorities }
     }
 
     pub(super) fn deadline_ms(&self) -> Option<u64> {
@@ -69,7 +74,13 @@ impl Life {
     fn apply(&mut self) {
         if self.is_paused() || self.is_held {
             self.stopped.get_or_insert_with(Stopped::all);
+            if let Some(authorities) = &self.authorities {
+                authorities.sudo.withdraw();
+            }
         } else if let Some(stopped) = self.stopped.take() {
+            if let Some(authorities) = &self.authorities {
+                authorities.sudo.restore();
+            }
             stopped.resume();
         }
     }

@@ -35,6 +35,7 @@ use self::processes::Processes;
 use self::processors::Processors;
 use self::usage::Usage;
 use self::watcher::Watcher;
+use crate::authorities::Authorities;
 use crate::cgroup::Groups;
 use crate::link::{self, Link};
 use crate::relay::Relay;
@@ -75,15 +76,21 @@ pub(crate) struct Sandbox {
 }
 
 impl Sandbox {
-    pub(crate) fn new(start: &StartCommand, link: &Link, groups: &Groups, now_ms: u64) -> Self {
+    pub(crate) fn new(
+        start: &StartCommand,
+        link: &Link,
+        authorities: Option<Rc<Authorities>>,
+        groups: &Groups,
+        now_ms: u64,
+    ) -> Self {
         Self {
             socket: link.path().with_file_name(SOCKET),
             key: link.key.bytes().to_vec(),
             connect_at_ms: now_ms,
             callers: Vec::new(),
             ports: Vec::new(),
-            defaults: Defaults::of(start),
-            life: Life::new(now_ms),
+            defaults: Defaults::of(start, authorities.clone()),
+            life: Life::new(now_ms, authorities),
             processes: Processes::default(),
             processors: Processors::default(),
             watchers: BTreeMap::new(),

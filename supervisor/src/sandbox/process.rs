@@ -40,7 +40,10 @@ struct Streams {
 
 impl Process {
     pub(super) fn start(start: Start, defaults: &Defaults, groups: &Groups, now_ms: u64) -> Result<Self, Failure> {
-        let command = defaults.command(&start)?;
+        let mut command = defaults.command(&start)?;
+        if let Some(authorities) = &defaults.authorities {
+            command = authorities.trust(command).map_err(refusal)?;
+        }
         let mut plan = prepare::prepare(&command).map_err(refusal)?;
         (plan.has_terminal, plan.keeps_orphans) = (start.terminal.is_some(), !start.as_step);
         let (streams, theirs) = Streams::open(&start, plan.uid).map_err(|error| Failure::of("its streams", error))?;

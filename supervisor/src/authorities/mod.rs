@@ -1,0 +1,58 @@
+//! Makes a command trust the operator's CA certificates, in addition to those that it trusts anyway.
+//!
+//! Most programs take a variable that *replaces* their certificates, so each variable points to one of the [`copies`]
+//! with the operator's certificates added: [`bundles`] in PEM, and a [`keystore`] for [`java`]. A rule makes [`sudo`]
+//! keep the variables. Services and builds have no supervisor as process 1, and use this program as a [`wrapper`].
+
+mod bundles;
+mod copies;
+mod java;
+mod keystore;
+mod sudo;
+pub(crate) mod wrapper;
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use longshore_supervisor::wire::{CannotStart, Fault, HOST_CA_FILE, OPERATOR_CA_FILE, StartCommand};
+
+use self::sudo::SudoRule;
+
+/// Of two variables with one name, the later one counts.
+type Environment = Vec<(String, String)>;
+
+/// The operator's certificates. Dropping them removes the rule for sudo.
+pub(crate) struct Authorities {
+    operator_bundle: PathBuf,
+    pub(crate) sudo: SudoRule,
+}
+
+impl Authorities {
+    /// Returns `None` unless the worker has put certificates beside this file.
+    pub(crate) fn beside(file: &Path) -> Option<Self> {
+        let operator_bundle = file.with_file_name(OPERATOR_CA_FILE);
+        operator_bundle.exists().then(|| Self { operator_bundle, sudo: SudoRule::default() })
+    }
+
+    /// Returns the command with the variables added.
+    pub(crate) fn trust(&self, mut start: StartCommand) -> Result<StartCommand, CannotStart> {
+        if let Err(error) = self.add_variables(&mut start.env) {
+            return Err(CannotStart { id: start.id, exit: None, reason: error.to_string(), fault: Fault::Container });
+        }
+        self.sudo.install(&start.argv);
+        Ok(start)
+    }
+
+    fn add_variables(&self, env: &mut Environment) -> io::Result<()> {
+        let system = bundles::of_system(&self.operator_bundle.with_file_name(HOST_CA_FILE));
+        let written = fs::read(&self.operator_bundle).and_then(|added| {
+            bundles::add_variables(env, &added, &system)?;
+            java::add_variables(env, &added, &system)
+        });
+        written.map_err(|error| io::Error::other(format!("the operator's CA certificates cannot be provided: {error}")))
+    }
+}
+
+fn value<'a>(env: &'a Environment, name: &str) -> Option<&'a str> {
+    env.iter().rfind(|(known, _)| known == name).map(|(_, value)| value.as_str())
+}

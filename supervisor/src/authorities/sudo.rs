@@ -1,0 +1,62 @@
+//! Makes `sudo` keep the variables. It takes rules only from `/etc`, so a link is there while processes run.
+
+use std::cell::Cell;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::Path;
+
+use super::copies;
+
+const RULE: &str = include_str!("sudoers");
+const DIRECTORY: &str = "/etc/sudoers.d";
+const LINK: &str = "/etc/sudoers.d/longshore-ca";
+
+#[derive(Default)]
+pub(crate) struct SudoRule {
+    is_wanted: Cell<bool>,
+    has_made_directory: Cell<bool>,
+}
+
+impl SudoRule {
+    /// An image without sudo stays untouched, unless the command names sudo and so may install it.
+    pub(super) fn install(&self, argv: &[String]) {
+        if Path::new(DIRECTORY).is_dir() || argv.iter().any(|argument| argument.contains("sudo")) {
+            self.is_wanted.set(true);
+            self.restore();
+        }
+    }
+
+    /// Undoes [`withdraw`](Self::withdraw).
+    pub(crate) fn restore(&self) {
+        if self.is_wanted.get() && !Path::new(LINK).exists() {
+            let _ = self.link(); // on a full disk, the command that frees space must still start
+        }
+    }
+
+    fn link(&self) -> io::Result<()> {
+        let rule = copies::write("sudoers", RULE.as_bytes())?;
+        fs::set_permissions(&rule, Permissions::from_mode(0o440))?; // `visudo -c` accepts no other mode
+        if fs::create_dir(DIRECTORY).is_ok() {
+            self.has_made_directory.set(true);
+        }
+        symlink(rule, LINK)
+    }
+
+    /// Must be called before a snapshot is taken.
+    pub(crate) fn withdraw(&self) {
+        if self.is_wanted.get() {
+            let _ = fs::remove_file(LINK); // the command may have removed it
+        }
+        // Once sudo is installed, the directory belongs to its package.
+        if self.has_made_directory.take() && !Path::new("/etc/sudoers").exists() {
+            let _ = fs::remove_dir(DIRECTORY); // the command may have put rules there
+        }
+    }
+}
+
+impl Drop for SudoRule {
+    fn drop(&mut self) {
+        self.withdraw();
+    }
+}
