@@ -23,6 +23,8 @@
 #   setup.sh data-libraries
 #                    pandas, pyarrow, datasets and human-eval, for the long form of tests/scores
 #   setup.sh hosts   what demo needs, git, openssl, mke2fs, faketime, node, an image registry, and the Python packages of tests/hosts
+#   setup.sh tls-clients
+#                    a JDK, Maven, sudo and pip, for the long form of tests/hosts
 #   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
@@ -443,6 +445,11 @@ case ${1:-} in
         install_packages $(printf '%s\n' 'python_venv | python3-venv' 'have openssl | openssl' | missing_packages)
         install_helm
         install_python_packages charts
+        ;;
+    tls-clients)
+        # shellcheck disable=SC2046
+        install_packages $(printf '%s\n' 'have javac | default-jdk-headless' 'ls /usr/share/maven | maven' 'have sudo | sudo' \
+            'ls /usr/share/python-wheels/pip-* | python3-venv' | missing_packages)
         ;;
     fuzz)
         # shellcheck disable=SC2046

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bollard::exec::StartExecResults;
 use bollard::models::{
     ContainerCreateBody, ContainerStateStatusEnum as Status, ExecConfig, HealthConfig, HostConfig, HostConfigLogConfig,
+    ImageConfig,
 };
 use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::future::try_join_all;
@@ -18,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::api::{Api, ProxyEnvironment, QUESTION, errors};
 use super::containers::{self, names_of};
-use super::supervised::MOUNTED_AT;
+use super::supervised::{MOUNTED_AT, TrustWrapper};
 
 /// A probe that takes longer has failed. The Engine cannot end it: it goes with its container.
 const PROBE: Duration = Duration::from_secs(10);
@@ -53,10 +54,20 @@ impl ServiceContainers {
         self.without().remove(step);
     }
 
-    pub(super) async fn start(&self, step: &ContainerName, service: &Service) -> Result<(), EngineError> {
+    pub(super) async fn start(
+        &self,
+        step: &ContainerName,
+        service: &Service,
+        wrapper: Option<TrustWrapper>,
+    ) -> Result<(), EngineError> {
         self.forget(step);
         let name = step.service(&service.name);
-        match containers::create(&self.api, &name, body(step, service, &self.proxies)).await {
+        let mut body = body(step, service, &self.proxies);
+        if let Some(wrapper) = wrapper {
+            let image = self.api.inspect_image(&service.image).await?.and_then(|image| image.config);
+            wrap(&mut body, image.unwrap_or_default(), &wrapper);
+        }
+        match containers::create(&self.api, &name, body).await {
             Err(EngineError::Refused { status: 409, reason, .. }) if reason.contains("is already in use") => {
                 // The Engine would start one that has ended once more.
                 if self.api.inspect(&name).await?.state.and_then(|state| state.status) != Some(Status::CREATED) {
@@ -81,6 +92,7 @@ impl ServiceContainers {
         step: &ContainerName,
         service: &str,
         probe: &Probe,
+        is_wrapped: bool,
     ) -> Result<Probed, EngineError> {
         // The step's container has the supervisor's binary, whatever the images have.
         let by_supervisor = |port: &u16, path: Option<&String>| {
@@ -88,6 +100,9 @@ impl ServiceContainers {
             (step.to_string(), argv.into_iter().chain(path.cloned()).collect())
         };
         let (container, argv) = match probe {
+            Probe::Command(argv) if is_wrapped => {
+                (step.service(service), [TrustWrapper::prefix(), argv.clone()].concat())
+            }
             Probe::Command(argv) => (step.service(service), argv.clone()),
             Probe::Port(port) => by_supervisor(port, None),
             Probe::Http { port, path } => by_supervisor(port, Some(path)),
@@ -182,6 +197,18 @@ fn body(step: &ContainerName, service: &Service, proxies: &ProxyEnvironment) -> 
         healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..Default::default() }),
         host_config: Some(host),
         ..Default::default()
+    }
+}
+
+/// Starts the service through the wrapper, which replaces itself with the image's entrypoint.
+fn wrap(body: &mut ContainerCreateBody, image: ImageConfig, wrapper: &TrustWrapper) {
+    let entrypoint = image.entrypoint.filter(|words| words != &[""]).unwrap_or_default();
+    let argv = [entrypoint, body.cmd.clone().or(image.cmd).unwrap_or_default()].concat();
+    // The Engine explains a service without a command.
+    if !argv.is_empty() {
+        body.entrypoint = Some(TrustWrapper::service_prefix());
+        body.cmd = Some(argv);
+        wrapper.mount(body.host_config.get_or_insert_default());
     }
 }
 

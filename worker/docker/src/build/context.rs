@@ -12,37 +12,51 @@ use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::features::Build;
 use tar::{Archive, Builder, EntryType, Header};
 
+use super::trust::Trust;
+
 /// The directory of the second names.
 const SECOND: &str = ".longshore-build/context";
 
 /// What the Engine is asked to build.
 pub(super) struct Context {
-    /// At its start.
-    pub(super) tar: File,
-    /// The name of the Dockerfile in it.
-    pub(super) file: String,
-    /// The images that this names.
+    tar: File,
+    build: Build,
+    /// `None` if it is missing, which the Engine reports.
+    dockerfile: Option<Dockerfile>,
+    /// Whether the Engine can use the Dockerfile that the tar already has.
+    is_as_packed: bool,
+    /// The images that the Dockerfile names.
     pub(super) bases: Vec<String>,
 }
 
-/// `parents` has the references of the builds that this one begins with, by their names. Blocks on the disk.
-pub(super) fn prepare(mut tar: File, build: &Build, parents: &BTreeMap<String, String>) -> io::Result<Context> {
-    // The Engine says that it is missing.
-    let Some(saved) = Dockerfile::bytes_in_tar(&tar, &build.file)? else {
-        return Ok(Context { tar, file: build.file.clone(), bases: Vec::new() });
-    };
-    let packed = Dockerfile::decode(&saved);
-    // `BuildKit` reads neither UTF-16 nor lines that end with CR alone.
-    let is_readable = !saved.contains(&0) && (saved.contains(&b'\n') || !saved.contains(&b'\r'));
-    let renamed = packed.with_images(&build.args, parents);
-    let bases = renamed.images(&build.args);
-    if is_readable && renamed == packed && build.file != Dockerfile::ASIDE {
-        return Ok(Context { tar, file: build.file.clone(), bases });
+impl Context {
+    /// `parents` has the references of the builds that this one begins with, by their names. Blocks on the disk.
+    pub(super) fn read(tar: File, build: Build, parents: &BTreeMap<String, String>) -> io::Result<Self> {
+        let Some(saved) = Dockerfile::bytes_in_tar(&tar, &build.file)? else {
+            return Ok(Self { tar, build, dockerfile: None, is_as_packed: true, bases: Vec::new() });
+        };
+        let packed = Dockerfile::decode(&saved);
+        // `BuildKit` reads neither UTF-16 nor lines that end with CR alone.
+        let is_readable = !saved.contains(&0) && (saved.contains(&b'\n') || !saved.contains(&b'\r'));
+        let renamed = packed.with_images(&build.args, parents);
+        let bases = renamed.images(&build.args);
+        let is_as_packed = is_readable && renamed == packed && build.file != Dockerfile::ASIDE;
+        Ok(Self { tar, build, dockerfile: Some(renamed), is_as_packed, bases })
     }
-    let moved = renamed.with_top_in(&build.args, SECOND);
-    append(&tar, &moved, moved != renamed)?;
-    tar.rewind()?;
-    Ok(Context { tar, file: Dockerfile::ASIDE.to_owned(), bases })
+
+    /// Returns the tar at its start, and the name of the Dockerfile in it. Blocks on the disk.
+    pub(super) fn finish(self, trust: Option<&Trust>) -> io::Result<(File, String)> {
+        let Self { mut tar, build, dockerfile, is_as_packed, .. } = self;
+        let Some(dockerfile) = dockerfile else { return Ok((tar, build.file)) };
+        let rewritten = trust.map_or_else(|| dockerfile.clone(), |trust| trust.rewrite(&dockerfile, &build.args));
+        if is_as_packed && rewritten == dockerfile {
+            return Ok((tar, build.file));
+        }
+        let moved = rewritten.with_top_in(&build.args, SECOND);
+        append(&tar, &moved, moved != rewritten)?;
+        tar.rewind()?;
+        Ok((tar, Dockerfile::ASIDE.to_owned()))
+    }
 }
 
 /// Of two entries with one name, the later one counts.

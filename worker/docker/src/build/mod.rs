@@ -2,12 +2,14 @@
 //!
 //! 1. [`context`] prepares the directory, and finds the images that a build begins with. They are pulled first: `BuildKit` gets a registry's login
 //!    only through a gRPC session, which the worker does not offer;
-//! 2. [`request`] sends the directory, and reads the answer;
-//! 3. [`progress`] turns `BuildKit`'s reports into lines.
+//! 2. [`trust`] gives each `RUN` the operator's CA certificates, if there are any;
+//! 3. [`request`] sends the directory, and reads the answer;
+//! 4. [`progress`] turns `BuildKit`'s reports into lines.
 
 mod context;
 mod progress;
 mod request;
+mod trust;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -24,8 +26,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
 use self::context::Context;
+use self::trust::Trust;
 use super::api::{Api, ProxyEnvironment, errors};
 use super::images::{Images, sync_image};
+use super::supervised::Supervisors;
 
 /// One read of the directory's tar.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -43,14 +47,14 @@ impl Builds {
         Self { api, images, proxies, turns: Mutex::default() }
     }
 
-    /// Builds an image unless it is here. `scratch` is a directory for the tar, which is read twice.
+    /// Builds an image unless it is here.
     pub(super) async fn build(
         &self,
         reference: &str,
         build: &Build,
         parents: &BTreeMap<String, String>,
         packed: impl AsyncRead + Send + Unpin,
-        scratch: PathBuf,
+        supervisors: &Supervisors,
         progress: &mpsc::Sender<String>,
     ) -> Result<Image, EngineError> {
         let _turn = self.turn(reference).lock_owned().await;
@@ -59,18 +63,25 @@ impl Builds {
             Ok(_) if build.no_cache => {}
             found => return found,
         }
+        // The tar is read twice.
+        let scratch = supervisors.duty().map_or_else(std::env::temp_dir, |duty| duty.dir.clone());
         let (tar, description, parents) = (spool(packed, scratch).await?, build.clone(), parents.clone());
-        let prepared = blocking(move || context::prepare(tar, &description, &parents));
-        let Context { tar, file, bases } = prepared.await.map_err(|error| disk(&error))?;
+        let prepared = blocking(move || Context::read(tar, description, &parents));
+        let context = prepared.await.map_err(|error| disk(&error))?;
 
         // A stage that is not built may name an image that cannot be pulled.
         let mut pull_failed = None;
-        for base in bases {
-            if let Err(error) = self.images.ensure(&dockerfile::on_this_platform(&base)).await {
+        for base in &context.bases {
+            if let Err(error) = self.images.ensure(&dockerfile::on_this_platform(base)).await {
                 let _ = progress.send(error.to_string()).await; // nobody need listen
                 pull_failed = pull_failed.or(Some(error).filter(|error| error.class() != ErrorClass::Request));
             }
         }
+        let trust = match supervisors.trust_wrapper() {
+            Some(wrapper) => Some(Trust::prepare(&self.api, wrapper, &context.bases).await?),
+            None => None,
+        };
+        let (tar, file) = blocking(move || context.finish(trust.as_ref())).await.map_err(|error| disk(&error))?;
         // `BuildKit` keeps the proxies' variables out of the image.
         let args = self.proxies.below(&build.args.clone().into_iter().collect::<Vec<_>>()).into_iter().collect();
         match request::send(&self.api, request::path(reference, build, &file, &args), tar, progress).await {

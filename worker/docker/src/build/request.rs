@@ -18,6 +18,7 @@ use tokio_util::io::ReaderStream;
 
 use super::CHUNK_BYTES;
 use super::progress::Progress;
+use super::trust::as_written;
 use crate::api::{Api, errors};
 
 /// The client takes no address of 64 KiB.
@@ -59,14 +60,14 @@ pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sende
             let message: Value = serde_json::from_slice(&unread[..end]).unwrap_or_default();
             unread.drain(..=end);
             if let Some(reason) = message["errorDetail"]["message"].as_str().or(message["error"].as_str()) {
-                return Err(match errors::refused("build", 400, reason.to_owned()) {
+                return Err(match errors::refused("build", 400, as_written(reason)) {
                     EngineError::Refused { reason, .. } => EngineError::BuildFailed { reason },
                     error => error,
                 });
             }
             let status = message["aux"].as_str().and_then(|status| STANDARD.decode(status).ok());
             for line in progress.take(&status.unwrap_or_default()) {
-                let _ = lines.send(line).await; // nobody need listen
+                let _ = lines.send(as_written(&line)).await; // nobody need listen
             }
         }
     }

@@ -61,11 +61,12 @@ impl Reuse for DockerEngine {
 
 impl Services for DockerEngine {
     async fn start_service(&self, step: &ContainerName, service: &Service) -> Result<(), EngineError> {
-        Box::pin(self.parts.services.start(step, service)).await
+        Box::pin(self.parts.services.start(step, service, self.parts.supervisors.trust_wrapper())).await
     }
 
     async fn probe_service(&self, step: &ContainerName, service: &str, probe: &Probe) -> Result<Probed, EngineError> {
-        Box::pin(self.parts.services.probe(step, service, probe)).await
+        let is_wrapped = self.parts.supervisors.trust_wrapper().is_some();
+        Box::pin(self.parts.services.probe(step, service, probe, is_wrapped)).await
     }
 
     async fn service_exit(&self, step: &ContainerName, service: &str) -> Result<Option<ServiceExit>, EngineError> {

@@ -117,6 +117,12 @@ impl Files {
         Ok(Self { ca_bundles: &[OPERATOR_CA_FILE, HOST_CA_FILE], ..self })
     }
 
+    /// The binary and the CA certificates, by their names in a container. `None` without certificates.
+    pub(super) fn of_trust_wrapper(&self) -> Option<Vec<(&'static str, PathBuf)>> {
+        let bundles = self.ca_bundles.iter().map(|name| (*name, self.containers.with_file_name(name)));
+        (!self.ca_bundles.is_empty()).then(|| bundles.chain([("supervisor", self.binary.clone())]).collect())
+    }
+
     pub(super) fn empty_dir(&self) -> PathBuf {
         self.containers.with_file_name("empty")
     }

@@ -7,6 +7,8 @@
 //!    limits, and [`adopt`] takes it over after a restart of the worker;
 //! 4. [`supervisors`] knows all of these containers;
 //! 5. [`link`] talks to one supervisor, which has come through its [`door`].
+//!
+//! Services and builds use the same binary as a [`wrapper`].
 
 mod adopt;
 mod clean;
@@ -24,6 +26,8 @@ mod runtime;
 mod start;
 mod supervisors;
 mod viewer;
+mod wrapper;
 
 pub(crate) use self::start::MOUNTED_AT;
 pub(crate) use self::supervisors::{Supervisors, volumes_of};
+pub(crate) use self::wrapper::TrustWrapper;

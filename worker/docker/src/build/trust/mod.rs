@@ -1,0 +1,42 @@
+//! Gives the operator's CA certificates to each `RUN` of a build, and keeps them out of the built image.
+//!
+//! A small [`image`] holds the certificates and the [`TrustWrapper`]. [`rewrite`] makes each `RUN` among the
+//! [`instructions`] mount that image and start through the wrapper.
+
+mod image;
+mod instructions;
+mod rewrite;
+
+use std::collections::BTreeMap;
+
+use longshore_engine::EngineError;
+use longshore_protocol::dockerfile::on_this_platform;
+
+use self::rewrite::Stage;
+pub(super) use self::rewrite::as_written;
+use crate::api::Api;
+use crate::supervised::TrustWrapper;
+
+/// What is needed to rewrite one Dockerfile.
+pub(super) struct Trust {
+    /// The reference of the image with the certificates.
+    image: String,
+    /// How a stage begins, by the name of its base.
+    bases: BTreeMap<String, Stage>,
+}
+
+impl Trust {
+    /// The bases must have been pulled.
+    pub(super) async fn prepare(api: &Api, wrapper: TrustWrapper, names: &[String]) -> Result<Self, EngineError> {
+        let mut bases = BTreeMap::new();
+        for name in names {
+            let found = match api.inspect_image(&on_this_platform(name)).await {
+                // The build says what is wrong with a name, if it needs the image.
+                Err(EngineError::Refused { .. }) => None,
+                found => found?,
+            };
+            bases.insert(name.clone(), Stage::of(found.and_then(|image| image.config).unwrap_or_default()));
+        }
+        Ok(Self { image: image::ensure(api, wrapper).await?, bases })
+    }
+}

@@ -1,0 +1,44 @@
+//! The supervisor's binary as a wrapper that gives the operator's CA certificates to services and builds.
+
+use std::path::PathBuf;
+
+use bollard::models::{HostConfig, Mount, MountType};
+use longshore_supervisor::wire::PRIVATE_DIR;
+
+use super::{MOUNTED_AT, Supervisors};
+
+pub(crate) struct TrustWrapper {
+    /// Each file's name below [`MOUNTED_AT`], and its path on the worker's disk.
+    pub(crate) files: Vec<(&'static str, PathBuf)>,
+}
+
+impl Supervisors {
+    /// Returns `None` unless the operator has CA certificates.
+    pub(crate) fn trust_wrapper(&self) -> Option<TrustWrapper> {
+        Some(TrustWrapper { files: self.begun().ok()?.files.of_trust_wrapper()? })
+    }
+}
+
+impl TrustWrapper {
+    /// What precedes the program of a build's `RUN` or of a probe.
+    pub(crate) fn prefix() -> Vec<String> {
+        vec![format!("{MOUNTED_AT}/supervisor"), "trust".to_owned()]
+    }
+
+    /// What precedes a service's program. This form may change the container's files.
+    pub(crate) fn service_prefix() -> Vec<String> {
+        vec![format!("{MOUNTED_AT}/supervisor"), "trust-service".to_owned()]
+    }
+
+    /// Mounts the files, and a directory in which the image's user can write the bundles.
+    pub(crate) fn mount(&self, host: &mut HostConfig) {
+        host.mounts.get_or_insert_default().extend(self.files.iter().map(|(name, path)| Mount {
+            typ: Some(MountType::BIND),
+            source: Some(path.display().to_string()),
+            target: Some(format!("{MOUNTED_AT}/{name}")),
+            read_only: Some(true),
+            ..Default::default()
+        }));
+        host.tmpfs.get_or_insert_default().insert(PRIVATE_DIR.to_owned(), "mode=1777".to_owned());
+    }
+}
