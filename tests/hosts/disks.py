@@ -108,11 +108,20 @@ class Host:
     def images(self, pattern):
         return self.docker("images", "--format", "{{.Repository}}:{{.Tag}}", pattern).split()
 
+    def sizes(self, name):
+        """The sizes of all files of this name in the Engine's layers and volumes."""
+        find = [*AS_ROOT, "find", self.disk.path / "data", "-type", "f", "-name", name, "-printf", "%s "]
+        # Files come and go during the search, which `find` reports as errors.
+        return [int(size) for size in subprocess.run(find, capture_output=True, check=False).stdout.split()]
+
+    def in_this_boot(self):
+        """A command for root that executes its arguments with the host's boot id."""
+        script = f'mount --bind {self.boot_id} /proc/sys/kernel/random/boot_id && exec "$@"'
+        return ["unshare", "--mount", "sh", "-c", script, "sh"] if self.boot_id.exists() else []
+
     def start_worker(self, *flags, prefix=(), engine=None):
         """`prefix` is a command that root runs, and that executes its arguments."""
-        if self.boot_id.exists():
-            script = f'mount --bind {self.boot_id} /proc/sys/kernel/random/boot_id && exec "$@"'
-            prefix = ["unshare", "--mount", "sh", "-c", script, "sh", *prefix]
+        prefix = [*self.in_this_boot(), *prefix]
         if prefix:
             command = [*AS_ROOT, *map(str, prefix), shutil.copy(BINARY, self.disk.folder)]
             self.user.binary = self.disk.folder / "worker.sh"
@@ -122,18 +131,21 @@ class Host:
         self.worker = self.user.worker(ADMIN, *flags, state=self.disk.path / "worker")
         self.user.binary = BINARY
 
-    def cut_power(self):
+    def cut_power(self, while_off=lambda: None):
         """Boots the Engine again from what had reached the disk. The caller starts the worker."""
         daemons = [(self.run_dir / f"{name}-3.pid").read_text().strip() for name in ("docker", "containerd")]
-        # Under sudo, the worker is a child of the process that was started.
-        children = Path(f"/proc/{self.worker.pid}/task/{self.worker.pid}/children").read_text().split()
-        as_root("sh", "-c", f"kill -STOP {' '.join(daemons)}; kill -KILL {self.worker.pid} {' '.join(children)}")
-        self.worker.wait()
+        as_root("sh", "-c", f"kill -STOP {' '.join(daemons)}")
+        if self.worker.poll() is None:
+            # Under sudo, the worker is a child of the process that was started.
+            children = Path(f"/proc/{self.worker.pid}/task/{self.worker.pid}/children").read_text()
+            as_root("sh", "-c", f"kill -KILL {self.worker.pid} {children}")
+            self.worker.wait()
         copy = self.disk.copy()
         self.services("down")
         self.disk.unmount()
         copy.replace(self.disk.image)
         self.disk.mount()
+        while_off()
         self.boot_id.write_text(f"{uuid.uuid4()}\n")
         as_root("mkdir", "-p", self.run_dir)
         self.services("start", "docker-3")

@@ -40,6 +40,20 @@ def layer(version):
     return packed.getvalue()
 
 
+def small_layer(name):
+    """One file, which contains its name."""
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as tar:
+        entry = tarfile.TarInfo(name)
+        entry.size = len(name)
+        tar.addfile(entry, io.BytesIO(name.encode()))
+    return packed.getvalue()
+
+
+def compressed(files):
+    return gzip.compress(files, 1, mtime=0)
+
+
 def socket_beside(engine):
     """A new socket in the network namespace that `scripts/services.sh` has made for an Engine."""
     path = Path(engine.removeprefix("unix://"))
@@ -58,6 +72,9 @@ def socket_beside(engine):
 class Proxy(BaseHTTPRequestHandler):
     def do_GET(self):
         registry = self.server.registry
+        if registry.held_layer and self.path.endswith(digest(compressed(registry.held_layer))):
+            self.rfile.read()  # until the Engine hangs up
+            return
         refusal = registry.refusal if self.path != "/v2/" else None
         if refusal:
             status, body = refusal
@@ -92,6 +109,7 @@ class Registry:
         self.upstream = upstream
         self.port = 0
         self.refusal = None
+        self.held_layer = None
         self.statuses = []
 
     @property
@@ -112,21 +130,21 @@ class Registry:
             yield
             server.shutdown()
 
-    def push(self, name, version):
+    def push(self, name, version, upper_layers=()):
         """Moves the tag without any Engine, and returns the image's reference."""
-        files = layer(version)
+        layers = [layer(version), *upper_layers]
         ask = ["docker", "--host", ENGINE, "version", "--format", "{{.Server.Arch}}"]
         config = {
             "architecture": subprocess.check_output(ask, text=True).strip(),
             "os": "linux",
             "config": {"Env": [f"ORIGIN={self.host}/{name}"]},
-            "rootfs": {"type": "layers", "diff_ids": [digest(files)]},
+            "rootfs": {"type": "layers", "diff_ids": [digest(files) for files in layers]},
         }
         manifest = {
             "schemaVersion": 2,
             "mediaType": MANIFEST,
             "config": self.upload(name, "container.image.v1+json", json.dumps(config).encode()),
-            "layers": [self.upload(name, "image.rootfs.diff.tar.gzip", gzip.compress(files, 1))],
+            "layers": [self.upload(name, "image.rootfs.diff.tar.gzip", compressed(files)) for files in layers],
         }
         url = f"{self.upstream}/v2/{name}/manifests/latest"
         requests.put(url, json=manifest, headers={"Content-Type": MANIFEST}, timeout=TIMEOUT_S).raise_for_status()

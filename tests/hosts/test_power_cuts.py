@@ -10,8 +10,8 @@ from socketserver import BaseRequestHandler, ThreadingUnixStreamServer
 
 import pytest
 from disks import as_root, loop_disk, own_host
-from harness import ADMIN, BUSYBOX, TIMEOUT_S, until
-from registry import running_registry
+from harness import ADMIN, AS_ROOT, BUSYBOX, TIMEOUT_S, until
+from registry import running_registry, small_layer
 
 STORES = ["overlay2", "containerd"]
 PARENT = {"name": "parent", "cache": True, "run": "seq 400000 >/numbers"}
@@ -155,6 +155,146 @@ def test_an_image_that_the_engine_has_just_pulled_or_built_is_whole_or_unused(us
             host.start_worker()
             user.ok("watch", "last")
         assert "saw-whole" in user.ok("logs", "last", "s")
+
+
+def test_an_image_whose_pull_was_cut_before_it_got_its_name_is_pulled_again(user):
+    with (
+        own_host(user) as host,
+        running_registry(user.home) as registry,
+        HoldingProxy(host, rb"POST \S*/images/create\?(?!.*fromSrc=-)") as proxy,
+    ):
+        host.start_worker(engine=f"unix://{proxy.server_address}")
+        user.run({"run": "true"})
+        names, earlier_names = host.disk.path / "data/docker-3/image/overlay2/repositories.json", user.home / "names"
+        as_root("cp", names, earlier_names)
+        image = registry.push("app", "whole", [small_layer("second")])
+        with registry.serving(host.engine):
+            user.ok("submit", user.file({"image": image, "run": "echo saw-$(cat /version /second)"}))
+            until("the Engine has the image", lambda: host.images(image))
+        host.cut_power(while_off=lambda: as_root("cp", earlier_names, names))
+        assert host.sizes("second") == [0]
+        with registry.serving(host.engine):
+            host.start_worker()
+            user.ok("watch", "last")
+        assert "saw-whole second" in user.ok("logs", "last", "s")
+
+
+def end_leases(host):
+    """Does what containerd does a day after the cut."""
+    [address] = host.run_dir.glob("c*3.sock")
+    leases = ["ctr", "--address", address, "--namespace", "moby", "leases"]
+    expiring = [line.split()[0] for line in as_root(*leases, "list").splitlines() if "gc.expire" in line]
+    as_root(*leases, "delete", "--sync", *expiring)
+
+
+def assert_refused(ended):
+    assert "a power cut has damaged" in ended.text
+    assert ended.outcome() == "infra"
+
+
+@pytest.mark.parametrize(("store", "worker"), [("overlay2", "root"), ("overlay2", "user"), ("containerd", "root")])
+def test_no_step_sees_the_layers_of_half_a_pull(user, store, worker):
+    upper = [small_layer(name) for name in ("second", "third", "held")]
+    with own_host(user, store) as host, running_registry(user.home) as registry:
+        host.start_worker(prefix=prefix_of(worker, host))
+        user.run({"run": "true"})
+        step = {"image": registry.push("app", "whole", upper), "run": "echo saw-$(cat /version /second)"}
+        sibling = step | {"image": registry.push("sibling", "whole"), "run": "echo saw-$(cat /version)"}
+        registry.held_layer = upper[-1]
+        with registry.serving(host.engine):
+            user.ok("submit", user.file(step))
+            until("two layers are registered", lambda: host.sizes("third"))
+            host.cut_power()
+        assert host.sizes("second") == [0]
+        user.ok("cancel", "last")
+
+        # The sibling comes first: the damaged second layer keeps the first one in the Engine.
+        with registry.serving(host.engine):
+            host.start_worker(prefix=prefix_of(worker, host))
+            if store == "containerd":
+                assert_refused(user.run(sibling))
+                assert "saw-other" in user.run(sibling | {"image": registry.push("other", "other")}).text
+                end_leases(host)
+            assert "saw-whole" in user.run(sibling).text
+            registry.held_layer = None
+            assert "saw-whole second" in user.run(step).text
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_no_step_sees_the_layers_of_half_a_load(user, store):
+    # Nothing can hold the Engine between two layers of a load, so the second one takes long to unpack.
+    many = "touch /begun; mkdir /many; cd /many; seq 15000 | xargs touch"
+    # With a mount the step gets a container of its own, and so a layer of its own.
+    slow = {"name": "slow", "from": "parent", "pool": "far"} | with_cache("any", many)
+    parent, child = PARENT | {"pool": "far"}, CHILD | {"pool": "default"}
+    with own_host(user, store, inodes=100_000) as host:
+        host.start_worker()
+        user.run({"run": "true"})
+        user.worker(ADMIN, "--pool", "far", "--slots", "1")
+        user.ok("submit", user.file(parent, slow, child | {"from": "slow"}))
+        until("the first layer is registered", lambda: host.sizes("begun"))
+        host.cut_power()
+        assert host.sizes("numbers") == [0]
+        user.ok("cancel", "last")
+
+        host.start_worker()
+        if store == "containerd":
+            assert_refused(user.run(parent, child))
+            end_leases(host)
+        user.ok("submit", "--watch", user.file(parent, child))
+
+
+def with_cache(key, run):
+    return {"caches": [{"path": "/cache", "key": key}], "run": run}
+
+
+FILL = "seq 400000 >/cache/numbers"
+IS_FULL = "seq 400000 | cmp - /cache/numbers"
+IS_FULL_OR_EMPTY = f"test ! -e /cache/numbers || {IS_FULL}"
+FILL_AND_WAIT = f"{FILL}; touch /cache/filled; mkfifo /never; cat /never"
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_a_cache_is_dropped_only_if_a_cut_may_have_damaged_it(user, store):
+    with own_host(user, store) as host:
+        host.start_worker()
+        user.ok("submit", "--watch", user.file(with_cache("idle", FILL)))
+        host.worker.kill()
+        host.worker.wait()
+        host.start_worker()
+        user.ok("submit", "--watch", user.file(with_cache("idle", IS_FULL)))
+        host.worker.terminate()
+        host.worker.wait(TIMEOUT_S)
+
+        host.start_worker()
+        user.run({"run": "true"})
+        user.ok("submit", user.file(with_cache("busy", FILL_AND_WAIT)))
+        until("the cache is filled", lambda: host.sizes("filled"))
+        host.cut_power()
+        assert 0 in host.sizes("numbers")
+        user.ok("cancel", "last")
+
+        host.start_worker()
+        user.ok("submit", "--watch", user.file(with_cache("busy", f"({IS_FULL_OR_EMPTY}) && {FILL}")))
+        for key in ("idle", "busy"):
+            user.ok("submit", "--watch", user.file(with_cache(key, IS_FULL)))
+
+
+def test_a_local_run_drops_a_cache_that_another_state_directory_was_writing(user):
+    with own_host(user) as host:
+        run = ["run", "--docker", host.engine]
+        user.ok(*run, user.file(with_cache("idle", FILL)))
+        _, host.worker = user.start("", *run, user.file(with_cache("busy", "echo; " + FILL_AND_WAIT)), token=None)
+        until("the cache is filled", lambda: host.sizes("filled"))
+        host.cut_power()
+        assert 0 in host.sizes("numbers")
+
+        # Caches are those of one Unix user.
+        same_user = ["setpriv", f"--reuid={os.getuid()}", f"--regid={os.getgid()}", "--clear-groups"]
+        user.prefix = [*AS_ROOT, *host.in_this_boot(), *same_user, "env", f"LONGSHORE_STATE={host.disk.path}/other"]
+        user.ok(*run, user.file(with_cache("busy", IS_FULL_OR_EMPTY)))
+        user.ok(*run, user.file(with_cache("idle", IS_FULL)))
+        assert host.docker("volume", "ls", "--quiet", "--filter", "name=longshore-note") == ""
 
 
 def test_a_coordinator_keeps_the_layers_outputs_and_logs_that_it_has_confirmed(user):

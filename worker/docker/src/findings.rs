@@ -7,6 +7,8 @@ use longshore_protocol::process::blocking;
 use longshore_protocol::version;
 use serde::{Deserialize, Serialize};
 
+use crate::notes::BOOT_ID;
+
 /// Only written where supervisors work: elsewhere the user may fix the cause at any time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Findings {
@@ -27,8 +29,7 @@ pub(super) struct Subject {
 
 impl Subject {
     pub(super) fn now(engine: &str) -> Self {
-        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        Self { engine: engine.to_owned(), boot: boot.trim().to_owned(), longshore: version::full() }
+        Self { engine: engine.to_owned(), boot: BOOT_ID.clone(), longshore: version::full() }
     }
 }
 

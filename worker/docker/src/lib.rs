@@ -1,14 +1,16 @@
 //! The Docker Engine, through its API. Each module uses only those above it:
 //!
-//! 1. [`api`] finds the Engine and connects to it;
-//! 2. [`images`] pulls images, and [`build`] builds them;
+//! 1. [`api`] finds the Engine and connects to it, and [`notes`] records there what is not yet on its disk;
+//! 2. [`images`] pulls images;
 //! 3. [`containers`] creates and removes containers, and says what they are given (`docs/containers.md`);
 //! 4. [`direct`] runs a command as the first process of its container;
 //! 5. [`supervised`] runs commands by a supervisor, which is the first process: this is the usual way;
-//! 6. [`namespaces`] keeps network namespaces ready for new containers, and [`services`] runs containers beside a step;
+//! 6. [`namespaces`] keeps network namespaces ready for new containers, [`services`] runs containers beside a step, and
+//!    [`build`] builds images;
 //! 7. [`outputs`] reads what steps hand out, [`snapshots`] commits what they have written, and [`layers`] moves it between Engines;
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
-//!    worker and saves its [`findings`], and [`traces`] finds what workers have left here;
+//!    worker and saves its [`findings`], [`traces`] finds what workers have left here, and [`recovery`] removes what a
+//!    power cut may have damaged;
 //! 9. [`shells`] runs the commands of debug sessions;
 //! 10. [`engine`] implements the traits with them.
 
@@ -22,8 +24,10 @@ mod images;
 mod layers;
 mod lifecycle;
 mod namespaces;
+mod notes;
 mod outputs;
 mod parts;
+mod recovery;
 mod services;
 mod setup;
 mod shells;

@@ -12,7 +12,7 @@ use longshore_protocol::job::Network;
 use super::api::errors::lacks_layer;
 use super::parts::Parts;
 use super::supervised::volumes_of;
-use super::{containers, direct};
+use super::{containers, direct, recovery};
 
 pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
     create_container(parts, spec).await.map_err(|error| {
@@ -30,6 +30,7 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
     }
     let no_image = || EngineError::NoImage { reference: spec.image.clone(), reason: "it is not here".to_owned() };
     let image = parts.api.inspect_image(&spec.image).await?.ok_or_else(no_image)?;
+    Box::pin(recovery::caches::prepare(&parts.api, spec)).await?;
     loop {
         if parts.supervisors.exec_mode().await != ExecMode::Supervised {
             break direct::create(&parts.api, spec, image.config.as_ref(), &parts.proxies, &parts.ipv6).await?;

@@ -3,15 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use bollard::query_parameters::TagImageOptionsBuilder;
 use longshore_engine::EngineError;
 use longshore_protocol::WorkerId;
 
-use super::api::{Api, QUESTION};
+use super::api::Api;
 use super::containers::{self, names_of};
 use super::images::{EMPTY_IMAGE, ensure_empty_image};
 use super::parts::Parts;
-use super::snapshots;
+use super::{recovery, snapshots};
 
 /// The repository of marks: each is one more name of the empty image. It is not below `longshore/`, where snapshots are
 /// listed.
@@ -23,8 +22,7 @@ pub(super) async fn mark(api: &Api, worker: &WorkerId) -> Result<(), EngineError
         return Ok(());
     }
     ensure_empty_image(api).await?;
-    let options = TagImageOptionsBuilder::new().repo(MARKS).tag(worker.as_str()).build();
-    api.limited("tag", QUESTION, api.client().tag_image(EMPTY_IMAGE, Some(options))).await
+    api.tag_image(EMPTY_IMAGE, &format!("{MARKS}:{worker}")).await
 }
 
 async fn is_marked(api: &Api, worker: &WorkerId) -> Result<bool, EngineError> {
@@ -73,7 +71,8 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
     for worker in workers {
         parts.snapshots.remove_unfinished(&worker).await?;
     }
-    parts.snapshots.remove_drafts(|worker| is_dead(worker, false)).await
+    parts.snapshots.remove_drafts(|worker| is_dead(worker, false)).await?;
+    recovery::settle(parts, |worker| is_dead(worker, false)).await
 }
 
 /// The worker for which a container was made: `longshore.<worker>.net.<n>`, `longshore.<worker>.flat.<fence>`,

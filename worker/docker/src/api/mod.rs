@@ -11,13 +11,15 @@ mod version;
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bollard::errors::Error as ClientError;
-use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect, SystemInfo};
-use bollard::query_parameters::ListContainersOptionsBuilder;
+use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect, SystemInfo, Volume};
+use bollard::query_parameters::{
+    ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveVolumeOptions, TagImageOptionsBuilder,
+};
 use longshore_engine::EngineError;
 use longshore_protocol::WorkerId;
 use tokio::sync::OnceCell;
@@ -34,6 +36,16 @@ const CONNECT: Duration = Duration::from_secs(10);
 /// hundred containers, took seconds, but never this long.
 pub(crate) const QUESTION: Duration = Duration::from_secs(30);
 
+/// A slow `rm -r` of many small files on the Engine's disk.
+pub(crate) const REMOVE_FILES: Duration = Duration::from_mins(10);
+
+/// An Engine's data directory on this host.
+pub(crate) struct DataRoot {
+    pub(crate) path: PathBuf,
+    /// The containerd store keeps layers elsewhere. Volumes are always here.
+    pub(crate) has_layers: bool,
+}
+
 /// A connection to an Engine. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Api {
@@ -44,8 +56,8 @@ pub(crate) struct Api {
     life: CancellationToken,
     /// The worker that uses this connection, once it has begun.
     worker: Arc<OnceLock<WorkerId>>,
-    /// The answer of [`Api::layers_root`].
-    layers_root: Arc<OnceCell<Option<PathBuf>>>,
+    /// The answer of [`Api::data_root`].
+    data_root: Arc<OnceCell<Option<DataRoot>>>,
 }
 
 impl Api {
@@ -65,7 +77,7 @@ impl Api {
             address: address.into(),
             life,
             worker: Arc::default(),
-            layers_root: Arc::default(),
+            data_root: Arc::default(),
         })
     }
 
@@ -79,16 +91,18 @@ impl Api {
         local.iter().any(|start| self.address.starts_with(start))
     }
 
-    /// The Engine's data directory, if the Engine runs on this host and keeps its layers there. A local socket does not
-    /// prove the first: it may lead into a virtual machine.
-    pub(crate) async fn layers_root(&self) -> Result<Option<&Path>, EngineError> {
+    /// The Engine's data directory, if the Engine runs on this host. A local socket does not prove that: it may lead
+    /// into a virtual machine.
+    pub(crate) async fn data_root(&self) -> Result<Option<&DataRoot>, EngineError> {
         let ask = || async {
             let info = self.limited("info", QUESTION, self.client.info()).await?;
             let is_here = self.is_local() && info.name.as_deref() == rustix::system::uname().nodename().to_str().ok();
-            let has_layers = is_here && !uses_containerd_store(&info);
-            Ok::<_, EngineError>(info.docker_root_dir.filter(|_| has_layers).map(PathBuf::from))
+            let has_layers = !uses_containerd_store(&info);
+            Ok::<_, EngineError>(
+                info.docker_root_dir.filter(|_| is_here).map(|path| DataRoot { path: path.into(), has_layers }),
+            )
         };
-        Ok(self.layers_root.get_or_try_init(ask).await?.as_deref())
+        Ok(self.data_root.get_or_try_init(ask).await?.as_ref())
     }
 
     /// Only the first call counts.
@@ -141,6 +155,30 @@ impl Api {
             Err(EngineError::Refused { status: 404, .. }) => Ok(None),
             Err(error) if errors::is_being_removed(&error) => Ok(None),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Gives an image one more name, `repository:tag`.
+    pub(crate) async fn tag_image(&self, image: &str, name: &str) -> Result<(), EngineError> {
+        let invalid = || errors::refused("tag", 400, format!("the name {name} has no tag"));
+        let (repository, tag) = name.rsplit_once(':').ok_or_else(invalid)?;
+        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
+        self.limited("tag", QUESTION, self.client.tag_image(image, Some(options))).await
+    }
+
+    /// The volumes that have this text in their names.
+    pub(crate) async fn list_volumes(&self, text: &str) -> Result<Vec<Volume>, EngineError> {
+        let options = ListVolumesOptionsBuilder::new().filters(&HashMap::from([("name", vec![text])])).build();
+        let call = Box::pin(self.client.list_volumes(Some(options)));
+        Ok(self.limited("list volumes", QUESTION, call).await?.volumes.unwrap_or_default())
+    }
+
+    /// `Ok` also if there is none. Refused with status 409 while a container has the volume.
+    pub(crate) async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+        let call = Box::pin(self.client.remove_volume(name, None::<RemoveVolumeOptions>));
+        match self.limited("remove", REMOVE_FILES, call).await {
+            Err(EngineError::Refused { status: 404, .. }) => Ok(()),
+            answer => answer,
         }
     }
 

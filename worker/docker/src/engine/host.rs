@@ -5,7 +5,7 @@ use longshore_engine::{EngineError, EngineInfo, ExecMode, Host, WorkerSetup};
 use longshore_protocol::{EngineId, WorkerId};
 
 use crate::api::QUESTION;
-use crate::{DockerEngine, setup, traces};
+use crate::{DockerEngine, recovery, setup, traces};
 
 impl Host for DockerEngine {
     async fn info(&self) -> Result<EngineInfo, EngineError> {
@@ -34,7 +34,7 @@ impl Host for DockerEngine {
 
     async fn begin(&self, duty: WorkerSetup) -> Result<(), EngineError> {
         self.parts.api.set_worker(&duty.worker);
-        Box::pin(self.parts.images.open_pulls.recover(&self.parts.api, duty.dir.join("pulls"))).await?;
+        Box::pin(recovery::transfers::recover(&self.parts, &duty.dir)).await?;
         if duty.runtime.is_some() {
             return Box::pin(setup::begin_under_runtime(&self.parts, duty)).await;
         }
@@ -54,7 +54,10 @@ impl Host for DockerEngine {
         self.parts.ipv6.end().await;
         // Not with the namespaces: some Engines may deadlock when containers end at once.
         self.parts.supervisors.end_resets().await;
-        tokio::join!(self.parts.namespaces.end(), self.parts.snapshots.end());
+        let settle = Box::pin(recovery::settle(&self.parts, |worker| worker.as_str() == self.parts.api.worker()));
+        if let ((), (), Err(error)) = tokio::join!(self.parts.namespaces.end(), self.parts.snapshots.end(), settle) {
+            tracing::warn!(%error, "cannot sync the caches, so a reboot may drop them");
+        }
     }
 
     async fn mark(&self, worker: &WorkerId) -> Result<(), EngineError> {

@@ -1,21 +1,17 @@
 //! [`Images`] and [`HostCaches`] of a Docker Engine.
 
-use std::collections::{BTreeMap, HashMap};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveImageOptions, RemoveVolumeOptions};
+use bollard::query_parameters::RemoveImageOptions;
 use longshore_engine::layers::Layered;
 use longshore_engine::{EngineError, Entrypoint, HostCache, HostCaches, Image, Images};
 use longshore_protocol::features::Build;
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
 
-use crate::api::QUESTION;
+use crate::api::REMOVE_FILES;
 use crate::api::errors::lacks_layer;
-use crate::{DockerEngine, snapshots};
-
-/// A slow `rm -r` of many small files on the Engine's disk.
-const REMOVE: Duration = Duration::from_mins(10);
+use crate::{DockerEngine, recovery, snapshots};
 
 impl Images for DockerEngine {
     async fn ensure_image(&self, reference: &str) -> Result<Image, EngineError> {
@@ -56,19 +52,16 @@ impl Images for DockerEngine {
         context: impl AsyncRead + Send + Unpin + 'static,
         progress: mpsc::Sender<String>,
     ) -> Result<Image, EngineError> {
-        let scratch = self.parts.supervisors.duty().map_or_else(std::env::temp_dir, |duty| duty.dir.clone());
-        Box::pin(self.parts.builds.build(reference, build, parents, context, scratch, &progress)).await
+        Box::pin(self.parts.builds.build(reference, build, parents, context, &self.parts.supervisors, &progress)).await
     }
 }
 
 impl HostCaches for DockerEngine {
     async fn host_caches(&self) -> Result<Vec<HostCache>, EngineError> {
         let api = &self.parts.api;
-        let options =
-            ListVolumesOptionsBuilder::new().filters(&HashMap::from([("name", vec![HostCache::CACHE_PREFIX])]));
-        let volumes = api.limited("list volumes", QUESTION, api.client().list_volumes(Some(options.build()))).await?;
+        let volumes = api.list_volumes(HostCache::CACHE_PREFIX).await?;
         let images = snapshots::images(api, Build::REPOSITORY).await?;
-        let volumes = volumes.volumes.into_iter().flatten().map(|volume| volume.name);
+        let volumes = volumes.into_iter().map(|volume| volume.name);
         let names = volumes.chain(images.into_iter().flat_map(|image| image.repo_tags));
         Ok(names.filter_map(|name| HostCache::parse(&name)).collect())
     }
@@ -88,16 +81,20 @@ impl HostCaches for DockerEngine {
             Some(_) => return Ok(true),
             None => cache.name(),
         };
-        let call = async {
+        let removal = async {
             match cache {
-                HostCache::Volume(_) => client.remove_volume(name, None::<RemoveVolumeOptions>).await,
+                HostCache::Volume(_) => {
+                    api.remove_volume(name).await?;
+                    recovery::caches::forget(api, name).await
+                }
                 // By name and without force: an image that somebody has given another name only loses this one.
                 HostCache::Image(_) | HostCache::Pulled(_) => {
-                    client.remove_image(name, None::<RemoveImageOptions>, None).await.map(drop)
+                    let call = client.remove_image(name, None::<RemoveImageOptions>, None);
+                    api.limited("remove", REMOVE_FILES, call).await.map(drop)
                 }
             }
         };
-        match api.limited("remove", REMOVE, call).await {
+        match removal.await {
             Ok(()) | Err(EngineError::Refused { status: 404, .. }) => Ok(true),
             Err(EngineError::Refused { status: 409, .. }) => Ok(false),
             Err(error) => Err(error),

@@ -62,7 +62,8 @@ impl Layers for DockerEngine {
     }
 
     async fn load(&self, load: Load<'_>, pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {
-        layers::load(&self.parts.api, &self.parts.snapshots, &self.parts.next_load, load, pieces).await
+        let parts = &self.parts;
+        layers::load(&parts.api, &parts.snapshots, &parts.images.verification, &parts.next_load, load, pieces).await
     }
 
     async fn registry_access(&self, host: &str) -> RegistryAccess {

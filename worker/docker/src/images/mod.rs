@@ -5,11 +5,15 @@ mod credentials;
 mod empty;
 mod hash;
 mod layered;
-mod open_pulls;
 mod pull;
 mod reference;
+pub(crate) mod saved;
 mod sync;
+mod unstarted;
+mod verify;
 
 pub(crate) use self::empty::{EMPTY_IMAGE, ensure_empty_image};
-pub(crate) use self::pull::Images;
-pub(crate) use self::sync::sync_image;
+pub(crate) use self::pull::{Images, discard};
+pub(crate) use self::sync::{sync_by_engine, sync_image, sync_volumes};
+pub(crate) use self::unstarted::{read_tar, with_unstarted};
+pub(crate) use self::verify::{Verification, verify};

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder};
+use bollard::models::ImageInspect;
+use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptions, RemoveImageOptionsBuilder};
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use futures_util::stream::StreamExt;
 use longshore_engine::call_limits::CallLimit;
@@ -16,10 +17,11 @@ use longshore_protocol::features::Build;
 use longshore_protocol::process::blocking;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::open_pulls::OpenPulls;
 use super::reference::{Reference, is_image_id};
+use super::verify::{Verification, verify};
 use super::{authorities, credentials, hash, layered};
-use crate::api::{Api, Client, QUESTION, uses_containerd_store};
+use crate::api::{Api, Client, QUESTION, REMOVE_FILES, uses_containerd_store};
+use crate::notes::{Note, Topic};
 
 /// A pull without any progress for so long is stuck. How long all of it takes depends on the image and the network, but
 /// the Engine reports progress several times a second.
@@ -43,7 +45,7 @@ pub(crate) struct Images {
     config_dir: Arc<Path>,
     /// The pulls that have not ended, by full reference.
     pulls: Arc<Mutex<HashMap<(Reference, IfPresent), Pull>>>,
-    pub(crate) open_pulls: Arc<OpenPulls>,
+    pub(crate) verification: Arc<Verification>,
     /// What was pulled, until the worker takes note of it. It does so at least once an hour.
     pulled: Arc<Mutex<Vec<HostCache>>>,
     /// Limits the pulls that run at once. The wait for it does not count towards a pull's time limit.
@@ -57,7 +59,7 @@ impl Images {
             api,
             config_dir: config_dir.into(),
             pulls: Arc::default(),
-            open_pulls: Arc::default(),
+            verification: Arc::default(),
             pulled: Arc::default(),
             limit,
         }
@@ -76,7 +78,7 @@ impl Images {
             return here.ok_or_else(|| no_image("no image of this id is here, and ids cannot be pulled".into()));
         }
         let reference = Reference::parse(text).map_err(no_image)?;
-        if let Some(image) = self.look_up(&reference).await? {
+        if let Some(image) = self.inspect_verified(&reference).await?.and_then(hash::describe) {
             return Ok(image);
         }
         if is_built(&reference) {
@@ -98,12 +100,12 @@ impl Images {
     /// Describes an image if it is here.
     pub(crate) async fn find(&self, text: &str) -> Result<Option<Layered>, EngineError> {
         let reference = Reference::parse(text);
-        let name = match &reference {
-            _ if is_image_id(text) => text.to_owned(),
-            Ok(reference) => reference.to_string(),
+        let found = match &reference {
+            _ if is_image_id(text) => self.api.inspect_image(text).await?,
+            Ok(reference) => self.inspect_verified(reference).await?,
             Err(_) => return Ok(None),
         };
-        Ok(self.api.inspect_image(&name).await?.and_then(|found| layered::describe(found, reference.as_ref().ok())))
+        Ok(found.and_then(|found| layered::describe(found, reference.as_ref().ok())))
     }
 
     /// What a pull from this host would use.
@@ -111,6 +113,19 @@ impl Images {
         let login = credentials::find(&self.config_dir, host).await.map(credentials::Credentials::into_login);
         let (dir, host) = (Arc::clone(&self.config_dir), host.to_owned());
         RegistryAccess { login, authorities: blocking(move || authorities::read(&dir, &host)).await }
+    }
+
+    /// A pull names its image before that is verified. This waits for the verdict.
+    async fn inspect_verified(&self, reference: &Reference) -> Result<Option<ImageInspect>, EngineError> {
+        loop {
+            let found = self.api.inspect_image(&reference.to_string()).await?;
+            if found.is_none() || !self.verification.is_on() {
+                return Ok(found);
+            }
+            let pull = self.pulls().iter().find(|((pulled, _), _)| pulled == reference).map(|(_, pull)| pull.clone());
+            let Some(pull) = pull else { return Ok(found) };
+            drop(pull.await);
+        }
     }
 
     async fn look_up(&self, reference: &Reference) -> Result<Option<Image>, EngineError> {
@@ -148,13 +163,15 @@ impl Images {
             Some(image) if if_present == IfPresent::Keep => return Ok(image),
             before => before,
         };
-        let open = self.open_pulls.open(&reference.to_string(), before.as_ref().map_or("", |it| &it.id.0)).await?;
+        let scratch = self.verification.needed(&self.api).await?;
+        let id_before = before.as_ref().map(|image| image.id.0.clone());
+        let note = Note::open(&self.api, Topic::Pull { reference: reference.to_string(), id_before }).await?;
         let pulled = match &before {
             Some(before) => self.pull_over(reference, before).await,
             None => self.pull(reference).await,
         };
         if let Err(error) = pulled {
-            open.close().await;
+            note.close_after(&self.api, &error).await;
             return Err(error);
         }
         let image = self.look_up(reference).await?.ok_or_else(|| EngineError::Refused {
@@ -164,10 +181,17 @@ impl Images {
         })?;
         // An image that somebody else has pulled does not become this worker's to evict.
         if before.is_none_or(|before| before.hash != image.hash) {
+            if let Some(scratch) = scratch
+                && let Err(error) = Box::pin(verify(&self.api, &image.id.0, &scratch)).await
+            {
+                discard(&self.api, &reference.to_string()).await?;
+                note.close(&self.api).await;
+                return Err(error);
+            }
             super::sync::sync_image(&self.api, &image.id.0).await?;
             self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
         }
-        open.close().await;
+        note.close(&self.api).await;
         Ok(image)
     }
 
@@ -179,9 +203,7 @@ impl Images {
             return self.pull(reference).await;
         }
         // The name comes first, because the containerd store deletes an image that loses its last name in a pull.
-        let (repository, tag) = snapshot.rsplit_once(':').expect("a snapshot's name has a tag");
-        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
-        self.api.limited("tag", QUESTION, self.api.client().tag_image(&before.id.0, Some(options))).await?;
+        self.api.tag_image(&before.id.0, &snapshot).await?;
         let pulled = self.pull(reference).await;
         if self.look_up(reference).await?.is_some_and(|now| now.id == before.id) {
             let untag = self.api.client().remove_image(&snapshot, None::<RemoveImageOptions>, None);
@@ -243,6 +265,15 @@ impl Images {
 
     fn pulls(&self) -> MutexGuard<'_, HashMap<(Reference, IfPresent), Pull>> {
         self.pulls.lock()
+    }
+}
+
+/// Removes a pulled image that may be damaged. If a container has it, it only loses its name.
+pub(crate) async fn discard(api: &Api, reference: &str) -> Result<(), EngineError> {
+    let options = RemoveImageOptionsBuilder::new().force(true).build();
+    match api.limited("remove", REMOVE_FILES, api.client().remove_image(reference, Some(options), None)).await {
+        Err(EngineError::Refused { status: 404, .. }) => Ok(()),
+        answer => answer.map(drop),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Writes a new image to the Engine's disk. The Engine syncs its records of an image but not the image's files, so after
+//! Writes images and volumes to the Engine's disk. The Engine syncs its records of them but not their files, so after
 //! a power cut it would start containers with empty files (`docs/internals/decisions/host-faults.md`).
 
 use std::fs::{self, File};
@@ -7,35 +7,39 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use bollard::models::ContainerCreateBody;
-use bollard::query_parameters::{CreateContainerOptionsBuilder, RemoveContainerOptions};
 use longshore_engine::EngineError;
 use longshore_protocol::process::blocking;
 use tokio::time::{Instant, timeout};
-use uuid::Uuid;
 
 use super::empty::{EMPTY_IMAGE, ensure_empty_image};
+use super::unstarted::with_unstarted;
 use crate::api::{Api, errors};
 
 /// A sync also writes what all other steps have left in the page cache: gigabytes, perhaps to a slow disk.
-const SYNC: Duration = Duration::from_mins(10);
+pub(super) const SYNC: Duration = Duration::from_mins(10);
 
 /// Returns when the files of this image are on the disk.
 pub(crate) async fn sync_image(api: &Api, image: &str) -> Result<(), EngineError> {
     let began = Instant::now();
     let directory = Box::pin(open_file_system(api, image)).await?;
     let by_engine = directory.is_none();
-    if let Some(directory) = directory {
-        let synced = timeout(SYNC, blocking(move || rustix::fs::syncfs(directory))).await;
-        let synced = synced.map_err(|_| EngineError::Slow { operation: "sync", limit: SYNC })?;
-        synced.map_err(|error| errors::refused("sync", 500, error.to_string()))?;
-    } else {
-        // A task of its own, so that the container is removed even if the caller is cancelled.
-        let synced = tokio::spawn(sync_by_engine(api.clone())).await;
-        synced.map_err(|error| errors::refused("sync", 500, error.to_string()))??;
-    }
+    sync(api, directory).await?;
     tracing::debug!(image, by_engine, ms = began.elapsed().as_millis(), "synced an image");
     Ok(())
+}
+
+/// Returns when the files of all volumes are on the disk.
+pub(crate) async fn sync_volumes(api: &Api) -> Result<(), EngineError> {
+    let root = api.data_root().await?.map(|root| root.path.clone());
+    let open = |root: &Path| File::open(root.join("volumes")).ok().or_else(|| open_on_same_device(root));
+    sync(api, blocking(move || open(&root?)).await).await
+}
+
+async fn sync(api: &Api, directory: Option<File>) -> Result<(), EngineError> {
+    let Some(directory) = directory else { return Box::pin(sync_by_engine(api)).await };
+    let synced = timeout(SYNC, blocking(move || rustix::fs::syncfs(directory))).await;
+    let synced = synced.map_err(|_| EngineError::Slow { operation: "sync", limit: SYNC })?;
+    synced.map_err(|error| errors::refused("sync", 500, error.to_string()))
 }
 
 /// Opens any directory of the file system that has the image's layers. `None` if this process cannot.
@@ -49,7 +53,7 @@ async fn open_file_system(api: &Api, image: &str) -> Result<Option<File>, Engine
             Err(_) => return Ok(None),
         }
     }
-    let root = api.layers_root().await?.map(Path::to_owned);
+    let root = api.data_root().await?.filter(|root| root.has_layers).map(|root| root.path.clone());
     Ok(blocking(move || open_on_same_device(&root?)).await)
 }
 
@@ -62,20 +66,7 @@ fn open_on_same_device(dir: &Path) -> Option<File> {
 
 /// Creates a container that never starts. The Engine mounts and unmounts its root for that, and Linux syncs the whole file
 /// system below an overlay that is unmounted.
-async fn sync_by_engine(api: Api) -> Result<(), EngineError> {
-    ensure_empty_image(&api).await?;
-    let name = format!("longshore.{}.sync.{}", api.worker(), Uuid::new_v4().simple());
-    let body = ContainerCreateBody {
-        image: Some(EMPTY_IMAGE.to_owned()),
-        entrypoint: Some(vec!["never".to_owned()]),
-        network_disabled: Some(true),
-        ..ContainerCreateBody::default()
-    };
-    let options = CreateContainerOptionsBuilder::new().name(&name).build();
-    let created = api.limited("sync", SYNC, api.client().create_container(Some(options), body)).await;
-    let removal = api.client().remove_container(&name, None::<RemoveContainerOptions>);
-    if let Err(error) = api.limited("remove", SYNC, removal).await {
-        tracing::debug!(container = name, %error, "the container of a sync was not removed");
-    }
-    created.map(drop)
+pub(crate) async fn sync_by_engine(api: &Api) -> Result<(), EngineError> {
+    ensure_empty_image(api).await?;
+    with_unstarted(api, EMPTY_IMAGE, Vec::new(), |_, _| async { Ok(()) }).await
 }

@@ -1,22 +1,26 @@
 //! Streams an archive into `docker load`. The archive names every layer, but the Engine opens only those that it
 //! lacks. `manifest.json` comes last, so an archive that breaks off makes no image.
 
+use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use longshore_engine::EngineError;
-use longshore_engine::layers::{LayerPiece, Load};
+use longshore_engine::layers::{Digest, LayerPiece, Load};
 use longshore_engine::scratch::Section;
 use serde_json::json;
 use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::next_load::NextLoad;
 use super::request::{Archive, Request};
-use super::saved;
 use crate::api::{Api, errors};
+use crate::images::{Verification, saved, verify};
+use crate::notes::{Note, Topic};
 use crate::snapshots::Snapshots;
 
 pub(crate) async fn load(
     api: &Api,
     snapshots: &Snapshots,
+    verification: &Verification,
     next: &NextLoad,
     load: Load<'_>,
     pieces: mpsc::Receiver<LayerPiece>,
@@ -25,33 +29,63 @@ pub(crate) async fn load(
         Some(image) => saved::layers(api, image, load.scratch).await?,
         None => Vec::new(),
     };
+    let scratch = verification.needed(api).await?;
     let draft = snapshots.draft();
-    let Request { archive, answer } = next.take().await.unwrap_or_else(|| Request::open(api.clone()));
-    let answered = async { answer.await.map_err(|error| errors::refused("load", 500, error.to_string()))? };
-    if let Err(error) = tokio::try_join!(write(archive, load, draft.name(), copied, pieces), answered) {
+    let Request { mut archive, answer } = next.take().await.unwrap_or_else(|| Request::open(api.clone()));
+    let mut note = None;
+    let written = async {
+        write_layers(&mut archive, load, copied, pieces).await?;
+        // The Engine unpacks no layer before the archive has ended.
+        note = Some(Note::open(api, Topic::Load).await?);
+        finish(archive, draft.name(), load.config.clone(), load.layers.len()).await;
+        Ok(())
+    };
+    let mut loaded = tokio::try_join!(written, answered(answer)).map(drop);
+    if loaded.is_ok()
+        && let Some(scratch) = scratch
+    {
+        loaded = Box::pin(verify(api, draft.name(), &scratch)).await;
+    }
+    if let Err(error) = loaded {
         // The containerd store names an image before it unpacks it, and keeps one from which no container can start.
         draft.remove().await;
+        if let Some(note) = note {
+            note.close_after(api, &error).await;
+        }
         return Err(error);
     }
     if api.inspect_image(draft.name()).await?.is_none() {
         return Err(errors::refused("load", 500, format!("{} is not here after it", load.snapshot)));
     }
     draft.publish(load.snapshot).await?;
+    if let Some(note) = note {
+        note.close(api).await;
+    }
     next.open(api);
     Ok(())
 }
 
-async fn write(
-    mut archive: Archive,
+/// Makes an image of layers that the Engine has. The containerd store refuses that.
+pub(crate) async fn load_present(api: &Api, image_name: &str, layers: &[Digest]) -> Result<(), EngineError> {
+    let Request { archive, answer } = Request::open(api.clone());
+    let config = json!({"os": "linux", "config": {}, "rootfs": {"type": "layers", "diff_ids": layers}});
+    finish(archive, image_name, config.to_string().into(), layers.len()).await;
+    answered(answer).await
+}
+
+async fn answered(answer: AbortOnDropHandle<Result<(), EngineError>>) -> Result<(), EngineError> {
+    answer.await.map_err(|error| errors::refused("load", 500, error.to_string()))?
+}
+
+async fn write_layers(
+    archive: &mut Archive,
     load: Load<'_>,
-    image_name: &str,
     copied: Vec<Section>,
     mut pieces: mpsc::Receiver<LayerPiece>,
 ) -> Result<(), EngineError> {
     let broken = |reason: String| errors::refused("load", 400, reason);
-    let name = |index: usize| format!("{index}.tar");
     for (index, layer) in copied.into_iter().take(load.present.count).enumerate() {
-        archive.begin(&name(index), layer.len()).await;
+        archive.begin(&layer_file(index), layer.len()).await;
         let mut chunks = layer.chunks();
         while let Some(chunk) = chunks.try_next().await.map_err(|error| broken(error.to_string()))? {
             archive.put(chunk).await;
@@ -61,15 +95,21 @@ async fn write(
     loop {
         match pieces.recv().await.ok_or_else(|| broken("the layers broke off".to_owned()))? {
             LayerPiece::Begin(bytes) => {
-                archive.begin(&name(index), bytes).await;
+                archive.begin(&layer_file(index), bytes).await;
                 index += 1;
             }
             LayerPiece::Data(bytes) => archive.put(bytes).await,
-            LayerPiece::End => break,
+            LayerPiece::End => return Ok(()),
         }
     }
-    let layers: Vec<_> = (0..load.layers.len()).map(name).collect();
-    archive.file("config.json", load.config.clone()).await;
+}
+
+async fn finish(mut archive: Archive, image_name: &str, config: Bytes, layer_count: usize) {
+    let layers: Vec<_> = (0..layer_count).map(layer_file).collect();
+    archive.file("config.json", config).await;
     archive.finish(&json!([{"Config": "config.json", "RepoTags": [image_name], "Layers": layers}])).await;
-    Ok(())
+}
+
+fn layer_file(index: usize) -> String {
+    format!("{index}.tar")
 }

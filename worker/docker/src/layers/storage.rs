@@ -11,9 +11,8 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::overlay::Overlay;
-use super::saved;
 use crate::api::{Api, QUESTION, errors, uses_containerd_store};
-use crate::images::Images;
+use crate::images::{Images, saved};
 
 /// The layout changes only when the Engine restarts with other settings.
 const LAYOUT_FOR: Duration = Duration::from_mins(1);

@@ -1,14 +1,13 @@
 //! A snapshot gets its name only when its files are on the disk. Until then it is a *draft*, named
 //! `longshore-draft:<worker>.<random>`. So a power cut can damage only an image that no step will ever look for.
 
-use bollard::query_parameters::TagImageOptionsBuilder;
 use longshore_engine::EngineError;
 use longshore_protocol::{SnapshotId, WorkerId};
 use uuid::Uuid;
 
 use super::listing;
 use super::remove::Snapshots;
-use crate::api::{QUESTION, errors};
+use crate::api::errors;
 use crate::images::sync_image;
 
 const DRAFTS: &str = "longshore-draft";
@@ -74,13 +73,10 @@ impl Draft<'_> {
     /// Returns the id of the image that had the name before.
     async fn sync_and_name(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
         let api = &self.snapshots.api;
-        let invalid = || errors::refused("tag", 400, format!("{snapshot} is not the name of a snapshot"));
-        let (repository, tag) = snapshot.as_str().rsplit_once(':').ok_or_else(invalid)?;
         sync_image(api, &self.name).await?;
         let _name = self.snapshots.names.lock(vec![snapshot.clone()]).await;
         let replaced = self.snapshots.image_id(snapshot).await?;
-        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
-        match api.limited("tag", QUESTION, api.client().tag_image(&self.name, Some(options))).await {
+        match api.tag_image(&self.name, snapshot.as_str()).await {
             // Somebody has pruned the image. With this status the caller makes it again.
             Err(EngineError::Refused { status: 404, reason, .. }) => Err(errors::refused("tag", 500, reason)),
             tagged => tagged.map(|()| replaced),

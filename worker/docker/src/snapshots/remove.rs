@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::models::ImageDeleteResponseItem;
-use bollard::query_parameters::{RemoveImageOptionsBuilder, TagImageOptionsBuilder};
+use bollard::query_parameters::RemoveImageOptionsBuilder;
 use longshore_engine::locks::Locks;
 use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::SnapshotId;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::listing;
 use super::time_limit::TimeLimit;
-use crate::api::{Api, QUESTION, errors};
+use crate::api::{Api, errors};
 
 /// Removing an image removes its layers from the disk.
 const REMOVE: Duration = Duration::from_mins(2);
@@ -115,11 +115,10 @@ impl Snapshots {
 
     /// Gives an image the name by which it is removed after its last container.
     async fn name_removed(&self, image_id: &str) -> Result<(), EngineError> {
-        let tag = image_id.trim_start_matches("sha256:");
-        let options = TagImageOptionsBuilder::new().repo(REMOVED).tag(tag).build();
-        match self.api.limited("tag", QUESTION, self.api.client().tag_image(image_id, Some(options))).await {
+        let name = format!("{REMOVED}:{}", image_id.trim_start_matches("sha256:"));
+        match self.api.tag_image(image_id, &name).await {
             Ok(()) => {
-                self.removed().names.insert(format!("{REMOVED}:{tag}"));
+                self.removed().names.insert(name);
                 Ok(())
             }
             // The container has ended since, and the image is gone.

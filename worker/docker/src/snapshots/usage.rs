@@ -2,23 +2,19 @@
 //! time stands for its use: it survives a worker, and all workers of the Engine see it.
 
 use bollard::models::ImageInspect;
-use bollard::query_parameters::TagImageOptionsBuilder;
 use longshore_engine::EngineError;
 use longshore_engine::layers::SnapshotInfo;
 use longshore_protocol::SnapshotId;
 
 use super::listing;
 use super::remove::Snapshots;
-use crate::api::QUESTION;
 use crate::api::errors::lacks_layer;
 
 impl Snapshots {
     /// Gives a snapshot the name that it has.
     pub(crate) async fn touch(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
-        let Some((repository, tag)) = snapshot.as_str().rsplit_once(':') else { return Ok(()) };
         let _name = self.names.lock(vec![snapshot.clone()]).await;
-        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
-        match self.api.limited("tag", QUESTION, self.api.client().tag_image(snapshot.as_str(), Some(options))).await {
+        match self.api.tag_image(snapshot.as_str(), snapshot.as_str()).await {
             Err(EngineError::Refused { status: 404, .. }) => Ok(()),
             answer => answer,
         }

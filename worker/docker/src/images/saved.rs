@@ -21,7 +21,7 @@ use crate::api::Api;
 const SILENCE: Duration = Duration::from_mins(30);
 
 /// The layers of an image, lowest first. The containerd store keeps them compressed.
-pub(super) async fn layers(api: &Api, image: &str, scratch: &Path) -> Result<Vec<Section>, EngineError> {
+pub(crate) async fn layers(api: &Api, image: &str, scratch: &Path) -> Result<Vec<Section>, EngineError> {
     let dir = scratch.to_owned();
     let mut archive = blocking(move || Section::temporary(&dir)).await.map_err(failed)?;
     let mut pieces = pin!(api.client().export_image(image));
@@ -37,7 +37,7 @@ pub(super) async fn layers(api: &Api, image: &str, scratch: &Path) -> Result<Vec
 }
 
 /// A layer's tar. Blocks.
-pub(super) fn uncompressed(layer: Section) -> Result<LayerReader, EngineError> {
+pub(crate) fn uncompressed(layer: Section) -> Result<LayerReader, EngineError> {
     let mut magic = Vec::new();
     layer.clone().take(4).read_to_end(&mut magic).map_err(failed)?;
     Ok(match magic[..] {

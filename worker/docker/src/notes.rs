@@ -1,0 +1,90 @@
+//! Notes of writes that may not be on the Engine's disk yet. A note that outlives its boot of the host says what a power cut
+//! may have damaged.
+//!
+//! Each note is an empty volume with a label. So it is on the Engine, where every worker and every local run finds it,
+//! whichever state directory they have.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use bollard::models::VolumeCreateRequest;
+use longshore_engine::EngineError;
+use longshore_protocol::WorkerId;
+use longshore_protocol::process::wall_ms;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::api::{Api, QUESTION};
+
+const PREFIX: &str = "longshore-note-";
+const LABEL: &str = "longshore.note";
+
+/// The kernel chooses it at random for each boot.
+pub(crate) static BOOT_ID: LazyLock<String> =
+    LazyLock::new(|| std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned());
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Note {
+    id: Uuid,
+    boot: String,
+    pub(crate) worker: WorkerId,
+    pub(crate) at_ms: u64,
+    pub(crate) topic: Topic,
+}
+
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(crate) enum Topic {
+    /// The Engine is pulling an image. `id_before` is what the reference named until then.
+    Pull { reference: String, id_before: Option<String> },
+    /// The Engine is unpacking the layers of a load.
+    Load,
+    /// Containers may write to a cache.
+    Cache { volume: String },
+    /// A cut has interrupted a pull or load that began at `since_ms`, and its layers may still be here.
+    Orphans { since_ms: u64 },
+}
+
+impl Note {
+    pub(crate) async fn open(api: &Api, topic: Topic) -> Result<Self, EngineError> {
+        let worker = api.worker().parse().expect("INVARIANT: it is a worker's id");
+        let note = Self { id: Uuid::new_v4(), boot: BOOT_ID.clone(), worker, at_ms: wall_ms(), topic };
+        let json = serde_json::to_string(&note).expect("plain structs have no failing serializers");
+        let labels = HashMap::from([(LABEL.to_owned(), json)]);
+        let volume = VolumeCreateRequest { name: Some(note.name()), labels: Some(labels), ..Default::default() };
+        api.limited("create volume", QUESTION, Box::pin(api.client().create_volume(volume))).await?;
+        Ok(note)
+    }
+
+    /// The open notes of all workers.
+    pub(crate) async fn list(api: &Api) -> Result<Vec<Self>, EngineError> {
+        let volumes = api.list_volumes(PREFIX).await?;
+        Ok(volumes.iter().filter_map(|volume| serde_json::from_str(volume.labels.get(LABEL)?).ok()).collect())
+    }
+
+    /// The writes are on the disk, or were removed. A note that stays only causes a needless recovery.
+    pub(crate) async fn close(&self, api: &Api) {
+        if let Err(error) = api.remove_volume(&self.name()).await {
+            tracing::warn!(volume = self.name(), %error, "cannot remove a note");
+        }
+    }
+
+    /// An Engine that reports the failure of a pull or load has dropped its layers. One that is silent may still have them.
+    pub(crate) async fn close_after(&self, api: &Api, failure: &EngineError) {
+        if !matches!(failure, EngineError::Unreachable { .. } | EngineError::Slow { .. }) {
+            self.close(api).await;
+        }
+    }
+
+    pub(crate) fn is_of_this_boot(&self) -> bool {
+        self.boot == *BOOT_ID
+    }
+
+    pub(crate) fn is_own(&self, api: &Api) -> bool {
+        self.worker.as_str() == api.worker()
+    }
+
+    fn name(&self) -> String {
+        format!("{PREFIX}{}", self.id.simple())
+    }
+}

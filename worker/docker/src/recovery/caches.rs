@@ -1,0 +1,96 @@
+//! No step waits until its cache directories are on the disk. A worker notes each cache that it uses, and syncs them when it
+//! stops. A cache with a note from an earlier boot is dropped before its next use.
+
+use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
+use longshore_engine::{ContainerName, ContainerSpec, EngineError, HostCache};
+
+use crate::api::Api;
+use crate::containers::{self, names_of};
+use crate::images::sync_volumes;
+use crate::notes::{Note, Topic};
+
+/// Called before a container is created.
+pub(crate) async fn prepare(api: &Api, spec: &ContainerSpec) -> Result<(), EngineError> {
+    // Or one step could drop the cache that another has just begun anew.
+    static PREPARING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    if spec.shape.caches.is_empty() {
+        return Ok(());
+    }
+    let _preparing = PREPARING.lock().await;
+    let notes = Note::list(api).await?;
+    for cache in &spec.shape.caches {
+        let volume = HostCache::volume(&spec.tenant, &cache.key).name().to_owned();
+        let of_cache = notes.iter().filter(|note| is_about(note, &volume));
+        let (current, earlier): (Vec<_>, Vec<_>) = of_cache.partition(|note| note.is_of_this_boot());
+        if !earlier.is_empty() && drop_cache(api, &volume).await? {
+            tracing::info!(path = cache.path, volume, "dropped a cache that a power cut may have damaged");
+            for note in earlier {
+                note.close(api).await;
+            }
+        }
+        if !current.iter().any(|note| note.is_own(api)) {
+            Note::open(api, Topic::Cache { volume }).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Closes the notes of a cache that was removed. Those of other live workers stay: one may be creating it again.
+pub(crate) async fn forget(api: &Api, volume: &str) -> Result<(), EngineError> {
+    for note in Note::list(api).await? {
+        if is_about(&note, volume) && (note.is_own(api) || !note.is_of_this_boot()) {
+            note.close(api).await;
+        }
+    }
+    Ok(())
+}
+
+/// Syncs the caches among `ended` and closes their notes, unless a container has outlived its worker, as a sandbox does.
+pub(super) async fn settle(api: &Api, ended: &[&Note]) -> Result<(), EngineError> {
+    let mut unused = Vec::new();
+    for note in ended {
+        if let Topic::Cache { volume } = &note.topic
+            && !users(api, volume).await?.iter().any(|user| user.is_running && user.name.owner() == note.worker)
+        {
+            unused.push(note);
+        }
+    }
+    if !unused.is_empty() {
+        sync_volumes(api).await?;
+    }
+    for note in unused {
+        note.close(api).await;
+    }
+    Ok(())
+}
+
+fn is_about(note: &Note, name: &str) -> bool {
+    matches!(&note.topic, Topic::Cache { volume } if volume == name)
+}
+
+/// Returns `false` if a step's container runs with the cache. None survives a cut, so the note's boot is another host's.
+async fn drop_cache(api: &Api, volume: &str) -> Result<bool, EngineError> {
+    let users = users(api, volume).await?;
+    if users.iter().any(|user| user.is_running) {
+        return Ok(false);
+    }
+    for user in users {
+        containers::remove(api, user.name.as_str()).await?;
+    }
+    api.remove_volume(volume).await.map(|()| true)
+}
+
+/// A step's container that has a cache.
+struct User {
+    name: ContainerName,
+    is_running: bool,
+}
+
+async fn users(api: &Api, volume: &str) -> Result<Vec<User>, EngineError> {
+    use ContainerSummaryStateEnum::{PAUSED, RUNNING};
+    let user = |container: &ContainerSummary| {
+        let name = names_of(container).find_map(ContainerName::parse)?;
+        Some(User { name, is_running: matches!(container.state, Some(RUNNING | PAUSED)) })
+    };
+    Ok(api.list_containers(Some(("volume", volume))).await?.iter().filter_map(user).collect())
+}

@@ -1,0 +1,103 @@
+//! Removes the layers that no image has from an Engine with a storage driver of its own. No call lists or removes them. But
+//! the Engine hands out its records as the files of a container, and deletes a layer with the last image that has it.
+
+use std::collections::{HashMap, HashSet};
+use std::io::{self, Read};
+use std::path::Path;
+
+use bollard::models::{Mount, MountType, SystemInfo};
+use bollard::query_parameters::{DownloadFromContainerOptionsBuilder, ListImagesOptionsBuilder};
+use futures_util::StreamExt as _;
+use longshore_engine::EngineError;
+use longshore_engine::layers::Digest;
+
+use crate::api::{Api, QUESTION};
+use crate::images::{EMPTY_IMAGE, discard, ensure_empty_image, read_tar, verify, with_unstarted};
+use crate::layers::load_present;
+use crate::parts::Parts;
+
+/// The clock may have been set back between a note and its layers.
+const CLOCK_SLACK_MS: u64 = 60 * 60 * 1000;
+
+/// What the Engine has in `layerdb/sha256/<chain id>/`.
+#[derive(Default)]
+struct Record {
+    diff_id: Option<Digest>,
+    parent: Option<Digest>,
+    written_ms: u64,
+}
+
+/// By the hex digits of the chain id.
+type Records = HashMap<String, Record>;
+
+/// Removes those that were registered since this time. The Engine counts references, so layers in use stay.
+pub(super) async fn remove(parts: &Parts, info: &SystemInfo, since_ms: u64, scratch: &Path) -> Result<(), EngineError> {
+    let api = &parts.api;
+    let records = fetch_records(api, info).await?;
+    let recent = records.iter().filter(|(_, record)| record.written_ms + CLOCK_SLACK_MS >= since_ms);
+    let mut tops: HashSet<&str> = recent.map(|(id, _)| id.as_str()).collect();
+    for parent in records.values().filter_map(|record| record.parent.as_ref()) {
+        tops.remove(parent.hex());
+    }
+    let listing = api.client().list_images(Some(ListImagesOptionsBuilder::new().build()));
+    for listed in api.limited("list images", QUESTION, listing).await? {
+        let is_suspect = match parts.images.find(&listed.id).await {
+            // The Engine may fail to inspect a damaged image.
+            Err(EngineError::Refused { .. }) => true,
+            found => found?.and_then(|it| Digest::chain(&it.layers).pop()).is_some_and(|top| tops.remove(top.hex())),
+        };
+        // The cut may have come between the last layer and the image's name.
+        if is_suspect && listed.repo_tags.iter().all(|name| name == "<none>:<none>") {
+            match verify(api, &listed.id, scratch).await {
+                Err(EngineError::Refused { .. }) => discard(api, &listed.id).await?,
+                verified => verified?,
+            }
+        }
+    }
+    for top in tops {
+        let Some(layers) = diff_ids(&records, top) else { continue };
+        tracing::info!(layer = top, "releases a layer that no image has");
+        load_present(api, parts.snapshots.draft().name(), &layers).await?;
+    }
+    parts.snapshots.remove_drafts(|worker| worker.as_str() == api.worker()).await
+}
+
+/// The layers up to `top`, lowest first. `None` if a record is incomplete: then the Engine ignores the layer too.
+fn diff_ids(records: &Records, top: &str) -> Option<Vec<Digest>> {
+    let downwards = std::iter::successors(records.get(top), |record| records.get(record.parent.as_ref()?.hex()));
+    let mut layers: Vec<_> =
+        downwards.take(records.len()).map(|record| record.diff_id.clone()).collect::<Option<_>>()?;
+    layers.reverse();
+    (Digest::chain(&layers).last()?.hex() == top).then_some(layers)
+}
+
+async fn fetch_records(api: &Api, info: &SystemInfo) -> Result<Records, EngineError> {
+    let [root, driver] = [&info.docker_root_dir, &info.driver].map(|text| text.as_deref().unwrap_or_default());
+    let mount = Mount {
+        typ: Some(MountType::BIND),
+        source: Some(format!("{root}/image/{driver}/layerdb/sha256")),
+        target: Some("/records".to_owned()),
+        read_only: Some(true),
+        ..Mount::default()
+    };
+    ensure_empty_image(api).await?;
+    let download = |api: Api, container: String| {
+        let options = DownloadFromContainerOptionsBuilder::new().path("/records").build();
+        read_tar(api.client().download_from_container(&container, Some(options)).boxed(), read_records)
+    };
+    with_unstarted(api, EMPTY_IMAGE, vec![mount], download).await
+}
+
+fn read_records(tar: &mut dyn Read) -> io::Result<Records> {
+    let mut records = Records::new();
+    for entry in tar::Archive::new(tar).entries()? {
+        let entry = entry?;
+        let path = entry.path()?.to_string_lossy().into_owned();
+        let [_, id, file @ ("diff" | "parent")] = path.split('/').collect::<Vec<_>>()[..] else { continue };
+        let record = records.entry(id.to_owned()).or_default();
+        record.written_ms = entry.header().mtime()? * 1000;
+        let field = if file == "diff" { &mut record.diff_id } else { &mut record.parent };
+        *field = Digest::try_from(io::read_to_string(entry)?).ok();
+    }
+    Ok(records)
+}

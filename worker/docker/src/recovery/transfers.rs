@@ -1,0 +1,97 @@
+//! Pulls and loads that never ended. The Engine registers layers, and names a pulled image, before their files are on the disk.
+
+use std::path::Path;
+
+use longshore_engine::EngineError;
+
+use super::orphans;
+use crate::api::{Api, QUESTION, uses_containerd_store};
+use crate::images::{discard, sync_by_engine};
+use crate::notes::{Note, Topic};
+use crate::parts::Parts;
+
+/// Called before a worker uses any image.
+pub(crate) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineError> {
+    let api = &parts.api;
+    let mut notes = Note::list(api).await?;
+    let own: Vec<_> = notes.iter().filter(|note| note.is_of_this_boot() && note.is_own(api)).collect();
+    for note in own.iter().filter(|note| is_transfer(note)) {
+        // An Engine on another host may have lost power without this one.
+        remove_image_of(parts, note).await?;
+    }
+    // The sync needs room, and a worker must start on a full disk to clean it.
+    if let Err(error) = settle(parts, &own, &notes).await {
+        tracing::warn!(%error, "the notes of interrupted pulls and loads stay");
+    }
+
+    let cut: Vec<_> = notes.extract_if(.., |note| is_transfer(note) && !note.is_of_this_boot()).collect();
+    if let Some(since_ms) = cut.iter().map(|note| note.at_ms).min() {
+        notes.push(Note::open(api, Topic::Orphans { since_ms }).await?);
+    }
+    for note in &cut {
+        remove_image_of(parts, note).await?;
+        note.close(api).await;
+    }
+
+    let Some(since_ms) = notes.iter().filter_map(orphans_since).min() else { return Ok(()) };
+    if remove_orphans(parts, since_ms, scratch).await? {
+        for note in notes.iter().filter(|note| orphans_since(note).is_some()) {
+            note.close(api).await;
+        }
+    } else {
+        tracing::info!("a power cut has interrupted a pull or load, so new images are verified");
+        parts.images.verification.begin(scratch.to_owned());
+    }
+    Ok(())
+}
+
+/// Closes the notes of pulls and loads among `ended`, which no cut has interrupted.
+pub(super) async fn settle(parts: &Parts, ended: &[&Note], all: &[Note]) -> Result<(), EngineError> {
+    let transfers: Vec<_> = ended.iter().filter(|note| is_transfer(note)).collect();
+    if transfers.is_empty() {
+        return Ok(());
+    }
+    sync_by_engine(&parts.api).await?;
+    let lacks_verification = all.iter().any(|note| orphans_since(note).is_some());
+    for note in transfers {
+        if lacks_verification {
+            remove_image_of(parts, note).await?;
+        }
+        note.close(&parts.api).await;
+    }
+    Ok(())
+}
+
+fn is_transfer(note: &Note) -> bool {
+    matches!(note.topic, Topic::Pull { .. } | Topic::Load)
+}
+
+fn orphans_since(note: &Note) -> Option<u64> {
+    if let Topic::Orphans { since_ms } = note.topic { Some(since_ms) } else { None }
+}
+
+/// Returns whether they are gone.
+async fn remove_orphans(parts: &Parts, since_ms: u64, scratch: &Path) -> Result<bool, EngineError> {
+    let info = parts.api.limited("info", QUESTION, parts.api.client().info()).await?;
+    if uses_containerd_store(&info) {
+        return Ok(false);
+    }
+    let removed = Box::pin(orphans::remove(parts, &info, since_ms, scratch)).await;
+    Ok(removed.inspect_err(|error| tracing::warn!(%error, "cannot remove the layers that no image has")).is_ok())
+}
+
+async fn remove_image_of(parts: &Parts, note: &Note) -> Result<(), EngineError> {
+    Box::pin(parts.snapshots.remove_unfinished(&note.worker)).await?;
+    if let Topic::Pull { reference, id_before } = &note.topic
+        && has_moved(&parts.api, reference, id_before.as_deref()).await
+    {
+        discard(&parts.api, reference).await?;
+        tracing::info!(reference, "removed the image of an interrupted pull");
+    }
+    Ok(())
+}
+
+async fn has_moved(api: &Api, reference: &str, id_before: Option<&str>) -> bool {
+    // The Engine may fail to inspect a damaged image.
+    !api.inspect_image(reference).await.is_ok_and(|found| found.is_none_or(|image| image.id.as_deref() == id_before))
+}
