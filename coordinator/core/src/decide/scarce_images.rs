@@ -43,7 +43,7 @@ impl Core {
         })
     }
 
-    /// No copy of an image is in reach. A host that has not failed yet may pull it by its digest, or have it unreported.
+    /// No copy of an image is in reach. A host that has not failed may pull it by its digest, or have it unreported.
     fn place_on_untried_host(
         &self,
         run: &Run,

@@ -12,7 +12,7 @@ use crate::journal::Millis;
 /// steps have waited as long as the move takes.
 const FIRST_STEP_MS: Millis = 1000;
 
-/// The snapshots that a host needs for a step, each with the Engine that had it first. Two runs may have found one image
+/// The snapshots that a step needs, each with the Engine that had it first. Two runs may have found one image
 /// on different hosts, and all steps of a demand must be able to run in the same places.
 pub(crate) type DemandKey = Arc<(PoolName, Vec<(SnapshotId, EngineId)>, Needs)>;
 
