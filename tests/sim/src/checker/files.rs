@@ -50,13 +50,6 @@ impl Lineage {
 impl Checker<'_> {
     pub(super) fn check_files(&mut self, seq: u64, entry: &Entry) {
         match entry {
-            Entry::ImageResolved { run, found: Some(found), row: None, .. } => {
-                let before = self.images.insert(*run, found.clone());
-                if before.is_some() {
-                    self.violated(format!("#{seq} {run} resolves its image twice (P24)"));
-                }
-            }
-            Entry::ImageResolved { run, found: None, row: None, .. } => drop(self.images.remove(run)),
             Entry::RetryAsked { run, .. } => self.lineage.retried_at.extend([(*run, seq)]),
             Entry::Dispatched { execution, attempt, base, .. } => self.starts_from(seq, (*execution, *attempt), base),
             Entry::Accepted { execution, attempt, worker, .. } if self.steps[execution].1.from.is_none() => {

@@ -66,6 +66,7 @@ impl Checker<'_> {
                 }
                 _ => {}
             }
+            self.check_images(*seq, &row.entry);
             self.check_files(*seq, &row.entry);
             self.check_sharing(*seq, row);
         }

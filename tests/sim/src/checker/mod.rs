@@ -1,6 +1,7 @@
 //! The checks after a schedule. They use only the plan and the contents of the store, never the memory of a process.
 
 mod files;
+mod images;
 mod journal;
 mod logs;
 mod rows;
@@ -17,6 +18,7 @@ use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId, WorkerId};
 
 use self::files::Lineage;
 pub use self::files::may_stay;
+use self::images::Pins;
 use self::sharing::Sharing;
 use crate::plan::{Files, LEASE_TICKS, Plan, RunPlan, StepPlan};
 use crate::store::Tables;
@@ -33,6 +35,7 @@ pub fn check(plan: &Plan, tables: &Tables, world: &World) {
         attempts: BTreeMap::new(),
         settled: BTreeMap::new(),
         images: BTreeMap::new(),
+        pins: Pins::default(),
         lineage: Lineage::new(tables, world),
         sharing: Sharing::default(),
     };
@@ -62,6 +65,7 @@ struct Checker<'a> {
     settled: BTreeMap<ExecutionId, Outcome>,
     /// The image that each run has resolved.
     images: BTreeMap<RunId, ResolvedImage>,
+    pins: Pins,
     lineage: Lineage,
     sharing: Sharing,
 }

@@ -66,11 +66,12 @@ impl Checker<'_> {
         let (quiet, built) = (self.plan.is_quiet(), self.plan.image != Image::InRegistry);
         let may_not_repeat =
             |step: &StepPlan| step.exclusive || step.fails > 0 || step.runs_ms >= step.timeout_s * 1_000;
-        // The one host that has the image may be down, or unable to export it.
-        let only_copy = matches!(self.plan.image, Image::OnHost(_)) && !quiet;
+        // The one host that has the run's content may be down, or unable to export it.
+        let only_copy = built && !quiet;
         match cause {
             _ if !self.plan.is_mild() || (is_attempt && !quiet) => true,
             Some(InfraCause::ImageMissing) => only_copy || (is_attempt && built),
+            Some(InfraCause::ImageDiffers) => only_copy,
             Some(InfraCause::Lineage) => {
                 only_copy || ((run.retried || !quiet) && run.ancestors(step).any(may_not_repeat))
             }
