@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn a_change_that_affects_files_changes_the_recipe() {
-        let (plain, key) = (spec("make"), Some("k"));
+        let plain = spec("make");
+        let key = Some("k");
         let first = hash(key, &plain);
         let parent = hash(None, &plain);
         let with = |change: fn(&mut StepSpec)| {

@@ -104,7 +104,9 @@ impl PoolRules {
 
     /// All violations of this pool's rules by a tenant's step.
     pub fn breaches(&self, tenant: &str, step: &StepSpec, image: StartImage<'_>) -> Vec<Breach> {
-        let (features, pool, mut found) = (&step.features, &step.pool, Vec::new());
+        let features = &step.features;
+        let pool = &step.pool;
+        let mut found = Vec::new();
         let mut check = |is_breach: bool, key: &str, rule: &str, what: &dyn Fn() -> String| {
             if is_breach {
                 let message = format!("pool `{pool}` does not allow {} (rule `{rule}` of its policy)", what());
@@ -139,7 +141,8 @@ impl PoolRules {
         }
         check(!features.services.is_empty() && !self.services, "services", "services", &|| "services".to_owned());
         for service in features.services.iter().filter(|_| self.services) {
-            let (name, is_built) = (&service.name, service.build.is_some());
+            let name = &service.name;
+            let is_built = service.build.is_some();
             check(service.privileged && !self.privileged, "services", "privileged", &|| {
                 format!("the privileged service `{name}`")
             });

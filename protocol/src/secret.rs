@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn only_the_right_key_opens_what_was_sealed_and_not_changed() {
-        let (key, value) = (PrivateKey::random(), SecretValue("hunter2".to_owned()));
+        let key = PrivateKey::random();
+        let value = SecretValue("hunter2".to_owned());
         let sealed = key.public().seal(&value).unwrap();
         assert_eq!(key.open(&sealed), Some(value.clone()));
         assert_ne!(key.public().seal(&value).unwrap(), sealed, "equal secrets must not look equal");

@@ -103,7 +103,8 @@ pub fn decode_some<M: DeserializeOwned>(body: &[u8]) -> (Vec<M>, Option<Unreadab
     if body.len() > BODY_BYTES_MAX {
         return (Vec::new(), Some(Unreadable::TooLarge { bytes: body.len() }));
     }
-    let (mut messages, mut unreadable) = (Vec::new(), None);
+    let mut messages = Vec::new();
+    let mut unreadable = None;
     for line in body.split(|byte| *byte == SEPARATOR) {
         match decode(line) {
             Ok(message) => messages.push(message),

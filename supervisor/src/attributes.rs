@@ -17,7 +17,8 @@ const BYTES_MAX: usize = 4096;
 
 /// The attributes of an open file that this process may see. Very large ones are an error.
 pub fn read(file: impl AsFd) -> Result<Attributes, Errno> {
-    let (mut names, mut value) = ([0; BYTES_MAX], [0; BYTES_MAX]);
+    let mut names = [0; BYTES_MAX];
+    let mut value = [0; BYTES_MAX];
     let length = match flistxattr(&file, &mut names) {
         Err(Errno::NOTSUP) => 0,
         length => length?,

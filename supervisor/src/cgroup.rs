@@ -36,7 +36,8 @@ pub(crate) struct Counts {
 
 impl Groups {
     pub(crate) fn find() -> Self {
-        let (own, mounts) = (fs::read_to_string("/proc/self/cgroup").unwrap_or_default(), mounts::read());
+        let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let mounts = mounts::read();
         let find = |it: &Counter| candidates(it, &own, &mounts).into_iter().find(|path| it.read(path).is_some());
         Self { memory: find(&OOM_KILLS), pids: find(&FAILED_FORKS), cpu: find(&THROTTLED) }
     }
@@ -110,7 +111,8 @@ mod tests {
     use super::*;
 
     fn mount(kind: &str, root: &str, at: &str, options: &str) -> Mount {
-        let (kind, options) = (kind.to_owned(), options.to_owned());
+        let kind = kind.to_owned();
+        let options = options.to_owned();
         Mount { root: root.into(), at: at.into(), read_only: true, kind, options }
     }
 

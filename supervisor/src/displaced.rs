@@ -41,7 +41,8 @@ impl Displaced {
         match self {
             Self::File(mut old) => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-                let (about, mut new) = (old.metadata()?, File::from(openat(&directory, name, flags, Mode::empty())?));
+                let about = old.metadata()?;
+                let mut new = File::from(openat(&directory, name, flags, Mode::empty())?);
                 io::copy(&mut old, &mut new)?;
                 fchown(&new, Some(about.uid()), Some(about.gid()))?;
                 new.set_permissions(Permissions::from_mode(about.mode()))?;
@@ -49,7 +50,8 @@ impl Displaced {
             }
             Self::Link { target, uid, gid } => {
                 symlinkat(&target, &directory, name)?;
-                let (uid, gid) = (Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));
+                let uid = Some(Uid::from_raw(uid));
+                let gid = Some(Gid::from_raw(gid));
                 Ok(chownat(&directory, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?)
             }
         }

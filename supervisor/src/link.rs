@@ -73,7 +73,8 @@ pub(crate) fn connect_to(path: &Path) -> io::Result<OwnedFd> {
 
 impl Link {
     pub(crate) fn new(path: PathBuf) -> io::Result<Self> {
-        let (key, scratch) = (Key::read(&path)?, vec![0; READ_BYTES]);
+        let key = Key::read(&path)?;
+        let scratch = vec![0; READ_BYTES];
         Ok(Self { path, key, connection: None, retry_at_ms: 0, pause_ms: RETRY_MS_MIN, scratch })
     }
 

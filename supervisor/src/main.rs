@@ -59,7 +59,9 @@ fn main() -> ExitCode {
         return code;
     }
     let mut arguments = std::env::args_os().skip(1);
-    let (socket, orphan, more) = (arguments.next(), arguments.next(), arguments.next());
+    let socket = arguments.next();
+    let orphan = arguments.next();
+    let more = arguments.next();
     // P17: it also counts if the worker dies before it ever connects.
     let orphan_ms = orphan.map_or(Some(ORPHAN_MS_DEFAULT), |orphan| orphan.to_str()?.parse().ok());
     let (Some(socket), Some(orphan_ms), None) = (socket, orphan_ms, more) else {

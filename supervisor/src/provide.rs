@@ -62,7 +62,8 @@ impl Provided {
 
     /// The file is in memory, where no commit finds it. Only the link is among the container's files.
     fn add_secret(&mut self, n: usize, value: &str, link: &Path, owner: Owner) -> io::Result<()> {
-        let (root, name) = (Directory::root()?, format!("secret-{n}"));
+        let root = Directory::root()?;
+        let name = format!("secret-{n}");
         let enter = |path: &Path| root.enter(path, Some(owner), |_| false).map_err(io::Error::other);
         let path = Path::new(PRIVATE_DIR).join(&name);
         let mut file = create(&path, owner)?;
@@ -104,7 +105,8 @@ impl Drop for Provided {
 /// An Engine makes a mount point for root, and nothing in the container can reach it under its mount. So it comes into a
 /// snapshot like that, also in a user's home.
 fn give_back(mount_point: &Path) -> io::Result<()> {
-    let (own, above) = (fs::symlink_metadata(mount_point)?, fs::metadata(mount_point.join(".."))?);
+    let own = fs::symlink_metadata(mount_point)?;
+    let above = fs::metadata(mount_point.join(".."))?;
     if own.is_dir() && own.uid() == 0 && above.uid() != 0 && fs::read_dir(mount_point)?.next().is_none() {
         lchown(mount_point, Some(above.uid()), Some(above.gid()))?;
     }

@@ -147,13 +147,16 @@ impl Supervisor {
             Ok(command) => {
                 let started = Started { id: start.id.clone(), pid: command.pid() };
                 self.link.send(&FromSupervisor::Started(started));
-                (self.command, self.refused, self.clean) = (Some(command), None, false);
+                self.command = Some(command);
+                self.refused = None;
+                self.clean = false;
             }
             Err(mut cannot) => {
                 shorten(&mut cannot.reason);
                 self.link.send(&FromSupervisor::CannotStart(cannot.clone()));
                 // The worker asks again for a busy cache, also after a restart.
-                (self.command, self.refused) = (None, (cannot.fault != Fault::Busy).then_some(cannot));
+                self.command = None;
+                self.refused = (cannot.fault != Fault::Busy).then_some(cannot);
             }
         }
     }
@@ -178,7 +181,9 @@ impl Supervisor {
         }
         let originals = self.link.path().with_file_name(ORIGINALS_FILE);
         self.baseline.restore(clean, &originals, contents, &self.signals)?;
-        (self.command, self.refused, self.clean) = (None, None, true);
+        self.command = None;
+        self.refused = None;
+        self.clean = true;
         Ok(())
     }
 

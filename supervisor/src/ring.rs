@@ -121,7 +121,8 @@ mod tests {
     fn take(ring: &mut Ring) -> Vec<(u64, u64, Vec<u8>)> {
         let mut taken = Vec::new();
         while let Some(piece) = ring.next() {
-            let (len, bytes) = (piece.len(), piece.parts.concat());
+            let len = piece.len();
+            let bytes = piece.parts.concat();
             taken.push((piece.offset, piece.at_ms, bytes));
             ring.sent(len);
         }

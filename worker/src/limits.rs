@@ -50,7 +50,8 @@ impl Limits {
     }
 
     fn or(self, other: Self) -> Self {
-        let (Resources { memory_bytes, cpus, pids }, theirs) = (self.resources, other.resources);
+        let Resources { memory_bytes, cpus, pids } = self.resources;
+        let theirs = other.resources;
         let resources = Resources {
             memory_bytes: memory_bytes.or(theirs.memory_bytes),
             cpus: cpus.or(theirs.cpus),

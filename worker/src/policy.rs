@@ -113,7 +113,8 @@ pub(crate) enum Fate {
 
 /// Decides after the commit, if there was one.
 pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
-    let (passed, failed) = (facts.outcome.is_passed(), facts.outcome.is_users_failure());
+    let passed = facts.outcome.is_passed();
+    let failed = facts.outcome.is_users_failure();
     let serves_a_child = match facts.handover {
         Handover::Nothing | Handover::Always => false,
         Handover::Live => true,

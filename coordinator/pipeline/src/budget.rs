@@ -73,7 +73,8 @@ impl Budget {
         filter: Value,
     ) -> impl Fn(&mut State<'_, '_>, Rest<ValueOrKwargs>) -> Result<Value, Error> + use<> {
         // `trim` compares each character of its input with each character of its argument.
-        let (budget, is_product) = (Arc::clone(self), name == "trim");
+        let budget = Arc::clone(self);
+        let is_product = name == "trim";
         move |state, arguments| {
             let arguments = arguments.into_values();
             let spend = |units| budget.spend(units).map_err(|why| Error::new(ErrorKind::InvalidOperation, why));
@@ -93,7 +94,8 @@ fn follow(mut value: Value, mut path: &[Token]) -> Value {
     while let [Sign('.'), Word(key), rest @ ..] | [Sign('['), Quoted(key), Sign(']'), rest @ ..] = path
         && value.kind() == ValueKind::Map
     {
-        (value, path) = (value.get_attr(key).unwrap_or(Value::UNDEFINED), rest);
+        value = value.get_attr(key).unwrap_or(Value::UNDEFINED);
+        path = rest;
     }
     value
 }

@@ -26,7 +26,8 @@ pub(super) enum Piece<'a> {
 
 /// Splits a string into literal text and `${{ … }}` expressions.
 pub(super) fn pieces(text: &str) -> Vec<Piece<'_>> {
-    let (mut pieces, mut rest) = (Vec::new(), text);
+    let mut pieces = Vec::new();
+    let mut rest = text;
     while let Some(start) = rest.find(OPEN) {
         let after = &rest[start + OPEN.len()..];
         let Some(length) = end_of(after) else {
@@ -79,7 +80,8 @@ pub(super) struct Reference {
 /// The steps that an expression refers to. They become dependencies, so their names must be literals.
 pub(super) fn references(code: &str) -> Result<Vec<Reference>, &'static str> {
     use Token::{Quoted, Sign, Word};
-    let (tokens, mut found) = (tokens(code), Vec::new());
+    let tokens = tokens(code);
+    let mut found = Vec::new();
     for at in (0..tokens.len()).filter(|at| *at == 0 || tokens[at - 1] != Sign('.')) {
         let Word(word) = &tokens[at] else { continue };
         let step = match (word.as_str(), &tokens[at + 1..]) {
@@ -191,7 +193,9 @@ fn no_value() -> Failure {
 /// Rewrites `matrix.python-version` as `matrix["python-version"]`. The dash stays a subtraction if `has` says that
 /// `matrix.python` exists and the longer name does not.
 pub(super) fn with_dashed_names(code: &str, has: impl Fn(&str, &str) -> bool) -> String {
-    let (mut written, mut rest, mut quote) = (String::new(), code, None);
+    let mut written = String::new();
+    let mut rest = code;
+    let mut quote = None;
     while let Some(next) = rest.chars().next() {
         let begins_word =
             quote.is_none() && !written.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '_' | '.'));

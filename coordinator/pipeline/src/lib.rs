@@ -140,7 +140,8 @@ fn checked<T>(
     text: &str,
     read: impl FnOnce(&mut Texts, &mut Diagnostics) -> Option<T>,
 ) -> Result<T, PipelineErrors> {
-    let (mut texts, mut diagnostics) = (Texts::new(file_name, text), Diagnostics::default());
+    let mut texts = Texts::new(file_name, text);
+    let mut diagnostics = Diagnostics::default();
     match read(&mut texts, &mut diagnostics) {
         Some(value) if diagnostics.is_empty() => Ok(value),
         _ => Err(diagnostics.into_errors(texts)),

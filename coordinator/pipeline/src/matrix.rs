@@ -160,9 +160,11 @@ mod tests {
             instance_name("t", &values.iter().enumerate().map(|(n, it)| (format!("k{n}"), (*it).to_owned())).collect())
         };
         assert_eq!(name(&["test[1]", "a,b"]), "t[k0=test[1],k1=a,b]");
-        let (long, wide) = ("x".repeat(99), "ü/".repeat(50));
+        let long = "x".repeat(99);
+        let wide = "ü/".repeat(50);
         let both = |last: &str| {
-            let (text, lines) = (format!("{long}{long}{last}"), format!("a\n{last}"));
+            let text = format!("{long}{long}{last}");
+            let lines = format!("a\n{last}");
             [name(&[&text]), name(&[&lines]), name(&[&long, &long, &long, last]), name(&[&wide, &wide, last])]
         };
         for (one, other) in both("1").into_iter().zip(both("2")) {

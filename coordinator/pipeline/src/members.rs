@@ -136,7 +136,8 @@ impl<'a> Members<'a> {
             |other: usize| self.earlier[head].get(other / 64).is_some_and(|bits| bits >> (other % 64) & 1 == 1);
         let is_late = |other: &usize| self.heads[*other] != Some(head) && !is_earlier(*other);
         let late = self.steps[at].needs.iter().filter_map(|name| self.by_name.get(name).copied()).find(is_late)?;
-        let (other, name) = (&self.steps[late].name, &self.steps[head].name);
+        let other = &self.steps[late].name;
+        let name = &self.steps[head].name;
         let is_of_other_instance = self.heads[late].is_some_and(|it| self.steps[it].name.base() == name.base());
         let (why, hint) = if is_of_other_instance {
             ("which has the rows of another instance".to_owned(), "name a step with the same matrix values".to_owned())

@@ -33,7 +33,8 @@ pub struct StepBreach {
 /// # Errors
 /// Everything that is wrong with the file. An unknown key is an error, because a misspelt rule would not be enforced.
 pub fn parse_policy(file_name: &str, text: &str) -> Result<Policy, PipelineErrors> {
-    let (text, mut diagnostics) = (without_mark(text), Diagnostics::default());
+    let text = without_mark(text);
+    let mut diagnostics = Diagnostics::default();
     match read(text, &mut diagnostics) {
         Some(policy) if diagnostics.is_empty() => Ok(policy),
         _ => Err(diagnostics.into_errors(Texts::new(file_name, text))),
@@ -65,7 +66,9 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
 
 /// The first things in a tenant's pipeline that the policy does not allow.
 pub fn breaches(policy: &Policy, tenant: &str, pipeline: &Pipeline) -> Vec<StepBreach> {
-    let (mut found, mut seen, mut roots) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    let mut found = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut roots = BTreeMap::new();
     // A pool without rules allows everything, except to pull requests from forks.
     let closed = tenant.starts_with(FORK_TENANTS).then(PoolRules::default);
     for step in &pipeline.steps {
@@ -106,7 +109,8 @@ fn image_of(step: &PlannedStep) -> StartImage<'_> {
 
 /// Turns policy violations into errors that point at the offending keys in the pipeline file.
 pub fn locate(file_name: &str, text: &str, breaches: &[StepBreach]) -> PipelineErrors {
-    let (text, mut diagnostics) = (without_mark(text), Diagnostics::default());
+    let text = without_mark(text);
+    let mut diagnostics = Diagnostics::default();
     let root = tree::parse(text, &mut diagnostics);
     for StepBreach { step, breach } in breaches {
         let place = root.as_ref().and_then(|root| {

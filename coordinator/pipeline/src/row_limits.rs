@@ -46,7 +46,9 @@ impl RowLimits {
     /// Parses and sets one limit. Changes nothing if `text` is not a valid value.
     pub(super) fn set(&mut self, limit: Limit, text: &str) -> Check {
         // Truncate the value, because a string from a row may be long.
-        let (key, text, mut new) = (limit.key(), limits::beginning(text), *self);
+        let key = limit.key();
+        let text = limits::beginning(text);
+        let mut new = *self;
         match limit {
             Limit::Cpus => {
                 new.resources.cpus = Some(text.parse().map_err(|_| format!("`{key}` must be a number, not `{text}`"))?);

@@ -18,7 +18,8 @@ impl Pipeline {
         let mut heads = self.steps.iter_mut().filter_map(|step| step.for_each.as_deref_mut()).peekable();
         heads.peek().ok_or("no step has `for_each`, so there are no rows to select")?;
         for for_each in heads {
-            (for_each.limit, for_each.only_keys) = (limit, keys.to_vec());
+            for_each.limit = limit;
+            for_each.only_keys = keys.to_vec();
         }
         Ok(())
     }

@@ -152,9 +152,11 @@ struct Use {
 }
 
 fn uses(code: &str) -> Vec<Use> {
-    let (tokens, mut found) = (tokens(code), Vec::new());
+    let tokens = tokens(code);
+    let mut found = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
-        let (before, mut rest) = (&tokens[..at], &tokens[at + 1..]);
+        let before = &tokens[..at];
+        let mut rest = &tokens[at + 1..];
         if !matches!(token, Word(word) if word == ROW) || before.last() == Some(&Sign('.')) {
             continue;
         }

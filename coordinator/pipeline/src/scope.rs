@@ -126,7 +126,8 @@ impl<'a> Scope<'a> {
         let outcomes: BTreeMap<_, _> = results.iter().map(|(name, it)| ((*name).to_owned(), it.outcome)).collect();
         let outcome = move |name: &str| outcomes.get(name).map_or(Value::UNDEFINED, |word| Value::from(*word));
         context.insert("outcome", Value::from_function(outcome));
-        let (budget, environment) = (Arc::default(), OnceCell::new());
+        let budget = Arc::default();
+        let environment = OnceCell::new();
         Self { deferred, results, context, budget, environment, translated: RefCell::default() }
     }
 

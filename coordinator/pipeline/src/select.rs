@@ -20,7 +20,8 @@ pub fn select_names<'a>(typed: &str, names: impl Iterator<Item = &'a str> + Clon
 
 /// Backtracks only to the last `*`, so the time is at most the product of both lengths.
 fn matches(pattern: &[char], name: &[char]) -> bool {
-    let (mut p, mut n) = (0, 0);
+    let mut p = 0;
+    let mut n = 0;
     let mut star = None;
     while n < name.len() {
         match pattern.get(p) {

@@ -201,7 +201,8 @@ fn for_each(rows: &ForEach) -> Vec<String> {
 }
 
 fn features(step: &PlannedStep) -> Vec<String> {
-    let (features, mut words) = (&step.spec.features, Vec::new());
+    let features = &step.spec.features;
+    let mut words = Vec::new();
     let deferred = step.deferred.as_deref();
     words.extend(match step.when {
         When::Failed => Some("when failed".to_owned()),

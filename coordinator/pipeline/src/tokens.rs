@@ -10,7 +10,8 @@ pub(super) enum Token {
 /// Tokenizes an expression just well enough to find the names in it.
 pub(super) fn tokens(code: &str) -> Vec<Token> {
     let is_letter = |c: &char| c.is_alphanumeric() || *c == '_';
-    let (mut tokens, mut chars) = (Vec::new(), code.chars().peekable());
+    let mut tokens = Vec::new();
+    let mut chars = code.chars().peekable();
     while let Some(first) = chars.next() {
         let mut text = String::new();
         if matches!(first, '"' | '\'') {

@@ -28,8 +28,10 @@ pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
         return Err(format!("the pipeline has {count} steps, but must have 1 to {STEPS_MAX}"));
     }
     let mut names = HashSet::new();
-    let (mut cache_keys, mut computed) = (HashMap::new(), HashSet::new());
-    let (mut edges, mut text_bytes) = (0, 0);
+    let mut cache_keys = HashMap::new();
+    let mut computed = HashSet::new();
+    let mut edges = 0;
+    let mut text_bytes = 0;
     for step in &pipeline.steps {
         let in_step = |message| format!("step `{}`: {message}", step.name);
         for needed in step.waits_for() {

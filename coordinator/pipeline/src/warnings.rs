@@ -41,7 +41,8 @@ pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
 }
 
 fn other_pool(child: &PlannedStep, parent: &PlannedStep) -> Option<String> {
-    let (own, parents) = (&child.spec.pool, &parent.spec.pool);
+    let own = &child.spec.pool;
+    let parents = &parent.spec.pool;
     (own != parents).then(|| {
         format!(
             "it runs in pool {own}, with the files that `{}` made in pool {parents}; write `pool: {parents}`, or \
@@ -86,7 +87,8 @@ fn sources_in_cache(step: &PlannedStep) -> Option<String> {
 
 fn is_within(path: &str, dir: &str) -> bool {
     let names = |path| Path::new(path).components().filter(|part| *part != Component::CurDir).collect::<Vec<_>>();
-    let (path, dir) = (names(path), names(dir));
+    let path = names(path);
+    let dir = names(dir);
     path.starts_with(&dir) && !path[dir.len()..].contains(&Component::ParentDir)
 }
 

@@ -23,7 +23,9 @@ pub(super) fn split(text: &str) -> Vec<Instruction<'_>> {
     // Maps each line's text to its last occurrence, to find out whether a here-document has a terminator.
     let has_documents = text.contains("<<");
     let last: BTreeMap<&str, usize> = text.lines().map(str::trim).zip(0..).filter(|_| has_documents).collect();
-    let (mut all, mut lines, mut words) = (Vec::new(), text.lines().map(str::trim).zip(0..), Vec::new());
+    let mut all = Vec::new();
+    let mut lines = text.lines().map(str::trim).zip(0..);
+    let mut words = Vec::new();
     while let Some((line, mut at)) = lines.next() {
         if line.is_empty() || line.starts_with('#') {
             continue;

@@ -78,7 +78,8 @@ impl Dockerfile {
     /// instead. This affects `.` and `*`, but not `src`.
     #[must_use]
     pub fn with_top_in(&self, args: &Variables, dir: &str) -> Self {
-        let (mut variables, mut changes) = (Variables::new(), Vec::new());
+        let mut variables = Variables::new();
+        let mut changes = Vec::new();
         for instruction in split(&self.0) {
             let moved = |path| moved(path, &variables, dir);
             match &*instruction.name {
@@ -108,7 +109,8 @@ impl Dockerfile {
         let mut images = Vec::from_iter(directive(&self.0, "syntax").map(|image| (image, image.to_owned())));
         // Only the `ARG`s before the first stage apply to a `FROM`.
         let mut variables = of_platform(args);
-        let (mut stages, mut is_global) = (BTreeSet::from(["scratch".to_owned()]), true);
+        let mut stages = BTreeSet::from(["scratch".to_owned()]);
+        let mut is_global = true;
         for instruction in split(&self.0) {
             let (named, stage): (Vec<&str>, _) = match &*instruction.name {
                 "ARG" if is_global => {
@@ -143,7 +145,8 @@ impl Dockerfile {
 
     /// Replaces slices of the Dockerfile. `changes` must be in text order. Line numbers are preserved.
     fn replacing(&self, changes: Vec<(&str, String)>) -> Self {
-        let (mut text, mut done) = (String::new(), 0);
+        let mut text = String::new();
+        let mut done = 0;
         for (old, new) in changes {
             let at = old.as_ptr().addr() - self.0.as_ptr().addr();
             text.extend([&self.0[done..at], &new]);
@@ -197,7 +200,8 @@ mod tests {
     fn mounts_and_platforms_are_found_in_a_file_that_windows_saved() {
         let text = "\u{feff}ARG TARGETARCH\r\nFROM x:${TARGETARCH} AS build-amd64\r\nFROM build-$TARGETARCH\r\n\
             RUN --mount=type=cache,target=/c \\ \r\n# why\r\n  --mount=from=tools:2,target=/t --mount=from=build-amd64 make";
-        let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        let mut tar = tar::Builder::new(Vec::new());
+        let mut header = tar::Header::new_gnu();
         header.set_size(text.len() as u64);
         tar.append_data(&mut header, "ci/File", text.as_bytes()).unwrap();
         let file = Dockerfile::in_tar(io::Cursor::new(tar.into_inner().unwrap()), "./ci/File").unwrap().unwrap();

@@ -105,7 +105,8 @@ impl Opener {
         let request = http::Request::post("http://worker/").body(()).expect("a constant");
         let mut requests = self.0.clone().ready().await.map_err(io::Error::other)?;
         let (response, sender) = requests.send_request(request, false).map_err(io::Error::other)?;
-        let (mut channel, json) = (Channel::opened(response, sender), serde_json::to_vec(order)?);
+        let mut channel = Channel::opened(response, sender);
+        let json = serde_json::to_vec(order)?;
         let length = u32::try_from(json.len()).unwrap_or(u32::MAX).to_le_bytes();
         channel.write_all(&[&length, json.as_slice(), then].concat()).await?;
         Ok(channel)
@@ -170,7 +171,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_channel_that_is_not_read_holds_up_no_other() {
-        let ((near, far), (accepted, mut channels)) = (tokio::io::duplex(4096), mpsc::unbounded_channel());
+        let (near, far) = tokio::io::duplex(4096);
+        let (accepted, mut channels) = mpsc::unbounded_channel();
         tokio::spawn(accept(far, move |channel| accepted.send(channel).unwrap()));
         let (opener, carried) = Opener::new(near).await.unwrap();
         tokio::spawn(carried);
@@ -180,7 +182,8 @@ mod tests {
         let unread = opener.open(&order, b"").await.unwrap();
         let mut flooding = channels.recv().await.unwrap();
         let flood = tokio::spawn(async move { tokio::io::copy(&mut tokio::io::repeat(0), &mut flooding).await });
-        let (mut second, mut answer) = (opener.open(&order, b"ping").await.unwrap(), Vec::new());
+        let mut second = opener.open(&order, b"ping").await.unwrap();
+        let mut answer = Vec::new();
         let mut served = channels.recv().await.unwrap();
         assert_eq!(
             (Order::read(&mut served).await.unwrap(), served.read_u32().await.unwrap().to_be_bytes()),

@@ -169,7 +169,11 @@ impl<'de> Visitor<'de> for SegmentVisitor {
     /// Written by hand, because serde reads a flattened enum into a tree of values first, which takes longer than the
     /// rest of the decoding.
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Segment, A::Error> {
-        let (mut stream, mut offset, mut at_ms, mut ending, mut bytes) = (None, None, None, None, None);
+        let mut stream = None;
+        let mut offset = None;
+        let mut at_ms = None;
+        let mut ending = None;
+        let mut bytes = None;
         while let Some(field) = map.next_key()? {
             match field {
                 Field::Stream => stream = Some(map.next_value()?),

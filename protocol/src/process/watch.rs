@@ -274,7 +274,8 @@ mod tests {
         let other = receiver.clone();
         drop(receiver);
         assert!(!sender.is_closed());
-        let (mut last, clone) = (other.clone(), sender.clone());
+        let mut last = other.clone();
+        let clone = sender.clone();
         drop((other, sender));
         clone.send_replace(9);
         drop(clone);
@@ -287,7 +288,8 @@ mod tests {
         let (sender, receiver) = channel(0);
         let (woken, mut order) = tokio::sync::mpsc::unbounded_channel();
         for n in 0..32 {
-            let (mut receiver, woken) = (receiver.clone(), woken.clone());
+            let mut receiver = receiver.clone();
+            let woken = woken.clone();
             tokio::spawn(async move {
                 receiver.changed().await.unwrap();
                 woken.send(n).unwrap();

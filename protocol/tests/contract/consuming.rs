@@ -103,7 +103,8 @@ pub async fn two_consumers_take_turns<B: TestBroker>(fixture: &Fixture<B>) {
     let mut one = fixture.broker.consume(&jobs, 1).await.unwrap();
     let mut two = other.consume(&jobs, 1).await.unwrap();
     fixture.publish(&jobs, &["a", "b", "c"]).await;
-    let (first, second) = (one.next().await.unwrap(), two.next().await.unwrap());
+    let first = one.next().await.unwrap();
+    let second = two.next().await.unwrap();
     let mut both = [text(&first), text(&second)];
     both.sort_unstable();
     assert_eq!(both, ["a", "b"]);

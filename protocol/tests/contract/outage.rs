@@ -59,7 +59,8 @@ async fn a_client_waits_for_a_broker_that_starts_late() {
         outage.proxy.until_tried(2).await;
         assert!(!outage.far.connected());
         let events = outage.near.topology.events(longshore_protocol::Shard(0));
-        let (far, queue) = (outage.far.clone(), events.clone());
+        let far = outage.far.clone();
+        let queue = events.clone();
         let early = tokio::spawn(async move {
             far.declare(std::slice::from_ref(&queue)).await.unwrap();
             far.publish(messages(&queue, &["early"])).await.unwrap();
@@ -126,7 +127,8 @@ async fn p2_a_batch_interrupted_by_an_outage_can_be_published_again() {
         let answer = doubtful.await;
         assert!(matches!(answer, Err(PublishError::Broker(BrokerError::Lost { .. }))), "{answer:?}");
         // A publish during the outage waits for its end.
-        let (far, batch) = (outage.far.clone(), messages(&events, &["during"]));
+        let far = outage.far.clone();
+        let batch = messages(&events, &["during"]);
         let during = tokio::spawn(async move { far.publish(batch).await });
         outage.proxy.until_tried(outage.proxy.tried() + 1).await;
         outage.proxy.set(ExecMode::Open);
@@ -225,7 +227,8 @@ async fn p9_a_queue_without_a_leader_is_recreated_and_others_stay_usable() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p4_an_abandoned_consumer_of_a_slow_queue_takes_no_message() {
     within(async {
-        let (fixture, other) = (Fixture::new(amqp_broker()), amqp_broker());
+        let fixture = Fixture::new(amqp_broker());
+        let other = amqp_broker();
         let events = fixture.events().await;
         member(&events, "suspend").await;
         let asked = tokio::time::timeout(Duration::from_secs(1), fixture.broker.consume(&events, 1)).await;

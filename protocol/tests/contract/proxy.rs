@@ -60,7 +60,8 @@ async fn accept(listener: TcpListener, target: String, way: watch::Receiver<Exec
             continue;
         }
         let Ok(server) = TcpStream::connect(&target).await else { continue };
-        let ((from_client, to_client), (from_server, to_server)) = (client.into_split(), server.into_split());
+        let (from_client, to_client) = client.into_split();
+        let (from_server, to_server) = server.into_split();
         forwarding.spawn(forward(from_client, to_server, way.clone()));
         forwarding.spawn(forward(from_server, to_client, way.clone()));
     }

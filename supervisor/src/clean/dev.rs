@@ -51,7 +51,8 @@ impl DevNodes {
     /// Removes what was added, and restores what can be restored.
     pub(super) fn restore(&self) -> Result<(), String> {
         let Some(Directory { opened: directory, mode, owner }) = &self.directory else { return Ok(()) };
-        let (uid, gid) = (Some(Uid::from_raw(owner.0)), Some(Gid::from_raw(owner.1)));
+        let uid = Some(Uid::from_raw(owner.0));
+        let gid = Some(Gid::from_raw(owner.1));
         rustix::fs::fchown(directory, uid, gid)
             .and_then(|()| rustix::fs::fchmod(directory, Mode::from_raw_mode(mode & 0o7777)))
             .map_err(|error| format!("/dev: {error}"))?;
@@ -87,7 +88,8 @@ impl Node {
     }
 
     fn restore(&self, directory: impl AsFd, name: &CString) -> Result<(), Errno> {
-        let (uid, gid) = (Some(Uid::from_raw(self.owner.0)), Some(Gid::from_raw(self.owner.1)));
+        let uid = Some(Uid::from_raw(self.owner.0));
+        let gid = Some(Gid::from_raw(self.owner.1));
         rustix::fs::chownat(&directory, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?;
         rustix::fs::chmodat(&directory, name, Mode::from_raw_mode(self.mode & 0o7777), AtFlags::empty())
     }

@@ -39,7 +39,8 @@ fn at(path: &[u8], act: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), Stri
 
 /// Removes whatever is at a path. Returns its directory, and its name there.
 fn clear(root: impl AsFd, path: &Path) -> io::Result<(impl AsFd, CString)> {
-    let (directory, name) = (files::open_parent(root, path)?, name_of(path)?);
+    let directory = files::open_parent(root, path)?;
+    let name = name_of(path)?;
     files::remove(&directory, &name).map_err(io::Error::other)?;
     Ok((directory, name))
 }
@@ -84,7 +85,8 @@ fn restore(root: impl AsFd, path: &Path, original: &Original, contents: Option<&
 fn restore_directory(root: impl AsFd, path: &Path, original: &Original) -> io::Result<()> {
     let directory = match files::open_below(&root, path) {
         Err(Errno::NOENT) => {
-            let (above, name) = (files::open_parent(&root, path)?, name_of(path)?);
+            let above = files::open_parent(&root, path)?;
+            let name = name_of(path)?;
             fs::mkdirat(&above, &name, Mode::RWXU)?;
             files::open_dir(&above, &name)?
         }

@@ -65,7 +65,8 @@ impl<W: Write> Packer<W> {
         request: &Extract,
         mut pack: impl FnMut(&mut Self, &super::Pattern) -> Result<(), PackError>,
     ) -> io::Result<Extracted> {
-        let (seen, missing) = (HashSet::new(), Vec::new());
+        let seen = HashSet::new();
+        let missing = Vec::new();
         let mut packer = Self {
             tar: Builder::new(out),
             bytes_left: request.bytes_max,
@@ -78,7 +79,8 @@ impl<W: Write> Packer<W> {
         };
         let patterns = &request.patterns;
         for (n, text) in patterns.iter().enumerate() {
-            (packer.matched, packer.is_last) = (false, n + 1 == patterns.len());
+            packer.matched = false;
+            packer.is_last = n + 1 == patterns.len();
             match pack(&mut packer, &super::Pattern::parse(text).map_err(io::Error::other)?) {
                 Ok(()) => packer.missing.extend((!packer.matched).then(|| text.clone())),
                 Err(PackError::Refused(refused)) => return Ok(refused),

@@ -125,7 +125,8 @@ impl Masker {
         let mut shown = Vec::with_capacity(self.held.len());
         let mut at = 0;
         while let Some(&byte) = self.held.get(at) {
-            let (rest, forms) = (&self.held[at..], &self.forms[usize::from(byte)]);
+            let rest = &self.held[at..];
+            let forms = &self.forms[usize::from(byte)];
             if !at_end && forms.iter().any(|form| form.at(rest) == Match::Undecided) {
                 break;
             }

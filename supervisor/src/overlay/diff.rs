@@ -117,7 +117,8 @@ impl Diff {
         let Baseline { overlay, entries, .. } = baseline;
         let mut diff = Self::default();
         diff.difference.commits_exactly = true;
-        let (root, now) = (Path::new(""), Entry::read(&overlay.upper, overlay.prefix())?);
+        let root = Path::new("");
+        let now = Entry::read(&overlay.upper, overlay.prefix())?;
         let (Some(Entry::Directory(before)), Some(Entry::Directory(now))) = (entries.get(root), now) else {
             return Err(Obstacle::Unreadable.because("its upper directory is gone"));
         };
@@ -172,13 +173,15 @@ impl Diff {
         above: &Pending<'a>,
     ) -> Result<Option<Pending<'a>>, Unfit> {
         self.count()?;
-        let (upper, prefix) = (baseline.overlay.upper.join(path), baseline.overlay.prefix());
+        let upper = baseline.overlay.upper.join(path);
+        let prefix = baseline.overlay.prefix();
         // If the directory is gone, a link may be in its place.
         let now = if above.now.is_some() { Entry::read(&upper, prefix)? } else { None };
         let of_image = || image::look_up(path, &above.layers, prefix);
         match (baseline.entries.get(path), now.unwrap_or(Entry::Whiteout)) {
             (Some(Entry::File(before)), Entry::File(now)) if *before == now => {
-                (self.kept, self.idle) = (self.kept + 1, self.idle + 1);
+                self.kept = self.kept + 1;
+                self.idle = self.idle + 1;
             }
             // Another inode may mean that it was moved away, and a cache's mount with it.
             (Some(Entry::Directory(before)), Entry::Directory(now))
@@ -208,7 +211,8 @@ impl Diff {
                 (Some(Found::Directory(before, layers)), now) => {
                     self.remove(path, &now, &upper, prefix)?;
                     self.restore(path, &before)?;
-                    let (path, modified) = (path.to_owned(), before.original.modified);
+                    let path = path.to_owned();
+                    let modified = before.original.modified;
                     return Ok(Some(Pending { path, layers, hides: true, modified, now: None }));
                 }
             },
@@ -228,7 +232,8 @@ impl Diff {
         if details.flags != before.flags {
             return Err(Obstacle::Irreversible.at(path, "has other flags"));
         }
-        let (modified, now) = (before.original.modified, details.original.modified);
+        let modified = before.original.modified;
+        let now = details.original.modified;
         if (Original { modified, ..details.original }) != before.original {
             self.restore(path, before)?;
         } else if now == modified {

@@ -147,8 +147,11 @@ impl Details {
 
 /// Whether two regular files, each of this length, have the same content.
 pub(super) fn have_same_content(one: &Path, other: &Path, bytes: u64) -> io::Result<bool> {
-    let (mut one, mut other) = (open(one)?, open(other)?);
-    let (mut of_one, mut of_other, mut left) = (Vec::new(), Vec::new(), bytes);
+    let mut one = open(one)?;
+    let mut other = open(other)?;
+    let mut of_one = Vec::new();
+    let mut of_other = Vec::new();
+    let mut left = bytes;
     while left > 0 && of_one == of_other {
         let piece = left.min(PIECE_BYTES);
         for (file, buffer) in [(&mut one, &mut of_one), (&mut other, &mut of_other)] {

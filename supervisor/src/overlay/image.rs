@@ -22,7 +22,8 @@ pub(super) enum Found<'a> {
 
 /// `layers` are those of the directory above `path`.
 pub(super) fn look_up<'a>(path: &Path, layers: &[&'a Path], prefix: &str) -> Result<Option<Found<'a>>, Unfit> {
-    let (mut topmost, mut merged) = (None, Vec::new());
+    let mut topmost = None;
+    let mut merged = Vec::new();
     for layer in layers {
         let in_layer = layer.join(path);
         match Entry::read(&in_layer, prefix)? {

@@ -106,7 +106,8 @@ impl Sandbox {
             Call::Signal(process, signal) => return self.signal(&process, signal),
             Call::Resize(process, size) => self.processes.running(&process)?.resize(size)?,
             Call::File(place, action) => {
-                let (view, socket) = (self.defaults.view(place.user.as_deref())?, caller.socket.as_fd());
+                let view = self.defaults.view(place.user.as_deref())?;
+                let socket = caller.socket.as_fd();
                 let served = sys::in_child(socket, || files::serve(socket, &view, &place.path, action));
                 return served.map(|()| Next::Served).map_err(|error| Failure::of("no process could be made", error));
             }

@@ -62,7 +62,8 @@ impl Defaults {
     pub(super) fn view(&self, user: Option<&str>) -> Result<View, Failure> {
         let user = user.or(self.settings.user.as_deref()).or(self.image.user.as_deref()).unwrap_or_default();
         let identity = users::find(user).map_err(|reason| Cause::UnknownUser.because(reason))?;
-        let (home, owner) = (PathBuf::from(identity.home), Owner { uid: identity.uid, gid: identity.gid });
+        let home = PathBuf::from(identity.home);
+        let owner = Owner { uid: identity.uid, gid: identity.gid };
         let workdir = self.settings.workdir.as_ref().or(self.image.workdir.as_ref());
         let workdir = workdir.map_or_else(|| home.clone(), |workdir| home.join(workdir));
         Ok(View { user: user.to_owned(), owner, home, workdir })
@@ -94,7 +95,8 @@ impl Defaults {
         if let (true, Some(path), None) = (is_login, value("PATH"), value("BASH_ENV")) {
             env.extend([("LONGSHORE_PATH".to_owned(), path), ("BASH_ENV".to_owned(), AFTER_PROFILE.to_owned())]);
         }
-        let (argv, workdir) = (start.argv.clone(), Some(workdir.display().to_string()));
+        let argv = start.argv.clone();
+        let workdir = Some(workdir.display().to_string());
         Ok(StartCommand { argv, env, workdir, user: Some(view.user), ..StartCommand::default() })
     }
 }
@@ -128,7 +130,8 @@ mod tests {
 
     #[test]
     fn a_path_begins_at_the_root_at_home_or_in_the_working_directory() {
-        let (home, workdir) = ("/home/me".into(), "/work".into());
+        let home = "/home/me".into();
+        let workdir = "/work".into();
         let view = View { user: String::new(), owner: Owner { uid: 0, gid: 0 }, home, workdir };
         for (given, path) in
             [("", "/work"), ("./a/", "/work/a"), ("/a", "/a"), ("~/a", "/home/me/a"), ("~a", "/work/~a")]

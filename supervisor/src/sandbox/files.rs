@@ -22,7 +22,8 @@ const PIECE_BYTES: usize = 256 * 1024;
 
 pub(super) fn serve(socket: BorrowedFd<'_>, view: &View, path: &str, action: FileAction) {
     let Ok(socket) = socket.try_clone_to_owned().map(UnixStream::from) else { return };
-    let (mut call, path) = (FileCall { socket, names: Names::read(), owner: view.owner }, view.path(path));
+    let mut call = FileCall { socket, names: Names::read(), owner: view.owner };
+    let path = view.path(path);
     let done = call.socket.set_nonblocking(false).and_then(|()| match action {
         FileAction::Stat => call.entry(&path),
         FileAction::List { depth } => call.list(&path, depth).map(|()| Reply::Done),
@@ -107,7 +108,8 @@ impl FileCall {
     fn read(&mut self, path: &Path) -> io::Result<()> {
         let mut file = regular(OpenOptions::new().read(true), path)?;
         self.reply(&self.entry(&fs::canonicalize(path)?)?)?;
-        let (mut piece, mut out) = (vec![0; PIECE_BYTES], Vec::new());
+        let mut piece = vec![0; PIECE_BYTES];
+        let mut out = Vec::new();
         while let read @ 1.. = file.read(&mut piece)? {
             out.clear();
             calls::frame(Kind::Data, &piece[..read], &mut out);
@@ -132,7 +134,8 @@ impl FileCall {
             fsetxattr(&file, name, value.as_bytes(), XattrFlags::empty())?;
         }
         self.reply(&Reply::Done)?;
-        let (mut header, mut piece) = ([0; 5], Vec::new());
+        let mut header = [0; 5];
+        let mut piece = Vec::new();
         loop {
             self.socket.read_exact(&mut header)?;
             piece.resize(calls::header(header)?.1, 0);

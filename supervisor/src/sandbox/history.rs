@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn what_no_follower_needs_is_dropped_and_counted() {
-        let (mut followed, mut alone) = (History::default(), History::default());
+        let mut followed = History::default();
+        let mut alone = History::default();
         for _ in 0..40 {
             followed.push(Kind::Data, &vec![0; PIECE_BYTES], Some(0));
             alone.push(Kind::Data, &vec![0; PIECE_BYTES], None);

@@ -57,7 +57,8 @@ impl Life {
     }
 
     pub(super) fn run_until(&mut self, until_ms: u64, pauses: bool) {
-        (self.until_ms, self.pauses) = (Some(until_ms), pauses);
+        self.until_ms = Some(until_ms);
+        self.pauses = pauses;
         self.apply();
     }
 

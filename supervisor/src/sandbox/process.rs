@@ -45,7 +45,8 @@ impl Process {
             command = authorities.trust(command).map_err(refusal)?;
         }
         let mut plan = prepare::prepare(&command).map_err(refusal)?;
-        (plan.has_terminal, plan.keeps_orphans) = (start.terminal.is_some(), !start.as_step);
+        plan.has_terminal = start.terminal.is_some();
+        plan.keeps_orphans = !start.as_step;
         let (streams, theirs) = Streams::open(&start, plan.uid).map_err(|error| Failure::of("its streams", error))?;
         let oom_kills_before = groups.oom_kills();
         let pid = sys::spawn(&plan, theirs.each_ref().map(AsFd::as_fd));
@@ -67,7 +68,8 @@ impl Process {
     }
 
     pub(super) fn reaped(&mut self, status: Status) {
-        (self.status, self.kill_at_ms) = (Some(status), None);
+        self.status = Some(status);
+        self.kill_at_ms = None;
     }
 
     pub(super) fn outputs(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
@@ -167,7 +169,8 @@ impl Streams {
         } else {
             (None, prepare::dev_null()?.into())
         };
-        let ((out, stdout), (err, stderr)) = (pipes::for_output(uid)?, pipes::for_output(uid)?);
+        let (out, stdout) = pipes::for_output(uid)?;
+        let (err, stderr) = pipes::for_output(uid)?;
         Ok((Self { input, outputs: [Some(out), Some(err)] }, [stdin, stdout, stderr]))
     }
 }

@@ -126,10 +126,12 @@ impl Processes {
     }
 
     fn forget_oldest(&mut self, slowest: impl Fn(u64) -> Option<u64>) {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for at in (0..self.all.len()).rev() {
             let Process { ended: Some(_), start, history, .. } = &self.all[at] else { continue };
-            (count, bytes) = (count + 1, bytes + history.cost());
+            count = count + 1;
+            bytes = bytes + history.cost();
             if (count > ENDED_MAX || bytes > ENDED_BYTES_MAX) && slowest(start.key).is_none() {
                 self.forgotten.push_back(self.all.remove(at).start.key);
             }

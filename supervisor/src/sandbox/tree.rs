@@ -52,9 +52,10 @@ fn stat(pid: u32) -> Option<Stat> {
 /// A process may give itself any name, also one with spaces and brackets.
 fn parse(pid: u32, line: &str) -> Option<Stat> {
     let fields: Vec<&str> = line.rsplit_once(')')?.1.split_whitespace().collect();
-    let (id, number) =
-        (|at: usize| fields.get(at)?.parse::<u32>().ok(), |at: usize| fields.get(at)?.parse::<u64>().ok());
-    let (state, ticks) = (fields.first()?.chars().next()?, (11..=14).filter_map(number).sum());
+    let id = |at: usize| fields.get(at)?.parse::<u32>().ok();
+    let number = |at: usize| fields.get(at)?.parse::<u64>().ok();
+    let state = fields.first()?.chars().next()?;
+    let ticks = (11..=14).filter_map(number).sum();
     Some(Stat { began: number(19)?, pid, parent: id(1)?, session: id(3)?, state, ticks })
 }
 

@@ -93,7 +93,8 @@ impl Watcher {
     /// Takes what the kernel has.
     pub(super) fn read(&mut self) {
         let mut buffer = [MaybeUninit::uninit(); 4096];
-        let (mut reader, mut events) = (inotify::Reader::new(&self.events, &mut buffer), Vec::new());
+        let mut reader = inotify::Reader::new(&self.events, &mut buffer);
+        let mut events = Vec::new();
         while (events.len() < EVENTS_MAX || !reader.is_buffer_empty())
             && let Ok(event) = reader.next()
         {

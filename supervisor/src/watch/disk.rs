@@ -53,7 +53,8 @@ impl Disk {
     pub(super) fn begin(start: &StartCommand) -> Self {
         let mounts = start.caches.iter().map(|cache| &cache.path).chain(&start.volumes).cloned();
         let places = ["/".to_owned()].into_iter().chain(mounts).map(|place| (place, None)).collect();
-        let (limit, not_after_ms) = (start.guards.disk_bytes, clock::boot_ms() + MEASURE_EVERY_MS);
+        let limit = start.guards.disk_bytes;
+        let not_after_ms = clock::boot_ms() + MEASURE_EVERY_MS;
         let mut disk = Self {
             limit,
             began: SystemTime::now(),
@@ -118,7 +119,8 @@ impl Disk {
         }
         self.ask_disks();
         self.is_over(self.bound) && {
-            let (mut measuring, until_ms) = (Measuring::since(self.began), clock::boot_ms() + LAST_MEASURING_MS_MAX);
+            let mut measuring = Measuring::since(self.began);
+            let until_ms = clock::boot_ms() + LAST_MEASURING_MS_MAX;
             while !measuring.advance() && !self.is_over(measuring.bytes) && clock::boot_ms() < until_ms {}
             self.is_over(measuring.bytes)
         }

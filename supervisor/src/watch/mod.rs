@@ -26,7 +26,9 @@ pub(crate) struct Watch {
 impl Watch {
     /// Call before the command starts.
     pub(crate) fn begin(start: &StartCommand, groups: &Groups, now_ms: u64) -> Self {
-        let (before, disk, processes_max) = (groups.counts(), Disk::begin(start), start.guards.processes);
+        let before = groups.counts();
+        let disk = Disk::begin(start);
+        let processes_max = start.guards.processes;
         Self { before, disk, processes_max, look_at_ms: now_ms + LOOK_MS, hit: Hit::default() }
     }
 
@@ -49,7 +51,8 @@ impl Watch {
 
     /// Nothing of the command runs any more.
     pub(crate) fn end(&mut self, groups: &Groups) -> Hit {
-        let (before, now) = (self.before, groups.counts());
+        let before = self.before;
+        let now = groups.counts();
         let grew = |count: fn(Counts) -> u64| count(now).saturating_sub(count(before));
         Hit {
             memory: grew(|counts| counts.oom_kills) > 0,

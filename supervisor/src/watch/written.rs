@@ -37,7 +37,8 @@ pub(super) struct Measuring {
 
 impl Measuring {
     pub(super) fn since(moment: SystemTime) -> Self {
-        let (since, bytes) = (moment.duration_since(UNIX_EPOCH).unwrap_or_default(), deleted_but_open());
+        let since = moment.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let bytes = deleted_but_open();
         let root = enter(rustix::fs::CWD, &c"/".into());
         Self { since, is_partial: root.is_err(), open: root.into_iter().flatten().collect(), bytes, files: 0 }
     }
@@ -88,7 +89,8 @@ fn enter(parent: impl std::os::fd::AsFd, name: &CString) -> Result<Option<Dir>, 
 
 /// Files without a name take room too: `tmpfile(3)` makes them.
 fn deleted_but_open() -> u64 {
-    let (mut seen, mut bytes) = (BTreeSet::new(), 0);
+    let mut seen = BTreeSet::new();
+    let mut bytes = 0;
     for process in process_dirs() {
         let Ok(owner) = fs::metadata(&process) else { continue };
         // Root may not look at the descriptors of others here: it lacks `CAP_SYS_PTRACE`.

@@ -312,6 +312,7 @@ fn read_output(payload: &[u8]) -> Option<Output> {
     let (id_len, rest) = rest.split_first()?;
     let (id, bytes) = rest.split_at_checked(usize::from(*id_len))?;
     let id = std::str::from_utf8(id).ok()?.to_owned();
-    let (at_ms, offset) = (u64::from_le_bytes(*at_ms), u64::from_le_bytes(*offset));
+    let at_ms = u64::from_le_bytes(*at_ms);
+    let offset = u64::from_le_bytes(*offset);
     (!bytes.is_empty()).then(|| Output { id, stream, at_ms, offset, bytes: bytes.to_vec() })
 }

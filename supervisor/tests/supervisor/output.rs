@@ -211,7 +211,8 @@ fn a_worker_that_does_not_read_its_answers_is_not_read_either() {
     encode(&ToSupervisor::Start(command("other", &["true"])), &mut ask).unwrap();
     let batch = ask.repeat(100);
     worker.stream.set_nonblocking(true).unwrap();
-    let (mut asked, mut rest) = (0_usize, batch.as_slice());
+    let mut asked = 0_usize;
+    let mut rest = batch.as_slice();
     let mut refusals = 0;
     // Until the supervisor takes nothing for a second and a half.
     while refusals < 3 {
@@ -222,9 +223,11 @@ fn a_worker_that_does_not_read_its_answers_is_not_read_either() {
             let _ = rustix::event::poll(&mut fds, Some(&half_a_second));
             continue;
         };
-        (rest, refusals) = (&rest[written..], 0);
+        rest = &rest[written..];
+        refusals = 0;
         if rest.is_empty() {
-            (asked, rest) = (asked + 100, batch.as_slice());
+            asked = asked + 100;
+            rest = batch.as_slice();
         }
         assert!(asked < 1_000_000, "its memory has no bound");
     }

@@ -47,7 +47,8 @@ fn a_file_is_not_put_back_through_a_link_or_without_its_content() {
     let (mut worker, _) = sandbox.accept();
     worker.script("mkdir /w; echo kept > /w/kept; ln -s /w /link; ln -s /w/kept /file");
     let mut restore = |path: &str, bytes| {
-        let (attributes, target) = (Vec::new(), Vec::new());
+        let attributes = Vec::new();
+        let target = Vec::new();
         let original = Original { mode: 0o100_640, owner: (7, 8), attributes, bytes, target, modified: TIME };
         let undo = Undo { restored: vec![(path.into(), original)], ..Undo::default() };
         worker.clean_with(Clean { undo, ..Clean::default() }).unfit

@@ -27,7 +27,8 @@ type Heard = Arc<Mutex<Vec<(String, bool)>>>;
 /// Says who it is, has nothing, and refuses everything else. Ends with the test's runtime.
 fn server(socket: &Path, version: String) -> Heard {
     let heard = Heard::default();
-    let (listener, all) = (UnixListener::bind(socket).unwrap(), Arc::clone(&heard));
+    let listener = UnixListener::bind(socket).unwrap();
+    let all = Arc::clone(&heard);
     tokio::spawn(async move {
         while let Ok((connection, _)) = listener.accept().await {
             answer(connection, &version, &all).await;
@@ -62,7 +63,8 @@ async fn answer(mut connection: UnixStream, version: &str, heard: &Heard) {
 }
 
 async fn engine(dir: &Path) -> Result<DockerEngine, EngineError> {
-    let (address, settings) = (format!("unix://{}", dir.join("sock").display()), Settings::default());
+    let address = format!("unix://{}", dir.join("sock").display());
+    let settings = Settings::default();
     let endpoint = Endpoint::find(Some(&address), &Environment::default(), &settings, dir)?;
     DockerEngine::open(&endpoint, &settings, dir.to_owned()).await
 }

@@ -35,7 +35,8 @@ pub(super) struct Parts {
 impl Parts {
     /// `config_dir` is the directory of Docker's own `config.json`.
     pub(super) fn new(api: Api, proxies: ProxyEnvironment, config_dir: PathBuf) -> Self {
-        let (proxies, ipv6) = (Arc::new(proxies), Arc::new(Ipv6::default()));
+        let proxies = Arc::new(proxies);
+        let ipv6 = Arc::new(Ipv6::default());
         let supervisors = Arc::new(Supervisors::new(api.clone(), Arc::clone(&proxies), Arc::clone(&ipv6)));
         let images = Images::new(api.clone(), config_dir);
         Self {

@@ -215,7 +215,8 @@ fn wrap(body: &mut ContainerCreateBody, image: ImageConfig, wrapper: &TrustWrapp
 /// The end of some output. It begins with a whole line if it has one: the rest of a secret could not be masked.
 async fn tail<T: AsRef<[u8]>, E>(output: impl Stream<Item = Result<T, E>>, bytes_max: usize) -> Result<Vec<u8>, E> {
     let mut output = pin!(output);
-    let (mut kept, mut is_cut) = (VecDeque::<u8>::new(), false);
+    let mut kept = VecDeque::<u8>::new();
+    let mut is_cut = false;
     while let Some(piece) = output.try_next().await? {
         kept.extend(piece.as_ref());
         if let Some(last) = kept.drain(..kept.len().saturating_sub(bytes_max)).next_back() {

@@ -42,7 +42,9 @@ pub(super) async fn begin(parts: &Arc<Parts>, duty: WorkerSetup) {
 /// Under another runtime there is no direct mode, and no pooled namespace. A container that tries it all ends the worker
 /// now, or else every step would fail.
 pub(super) async fn begin_under_runtime(parts: &Parts, duty: WorkerSetup) -> Result<(), EngineError> {
-    let (worker, runtime, dir) = (duty.worker.clone(), duty.runtime.clone().unwrap_or_default(), duty.dir.clone());
+    let worker = duty.worker.clone();
+    let runtime = duty.runtime.clone().unwrap_or_default();
+    let dir = duty.dir.clone();
     let unusable =
         |why: String| EngineError::Unusable { reason: format!("steps cannot run under the runtime {runtime}: {why}") };
     parts.supervisors.begin(duty).await.map_err(unusable)?;
@@ -99,7 +101,8 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
     }
     // Without a container, as for a worker that has left, nothing was found out.
     if let Some((file, subject)) = shared.filter(|_| parts.namespaces.has_begun()) {
-        let (has_ipv6, lowers_oom_score) = (parts.ipv6.is_there(), parts.supervisors.lowers_oom_score());
+        let has_ipv6 = parts.ipv6.is_there();
+        let lowers_oom_score = parts.supervisors.lowers_oom_score();
         Findings { subject, has_ipv6, lowers_oom_score }.write(file.to_owned()).await;
     }
     use_supervisors(parts).await;

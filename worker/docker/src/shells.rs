@@ -49,7 +49,8 @@ impl Shells for DockerEngine {
     }
 
     async fn resize_shell(&self, id: &str, size: TerminalSize) -> Result<(), EngineError> {
-        let (api, size) = (&self.parts.api, ResizeExecOptions { height: size.rows, width: size.columns });
+        let api = &self.parts.api;
+        let size = ResizeExecOptions { height: size.rows, width: size.columns };
         api.limited("resize", QUESTION, api.client().resize_exec(id, size)).await
     }
 

@@ -80,7 +80,8 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
 /// attempts, and of somebody else.
 fn owner_of_own(container: &str) -> Option<WorkerId> {
     let mut parts = container.strip_prefix("longshore.")?.split('.');
-    let (worker, kind) = (parts.next()?, parts.next()?);
+    let worker = parts.next()?;
+    let kind = parts.next()?;
     worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "sync" | "ipv6" | "view"))
 }
 

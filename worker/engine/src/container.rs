@@ -52,7 +52,9 @@ impl ContainerName {
     pub fn parse(name: &str) -> Option<Self> {
         let name = name.strip_prefix('/').unwrap_or(name);
         let mut parts = name.strip_prefix("longshore.")?.split('.');
-        let (owner, execution, attempt) = (parts.next()?, parts.next()?, parts.next()?);
+        let owner = parts.next()?;
+        let execution = parts.next()?;
+        let attempt = parts.next()?;
         let is_fence = owner.parse::<WorkerId>().is_ok()
             && execution.len() == 32
             && execution.bytes().all(|b| b.is_ascii_hexdigit())

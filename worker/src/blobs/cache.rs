@@ -34,7 +34,8 @@ impl Cache {
 
     /// Removes the half downloads of a killed worker, and what exceeds the limit. Call before the first download.
     pub(super) async fn clean(&self) {
-        let (dir, bytes_max) = (self.dir.clone(), self.bytes_max);
+        let dir = self.dir.clone();
+        let bytes_max = self.bytes_max;
         blocking(move || {
             for entry in fs::read_dir(&dir).into_iter().flatten().flatten().filter(|entry| !is_blob(entry)) {
                 drop(fs::remove_file(entry.path()));
@@ -48,7 +49,9 @@ impl Cache {
     pub(super) async fn open(&self, store: &BlobStore, source: &Source) -> Result<Option<Section>, RemoteError> {
         let count = |result| metrics::counter!(SOURCES, "result" => result).increment(1);
         let _blob = self.downloading.lock(vec![source.blob.clone()]).await;
-        let (path, hash, now) = (self.dir.join(source.blob.as_str()), source.blob.clone(), now());
+        let path = self.dir.join(source.blob.as_str());
+        let hash = source.blob.clone();
+        let now = now();
         // Checked before its first byte goes into a container, which could not take it back.
         let kept =
             blocking(move || open_intact(&path, &hash).inspect(|kept| drop(kept.file().set_modified(now)))).await;
@@ -96,7 +99,10 @@ impl Cache {
             }
             file = blocking(move || file.append(&piece).map(|()| file)).await?;
         }
-        let (dir, bytes_max, hash, now) = (self.dir.clone(), self.bytes_max, source.blob.clone(), now());
+        let dir = self.dir.clone();
+        let bytes_max = self.bytes_max;
+        let hash = source.blob.clone();
+        let now = now();
         blocking(move || {
             file.file().set_modified(now)?;
             path.persist(dir.join(hash.as_str()))?;
@@ -116,14 +122,16 @@ fn trim(dir: &Path, bytes_max: u64) {
     let mut files: Vec<_> =
         fs::read_dir(dir).into_iter().flatten().flatten().filter(is_blob).filter_map(describe).collect();
     files.sort_unstable();
-    let (mut count, mut total) = (files.len(), files.iter().map(|(_, bytes, _)| bytes).sum::<u64>());
+    let mut count = files.len();
+    let mut total = files.iter().map(|(_, bytes, _)| bytes).sum::<u64>();
     for (_, bytes, path) in files {
         if total <= bytes_max && count <= FILES_MAX {
             break;
         }
         // Another download may have removed it just now.
         drop(fs::remove_file(path));
-        (count, total) = (count - 1, total - bytes);
+        count = count - 1;
+        total = total - bytes;
     }
     metrics::gauge!(SOURCE_BYTES).set(total as f64);
 }

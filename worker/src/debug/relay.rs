@@ -28,12 +28,14 @@ pub(crate) fn start<E: Engine>(context: &Arc<Context<E>>, session: ExecutionId) 
 }
 
 async fn serve<E: Engine>(context: &Context<E>, relay: Relay, session: ExecutionId) -> io::Result<()> {
-    let (link, stopping) = (Link::new(relay, session)?, &context.shutdown.stopping);
+    let link = Link::new(relay, session)?;
+    let stopping = &context.shutdown.stopping;
     let Some(attached) = stopping.run_until_cancelled(link.post("attach", &[])).await else { return Ok(()) };
     let attached = attached?.error_for_status().map_err(io::Error::other)?;
     let mut lines = LineReader::new(attached.bytes_stream().map_err(io::Error::other));
     let order = lines.next().await?;
-    let ((received, inputs), (outputs, to_send)) = (mpsc::channel(1), mpsc::channel(BATCH_MAX));
+    let (received, inputs) = mpsc::channel(1);
+    let (outputs, to_send) = mpsc::channel(BATCH_MAX);
     let carry = async {
         // For the last output, which says why.
         let too_late = async {

@@ -22,7 +22,8 @@ pub(super) async fn restore<'a, E: Engine>(
     order: &'a DebugOrder,
     user: &User,
 ) -> Result<Vec<&'a PastStep>, Failed> {
-    let (lineage, step) = (&order.lineage, &order.lineage.step);
+    let lineage = &order.lineage;
+    let step = &order.lineage.step;
     if start_from(scratch, step, user).await? {
         let how = if step.passed { "left" } else { "failed with" };
         user.note(format!("these are the files that `{}` {how}", step.name)).await;
@@ -118,7 +119,8 @@ fn obstacle(step: &PastStep, no_rebuild: bool) -> Option<&'static str> {
 /// Runs a step on the session's files. Returns whether it has passed.
 async fn rebuild<E: Engine>(scratch: &mut Scratch<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
     let entrypoint = if step.spec.features.entrypoint { scratch.entrypoint().await? } else { Entrypoint::default() };
-    let (context, command) = (scratch.context, scratch.command(step, &entrypoint).await);
+    let context = scratch.context;
+    let command = scratch.command(step, &entrypoint).await;
     let container = scratch.container_for(step, &command).await?;
     user.waits_for(inputs::inject_all(context, &container, &step.spec, None)).await?;
     let running = context.engine.start(&container, &command).await?;

@@ -64,7 +64,8 @@ pub(super) async fn run<E: Engine>(
 
 /// With the first reply.
 async fn ask(calls: &mut Calls, call: &Call) -> io::Result<(Reply, Box<dyn Socket>)> {
-    let (mut socket, mut frame) = (calls.next().await.ok_or(io::ErrorKind::NotConnected)??, Vec::new());
+    let mut socket = calls.next().await.ok_or(io::ErrorKind::NotConnected)??;
+    let mut frame = Vec::new();
     calls::message(call, &mut frame);
     socket.write_all(&frame).await?;
     Ok((serde_json::from_slice(&read_frame(&mut socket).await?.1)?, socket))

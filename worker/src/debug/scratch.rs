@@ -50,7 +50,8 @@ impl<'a, E: Engine> Scratch<'a, E> {
 
     /// Continues with the files of a container in which no command runs.
     pub(super) async fn copy_from(&mut self, container: &ContainerName) -> Result<(), EngineError> {
-        let (context, id) = (self.context, new_snapshot(&self.context.id));
+        let context = self.context;
+        let id = new_snapshot(&self.context.id);
         self.image = id.to_string();
         self.own_snapshot = Some(id.clone());
         let _permit = context.call_limits.commit.acquire().await;

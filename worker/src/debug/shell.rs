@@ -25,7 +25,9 @@ pub(super) async fn run<E: Engine>(
     user: &User,
     inputs: mpsc::Receiver<DebugInput>,
 ) -> Result<u8, Failed> {
-    let (context, step, request) = (scratch.context, &order.lineage.step, &order.request);
+    let context = scratch.context;
+    let step = &order.lineage.step;
+    let request = &order.request;
     // Without a supervisor, the container lives as long as this command. The shell runs beside it, and must not find the
     // passwords of proxies in its environment.
     let wait = format!("PATH=$PATH:/usr/bin:/bin; exec env -i sleep {}", SESSION_MAX.as_secs());

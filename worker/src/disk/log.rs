@@ -234,7 +234,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let log = RecordLog::open(dir.path()).unwrap();
         log.append(claimed("a"), Durable::Process).await.unwrap();
-        let (first, expected) = (file_bytes(dir.path()).len(), log.records());
+        let first = file_bytes(dir.path()).len();
+        let expected = log.records();
         log.append(claimed("b"), Durable::Process).await.unwrap();
         let bytes = file_bytes(dir.path());
         for at in first..bytes.len() {

@@ -107,7 +107,8 @@ impl Disk {
     pub(crate) fn identity(&self, given: Option<&WorkerId>, engine: &EngineId) -> Result<Identity, WorkerError> {
         if let Some(known) = self.stored_identity()? {
             if known.current_engine() != engine {
-                let (bound, found) = (known.current_engine().clone(), engine.clone());
+                let bound = known.current_engine().clone();
+                let found = engine.clone();
                 return Err(WorkerError::OtherEngine { dir: self.dir.clone(), bound, found });
             }
             if given.is_none_or(|given| *given == known.worker) {
@@ -324,7 +325,8 @@ mod tests {
     fn p10_each_incarnation_has_a_higher_start_and_a_random_nonce() {
         let dir = tempfile::tempdir().unwrap();
         let disk = Disk::open(dir.path()).unwrap();
-        let (first, second) = (disk.next_incarnation(0).unwrap(), disk.next_incarnation(0).unwrap());
+        let first = disk.next_incarnation(0).unwrap();
+        let second = disk.next_incarnation(0).unwrap();
         assert_eq!((first.start, second.start), (1, 2));
         assert_ne!(first.nonce, second.nonce);
     }

@@ -160,8 +160,8 @@ mod tests {
     #[test]
     fn the_operator_adds_and_takes_away() {
         let list = |text: &str| text.split(' ').map(|it| it.parse().unwrap()).collect();
-        let (allow, deny) =
-            (list("mirror.test:8080 10.1.0.0/16 10.2.0.1:443"), list("10.1.9.0/24 11.0.0.0/8 bad.test"));
+        let allow = list("mirror.test:8080 10.1.0.0/16 10.2.0.1:443");
+        let deny = list("10.1.9.0/24 11.0.0.0/8 bad.test");
         let config = EgressConfig { allow, deny, ..EgressConfig::default() };
         for (host, port, address, is_ours, is_reached) in [
             ("mirror.test", 8080, "127.0.0.1", true, true),

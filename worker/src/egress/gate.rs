@@ -59,7 +59,8 @@ impl Gate {
         };
         let proxies =
             Matcher::builder().all(of("all_proxy")).http(of("http_proxy")).https(of("https_proxy")).no(of("no_proxy"));
-        let (proxies, lookups) = (proxies.build(), Arc::new(Semaphore::new(LOOKUPS_MAX)));
+        let proxies = proxies.build();
+        let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
         Self { wanted: Mutex::new(wanted), config, proxies, fleet: OnceCell::new(), lookups, seen: Mutex::default() }
     }
 
@@ -74,7 +75,8 @@ impl Gate {
     pub(super) async fn connect(self: Arc<Self>, target: Target) -> Result<Upstream<TcpStream>, NoConnection> {
         let late = |_| Err(unreachable(&target, "no answer in time"));
         let connected = timeout(CONNECT_MAX, self.judge_and_connect(&target)).await.unwrap_or_else(late);
-        let (mut seen, name) = (self.seen.lock(), target.to_string());
+        let mut seen = self.seen.lock();
+        let name = target.to_string();
         match &connected {
             Ok(_) if seen.reached.len() < HOSTS_MAX && !seen.reached.contains(&name) => seen.reached.push(name),
             Err(NoConnection { status: StatusCode::FORBIDDEN, reason }) if seen.refused.len() < HOSTS_MAX => {
@@ -96,8 +98,10 @@ impl Gate {
         if self.config.denies(host, *port) {
             return Err(refused("the operator has excluded it".to_owned()));
         }
-        let (mut addresses, mut refusal) = (Vec::new(), None);
-        let (proxy, lookup) = (self.proxy_for(target), self.resolve(host, *port));
+        let mut addresses = Vec::new();
+        let mut refusal = None;
+        let proxy = self.proxy_for(target);
+        let lookup = self.resolve(host, *port);
         let is_name =
             !host.contains(':') && host.rsplit('.').next().is_some_and(|it| it.starts_with(char::is_alphabetic));
         let patience = if proxy.is_some() && is_name { LOOKUP_BESIDE_PROXY_MAX } else { CONNECT_MAX };
@@ -124,8 +128,8 @@ impl Gate {
                 via: None,
             });
         };
-        let (uri, failed) =
-            (proxy.uri(), |why: &dyn std::fmt::Display| unreachable(target, format!("the operator's proxy: {why}")));
+        let uri = proxy.uri();
+        let failed = |why: &dyn std::fmt::Display| unreachable(target, format!("the operator's proxy: {why}"));
         if uri.scheme_str() != Some("http") {
             return Err(failed(&"only one at http:// can be used"));
         }

@@ -79,7 +79,8 @@ where
     F: Future<Output = Result<Upstream<S>, NoConnection>> + Send,
 {
     let open = Mutex::new(Open::default());
-    let (connect, shared) = (&connect, &open);
+    let connect = &connect;
+    let shared = &open;
     let service = service_fn(|request| async move {
         Ok::<_, Infallible>(answer(request, connect, shared).await.unwrap_or_else(NoConnection::into_answer))
     });
@@ -153,7 +154,8 @@ fn remove_hop(headers: &mut HeaderMap) {
 
 impl Target {
     fn of<B>(request: &Request<B>) -> Result<Self, NoConnection> {
-        let (uri, is_tunnel) = (request.uri(), request.method() == Method::CONNECT);
+        let uri = request.uri();
+        let is_tunnel = request.method() == Method::CONNECT;
         let port = match (is_tunnel, uri.scheme_str()) {
             (true, None) => uri.port_u16(),
             (false, Some("http")) => uri.port_u16().or(Some(80)),
@@ -167,7 +169,8 @@ impl Target {
     fn address<B>(&self, mut request: Request<B>, via: Option<Via>) -> Result<Request<B>, NoConnection> {
         let whole = self.to_string();
         let host = if self.is_tunnel { &whole } else { whole.strip_suffix(":80").unwrap_or(&whole) };
-        let (path, query) = (request.uri().path(), request.uri().query().map(|query| format!("?{query}")));
+        let path = request.uri().path();
+        let query = request.uri().query().map(|query| format!("?{query}"));
         let uri = match (self.is_tunnel, &via) {
             (true, _) => host.to_owned(),
             (false, Some(_)) => format!("http://{host}{path}{}", query.unwrap_or_default()),

@@ -26,7 +26,10 @@ pub(super) struct Entry {
 
 /// Reads up to an entry's content. `None` at the end mark; a tar without one is an error.
 pub(super) async fn next_entry(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Entry>> {
-    let (mut name, mut link, mut size, mut blocks) = (None, None, None, Vec::new());
+    let mut name = None;
+    let mut link = None;
+    let mut size = None;
+    let mut blocks = Vec::new();
     loop {
         let mut header = Header::new_gnu();
         from.read_exact(header.as_mut_bytes()).await?;
@@ -60,7 +63,8 @@ async fn append<'a>(
     header: &Header,
     blocks: &'a mut Vec<u8>,
 ) -> io::Result<&'a [u8]> {
-    let (size, start) = (header.entry_size()?, blocks.len());
+    let size = header.entry_size()?;
+    let start = blocks.len();
     if size.saturating_add(start as u64) > HEADERS_BYTES_MAX {
         return Err(io::ErrorKind::InvalidFilename.into());
     }

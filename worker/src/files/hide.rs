@@ -22,7 +22,8 @@ pub(crate) async fn hide(
 ) -> io::Result<Option<PathBuf>> {
     let mut first = None;
     while let Some(Entry { header, name, blocks, padded, .. }) = next_entry(&mut from).await? {
-        let (mut content, name) = ((&mut from).take(padded), name.strip_prefix(".").unwrap_or(&name));
+        let mut content = (&mut from).take(padded);
+        let name = name.strip_prefix(".").unwrap_or(&name);
         if hidden.iter().any(|path| name.starts_with(path)) {
             tokio::io::copy_buf(&mut content, &mut tokio::io::sink()).await?;
             first = first.or_else(|| (!header.entry_type().is_dir()).then(|| name.to_owned()));
@@ -43,7 +44,8 @@ mod tests {
 
     #[tokio::test]
     async fn names_are_hidden_however_the_tar_writes_them() {
-        let (long, mut tar) = (format!("build/{}", "n".repeat(200)), Builder::new(Vec::new()));
+        let long = format!("build/{}", "n".repeat(200));
+        let mut tar = Builder::new(Vec::new());
         for name in ["builder", "build/a", &long, "pax", "last"] {
             if name == "pax" {
                 tar.append_pax_extensions([("path", "./build/é".as_bytes())]).unwrap();
@@ -57,7 +59,8 @@ mod tests {
             key: path.into(),
             exclusive: false,
         });
-        let (tar, mut rest) = (tar.into_inner().unwrap(), Vec::new());
+        let tar = tar.into_inner().unwrap();
+        let mut rest = Vec::new();
         assert_eq!(hide(&tar[..], &mut rest, &caches_below("/app/", &caches)).await.unwrap(), Some("build/a".into()));
         let mut rest = Archive::new(&rest[..]);
         let contents = rest.entries().unwrap().map(|entry| io::read_to_string(entry.unwrap()).unwrap());

@@ -10,7 +10,8 @@ pub(crate) async fn feeding<W, R>(
     writer: impl Future<Output = Result<W, EngineError>>,
     reader: impl Future<Output = Result<R, EngineError>>,
 ) -> Result<(W, R), EngineError> {
-    let (mut writer, mut reader) = (pin!(writer), pin!(reader));
+    let mut writer = pin!(writer);
+    let mut reader = pin!(reader);
     tokio::select! {
         biased;
         written = &mut writer => {

@@ -114,7 +114,8 @@ mod tests {
     }
 
     async fn selected(path: &str) -> (Selected, Vec<(String, Kind, String)>) {
-        let (mut tar, mut entries) = (Vec::new(), Vec::new());
+        let mut tar = Vec::new();
+        let mut entries = Vec::new();
         let selected = select(&outputs()[..], &mut tar, path, 77).await.unwrap();
         each_entry(&tar[..], |entry| {
             assert_eq!((entry.mode, entry.mtime), (0o750, 77));

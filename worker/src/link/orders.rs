@@ -86,8 +86,8 @@ async fn answer(mut channel: Channel, reply: Result<Reply, Failure>) {
 
 /// Passes bytes on until the caller has left, or both have ended. The supervisor's last words arrive also if it no longer reads.
 async fn join(channel: Channel, supervisor: Box<dyn Socket>) -> io::Result<()> {
-    let ((from_caller, mut to_caller), (from_supervisor, mut to_supervisor)) =
-        (tokio::io::split(channel), tokio::io::split(supervisor));
+    let (from_caller, mut to_caller) = tokio::io::split(channel);
+    let (from_supervisor, mut to_supervisor) = tokio::io::split(supervisor);
     let down = async {
         let mut from_caller = BufReader::with_capacity(BUFFER_BYTES, from_caller);
         if copy_buf(&mut from_caller, &mut to_supervisor).await.is_ok() {

@@ -47,7 +47,8 @@ impl PartialLines {
     pub(crate) fn update(&mut self, splitters: &[(Stream, LineSplitter); 2], at_ms: u64) {
         let now = Instant::now();
         for (line, (stream, splitter)) in self.streams.iter_mut().zip(splitters) {
-            let (start, end) = (splitter.line_start(), splitter.bytes_read());
+            let start = splitter.line_start();
+            let end = splitter.bytes_read();
             if start != line.start {
                 // Wakes nobody: the finished line is sent anyway.
                 self.shown.send_if_modified(|shown| {

@@ -387,7 +387,8 @@ fn message<E: Engine>(
     runs: Vec<Segment>,
     partial: Vec<Segment>,
 ) -> Outgoing {
-    let (worker, claim) = (context.id.clone(), attempt.claim.clone());
+    let worker = context.id.clone();
+    let claim = attempt.claim.clone();
     let message = OutputMessage { worker, incarnation: context.incarnation, claim, runs, partial };
     Outgoing::new(context.topology.output(attempt.claim.shard()).address(), wire::encode(&message))
 }

@@ -128,7 +128,8 @@ impl<E: Engine> Controller<'_, E> {
             return Ok(false);
         }
         if *epoch > self.epoch {
-            let (disk, epoch) = (Arc::clone(&self.context.disk), *epoch);
+            let disk = Arc::clone(&self.context.disk);
+            let epoch = *epoch;
             blocking(move || disk.set_epoch(epoch)).await?;
             self.epoch = epoch;
         }

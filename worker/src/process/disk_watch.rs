@@ -23,7 +23,8 @@ const TOUCH_AFTER: Duration = Duration::from_secs(1);
 /// Measures the disk. If the Engine does not answer, the last result stays.
 pub(super) async fn measure<E: Engine>(context: &Context<E>) {
     let Ok(usage) = context.engine.disk_usage().await else { return };
-    let (disk, config) = (&context.host_disk, &context.config);
+    let disk = &context.host_disk;
+    let config = &context.config;
     let free_bytes = usage.map(|usage| usage.available);
     disk.free_bytes.send_replace(free_bytes);
     metrics::gauge!(DISK_BYTES, "state" => "used").set(usage.map_or(0.0, |usage| usage.used as f64));

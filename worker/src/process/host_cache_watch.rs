@@ -60,7 +60,8 @@ async fn save<E: Engine>(context: &Context<E>, mut uses: watch::Receiver<BTreeMa
             _ = uses.changed() => {}
             () = context.shutdown.stopped.cancelled() => return,
         }
-        let (disk, uses) = (Arc::clone(&context.disk), uses.borrow_and_update().clone());
+        let disk = Arc::clone(&context.disk);
+        let uses = uses.borrow_and_update().clone();
         if let Err(error) = blocking(move || disk.set_host_cache_uses(&uses)).await {
             tracing::warn!(%error, "cannot save when caches were used");
         }
@@ -102,7 +103,8 @@ async fn remove_round<E: Engine>(context: &Context<E>) {
 }
 
 fn may_go<E: Engine>(context: &Context<E>, cache: &HostCache) -> bool {
-    let (idle_ms, pressure) = (context.host_caches.idle_ms(cache), *context.host_disk.pressure.borrow());
+    let idle_ms = context.host_caches.idle_ms(cache);
+    let pressure = *context.host_disk.pressure.borrow();
     let Some((_, image)) = HostCache::parse_pulled(cache.name()) else {
         return idle_ms >= if pressure { IDLE_MS_MIN } else { IDLE_MS_MAX };
     };

@@ -129,7 +129,8 @@ pub(super) async fn check_identity<E: Engine>(
     if identity.current_engine() == found {
         return Ok(());
     }
-    let (bound, found) = (identity.current_engine().clone(), found.clone());
+    let bound = identity.current_engine().clone();
+    let found = found.clone();
     if !engine.holds(&identity.worker).await? {
         return Err(WorkerError::OtherEngine { dir: disk.dir().to_owned(), bound, found });
     }

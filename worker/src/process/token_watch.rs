@@ -10,7 +10,8 @@ use crate::state::context::Context;
 
 /// Asks once in a lease until the worker has stopped; while the token is refused or there is no pass, with each heartbeat.
 pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
-    let (store, config) = (&context.blobs.store, &context.config);
+    let store = &context.blobs.store;
+    let config = &context.config;
     let asking = async {
         loop {
             let is_urgent = *store.refused.borrow() || store.pass.as_ref().is_some_and(|pass| !pass.was_answered());

@@ -87,11 +87,14 @@ impl<E: Engine> Worker<E> {
         // Otherwise it would get no supervisor, and nobody would notice snapshots without their steps' writes.
         config.runtime = config.runtime.or_else(|| info.gvisor_by_default.clone());
         probe::check_identity(&disk, &engine, &info.id).await?;
-        let (given, starts_before, reading) = (config.worker_id.clone(), config.starts_before, Arc::clone(&disk));
+        let given = config.worker_id.clone();
+        let starts_before = config.starts_before;
+        let reading = Arc::clone(&disk);
         let (identity, epoch, log) = blocking(move || {
             let Identity { worker: id, engine: engine_id, .. } = reading.identity(given.as_ref(), &info.id)?;
             let incarnation = reading.next_incarnation(starts_before)?;
-            let (epoch, log) = (reading.epoch()?, reading.open_records()?);
+            let epoch = reading.epoch()?;
+            let log = reading.open_records()?;
             Ok::<_, WorkerError>((WorkerIdentity { id, incarnation, engine_id, engine_info: info }, epoch, log))
         })
         .await?;

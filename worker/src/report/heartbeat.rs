@@ -19,7 +19,8 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     // A late heartbeat is outdated: the next one replaces it.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stopping = false;
-    let (mut draining, mut refused) = (context.draining.subscribe(), context.blobs.store.refused.subscribe());
+    let mut draining = context.draining.subscribe();
+    let mut refused = context.blobs.store.refused.subscribe();
     loop {
         tokio::select! {
             biased;
@@ -51,8 +52,10 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
     // attempt whose `accepted` has this number or a smaller one is listed below, or the coordinator has settled or
     // abandoned it.
     let last_event = context.reporter.last_sent();
-    let (disk_free_bytes, disk_full) = (*context.host_disk.free_bytes.borrow(), *context.host_disk.full.borrow());
-    let (draining, token_refused) = (*context.draining.borrow(), *context.blobs.store.refused.borrow());
+    let disk_free_bytes = *context.host_disk.free_bytes.borrow();
+    let disk_full = *context.host_disk.full.borrow();
+    let draining = *context.draining.borrow();
+    let token_refused = *context.blobs.store.refused.borrow();
     let body = wire::encode(&HeartbeatMessage::Heartbeat(Heartbeat {
         worker: context.id.clone(),
         incarnation: context.incarnation,

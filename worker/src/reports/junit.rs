@@ -62,13 +62,15 @@ pub(super) fn read(
     mut found: impl FnMut(TestCase, Option<Identity>) -> Result<(), String>,
 ) -> Result<(), String> {
     let text = text_of(bytes)?;
-    let (mut reader, mut parser) = (Reader::from_str(&text), Parser::default());
+    let mut reader = Reader::from_str(&text);
+    let mut parser = Parser::default();
     reader.config_mut().expand_empty_elements = true;
     reader.config_mut().allow_dangling_amp = true;
     loop {
         let event = reader.read_event().map_err(|error| {
             let before = text.bytes().take(usize::try_from(reader.error_position()).unwrap_or(usize::MAX));
-            let (line, error) = (before.filter(|byte| *byte == b'\n').count() + 1, error.to_string());
+            let line = before.filter(|byte| *byte == b'\n').count() + 1;
+            let error = error.to_string();
             format!("line {line} is not XML: {}", &error[..error.floor_char_boundary(200)])
         })?;
         match event {
@@ -174,7 +176,8 @@ impl Parser {
 
     fn case_of(&self, element: &BytesStart<'_>) -> TestCase {
         let of_suite = || self.suite().map(|suite| suite.name.clone());
-        let (name, ms) = (attribute(element, "name"), milliseconds(&attribute(element, "time")));
+        let name = attribute(element, "name");
+        let ms = milliseconds(&attribute(element, "time"));
         // jest-junit repeats the name as the class.
         let suite = Some(attribute(element, "classname")).filter(|it| !it.is_empty() && *it != name).or_else(of_suite);
         TestCase { suite: suite.unwrap_or_default(), name, ms, state: declared_state(element), ..TestCase::default() }
@@ -198,7 +201,8 @@ impl Parser {
             }
             Open::Suite(_) | Open::Failure | Open::Output | Open::Other => return None,
         }
-        let (mut case, output) = (self.case.take()?, std::mem::take(&mut self.output));
+        let mut case = self.case.take()?;
+        let output = std::mem::take(&mut self.output);
         let has_failed = matches!(case.state, TestState::Failed | TestState::Flaky);
         let details = if has_failed && case.details.trim().is_empty() { &output } else { &case.details };
         let details = details.replace("\r\n", "\n").replace('\r', "\n").trim_matches('\n').trim_end().to_owned();
@@ -243,7 +247,9 @@ fn message_in<'a>(details: &'a str, message: &str) -> Option<&'a str> {
 fn ended(case: &mut TestCase, state: TestState, element: &BytesStart<'_>) -> Open {
     let adds_texts = state == case.state && case.message.is_empty() && case.details.is_empty();
     if case.state == TestState::Passed || state < case.state || adds_texts {
-        (case.state, case.message, case.details) = (state, attribute(element, "message"), String::new());
+        case.state = state;
+        case.message = attribute(element, "message");
+        case.details = String::new();
     } else if (state, case.state) == (TestState::Failed, TestState::Failed) {
         case.details.push_str("\n\n");
     } else {

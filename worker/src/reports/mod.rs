@@ -118,7 +118,8 @@ impl Reports {
             TestState::Failed | TestState::Flaky => (case.state, Reverse(0)),
             TestState::Passed | TestState::Skipped => (TestState::Passed, Reverse(case.ms)),
         });
-        let (mut lines, mut counts) = (Vec::new(), TestCounts::default());
+        let mut lines = Vec::new();
+        let mut counts = TestCounts::default();
         for case in self.cases {
             counts.add(case.state);
             serde_json::to_writer(&mut lines, &case).expect("a record of texts is JSON");
@@ -133,7 +134,8 @@ fn shortened(text: String, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text;
     }
-    let (head, tail) = (text.floor_char_boundary(bytes_max / 2), text.ceil_char_boundary(text.len() - bytes_max / 2));
+    let head = text.floor_char_boundary(bytes_max / 2);
+    let tail = text.ceil_char_boundary(text.len() - bytes_max / 2);
     format!("{} … {}", &text[..head], &text[tail..])
 }
 

@@ -22,7 +22,8 @@ const ONE: &[u8] = br#"<testsuite name="s"><testcase name="t" time="1,234.5"/></
 #[test]
 fn a_bad_file_is_named_and_the_others_count() {
     let laughs = br#"<!DOCTYPE a [<!ENTITY a "ha"><!ENTITY b "&a;&a;">]><testsuite name="&b;"/>"#;
-    let (deep, many) = ("<testsuite>".repeat(100_000), "<testsuite>".to_owned() + &"<testcase/>".repeat(CASES_MAX));
+    let deep = "<testsuite>".repeat(100_000);
+    let many = "<testsuite>".to_owned() + &"<testcase/>".repeat(CASES_MAX);
     let files: [&[u8]; 8] =
         [ONE, b"", &ONE[..ONE.len() - 12], laughs, b"<html/>", b"<testsuite>\n</a>", deep.as_bytes(), many.as_bytes()];
     let (cases, problems) = of_files(&files);

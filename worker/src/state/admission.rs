@@ -88,7 +88,8 @@ impl Admission {
                 let _ = waits.send(place.devices.clone()); // it may just have been stopped
             }
             // Also if it waits: later ones must leave its part alone, or a large step would starve.
-            (taken, is_empty) = (taken + charge, false);
+            taken = taken + charge;
+            is_empty = false;
         }
         let is_full = taken == Size::ALL || line.iter().any(|place| place.waits.is_some());
         self.is_full.send_if_modified(|was_full| std::mem::replace(was_full, is_full) != is_full);

@@ -84,7 +84,8 @@ impl HostDisk {
 
     /// Notes that a snapshot is used now. It need not exist.
     pub(crate) fn note_use(&self, snapshot: &SnapshotId) {
-        let (now, mut state) = (wall_ms(), self.state.lock());
+        let now = wall_ms();
+        let mut state = self.state.lock();
         state.ranked.retain(|other| other != snapshot);
         let before = state.used.insert(snapshot.clone(), now);
         let is_due = before.is_none_or(|before| before / TOUCH_EVERY_MS != now / TOUCH_EVERY_MS);
@@ -124,7 +125,8 @@ impl HostDisk {
         let mut state = self.state.lock();
         state.offers += 1;
         if state.offers > OFFERS_MAX {
-            (state.offers, state.skipped) = (1, state.skipped + EVICTABLE_MAX);
+            state.offers = 1;
+            state.skipped = state.skipped + EVICTABLE_MAX;
         }
         if state.skipped >= state.ranked.len() {
             state.skipped = 0;

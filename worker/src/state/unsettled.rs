@@ -33,7 +33,8 @@ impl Drop for ValuesRoom {
 impl UnsettledValues {
     /// Waits until these values fit. `None` if there are none.
     pub(crate) async fn room_for(&self, values: &BTreeMap<String, String>) -> Option<ValuesRoom> {
-        let (bytes, mut sum) = (json_bytes(values)?, self.0.subscribe());
+        let bytes = json_bytes(values)?;
+        let mut sum = self.0.subscribe();
         let take = |sum: &mut usize| {
             let fits = *sum + bytes <= BYTES_MAX;
             *sum += if fits { bytes } else { 0 };

@@ -10,7 +10,8 @@ use crate::state::stop::StopReason;
 
 /// Sets [`Task::room`]. The wait does not count towards the step's timeout.
 pub(super) async fn admit<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    let (size, capacity) = (limits::size_of(&task.job.spec), context.admission.capacity);
+    let size = limits::size_of(&task.job.spec);
+    let capacity = context.admission.capacity;
     let (mut room, mut admitted) = context.admission.ask(&task.attempt.claim, size);
     if !capacity.holds(size) {
         let (needs, has) = capacity.exceeded_by(size);

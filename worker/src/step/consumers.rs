@@ -106,7 +106,8 @@ impl Consumers {
         delivered: FromConsumer,
         free: usize,
     ) -> Option<Consumer> {
-        let (of_pool, of_own) = (free.min(CONSUMERS_MAX), (free / SLOTS_PER_OWN_CONSUMER).clamp(SHARDS, CONSUMERS_MAX));
+        let of_pool = free.min(CONSUMERS_MAX);
+        let of_own = (free / SLOTS_PER_OWN_CONSUMER).clamp(SHARDS, CONSUMERS_MAX);
         let further = match (delivered, self.own.len(), self.pool.len()) {
             (FromConsumer::Own(_), n, _) if n < of_own => Some((own_queue(context, n), FromConsumer::Own(n))),
             (.., n) => (n < of_pool).then(|| (pool_queue(context, n), FromConsumer::Pool(n))),

@@ -24,7 +24,8 @@ pub(super) async fn check_supported<E: Engine>(context: &Context<E>, job: &Job) 
     let refused = |reason: String| Err(End::infra(InfraStage::Prepare, reason));
     let lease = context.config.lease;
     if lease < LEASE_MIN {
-        let (lease, min) = (lease.as_secs(), LEASE_MIN.as_secs());
+        let lease = lease.as_secs();
+        let min = LEASE_MIN.as_secs();
         return refused(format!(
             "an exclusive step needs a lease of at least {min} s, and this fleet's is {lease} s: start its \
              coordinators and workers with `--lease {min}` or more"

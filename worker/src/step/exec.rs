@@ -103,7 +103,8 @@ async fn start_when_free<E: Engine>(
     task: &mut Task,
 ) -> Result<Result<Running, EngineError>, End> {
     let limit = Duration::from_millis(task.job.spec.timeout_ms);
-    let (mut wait, mut busy_since) = (BUSY_WAIT_FIRST, None);
+    let mut wait = BUSY_WAIT_FIRST;
+    let mut busy_since = None;
     loop {
         let lease = exclusive::wait_for_go(context, task).await?;
         let path = match start(context, task, &CommandSpec { lease, ..features::command_of(task) }).await {
@@ -226,7 +227,8 @@ async fn write_output_until_end<E: Engine>(
     let stop_reading = CancellationToken::new();
     // P15: once nothing of the command runs, its last output is written even if there is no space.
     let over = stop_reading.child_token();
-    let (claim, image) = (task.attempt.claim.clone(), task.image);
+    let claim = task.attempt.claim.clone();
+    let image = task.image;
     let linger = match &task.job.spec.features {
         // Somebody waits for exactly this.
         Features { sandbox: Some(_), .. } => Duration::ZERO,
@@ -250,7 +252,8 @@ async fn write_output_until_end<E: Engine>(
         let ((), ended) = tokio::join!(report_start, watcher.watch(context, exit));
         Ok(ended)
     };
-    let (container, leases) = (task.workspace.container().clone(), task.attempt.lease.subscribe());
+    let container = task.workspace.container().clone();
+    let leases = task.attempt.lease.subscribe();
     let exclusive = task.job.spec.exclusive;
     let extend_lease = async {
         if exclusive {
@@ -450,7 +453,8 @@ mod tests {
         let limit = Duration::from_secs(10);
         let of = |status, oom_killed, ran: Option<u64>| {
             let ran = ran.map(Duration::from_secs);
-            let (usage, hit) = (None, Hit::default());
+            let usage = None;
+            let hit = Hit::default();
             outcome(Exit { status, oom_killed, ran, usage, out_of_lease: false, wrote_summary: false, hit }, limit)
         };
         assert_eq!(of(Code(0), false, Some(9)), Outcome::Passed);

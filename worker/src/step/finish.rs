@@ -90,7 +90,9 @@ async fn finish_spool(task: &mut Task, end: &mut End) -> Offsets {
 
 fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
     let End { outcome, cached, snapshot, snapshot_bytes, usage, rate_limited_image, .. } = end;
-    let (image, phases, outputs) = (task.image, task.phases, task.outputs.clone());
+    let image = task.image;
+    let phases = task.phases;
+    let outputs = task.outputs.clone();
     let result = AttemptResult {
         outcome,
         cached,

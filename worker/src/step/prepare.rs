@@ -95,7 +95,8 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                 return Box::pin(start_from_staged(context, task, staged, Some(fork))).await;
             }
             let parent = Fence { execution, attempt, owner: context.id.clone() };
-            let (child, parent) = ((&task.attempt, &task.job), (&parent, snapshot));
+            let child = (&task.attempt, &task.job);
+            let parent = (&parent, snapshot);
             let inherited = task.workspace.inherit(context, child, parent, &mut task.spool).await;
             match inherited.map_err(|error| End::infra(InfraStage::Prepare, error.to_string()))? {
                 Inherited::Container => {}
@@ -221,7 +222,8 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
 /// If this is dropped half-way, the container has only half of the files, and is removed.
 async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) -> Result<(), End> {
     features::before_files(context, task, staged).await;
-    let (container, job) = (task.workspace.container(), &task.job);
+    let container = task.workspace.container();
+    let job = &task.job;
     if job.spec.sources.is_empty() && job.spec.features.inputs.is_empty() && job.spec.features.tracked_sources.is_none()
     {
         return Ok(());

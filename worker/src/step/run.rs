@@ -34,8 +34,8 @@ pub(crate) fn spawn<E: Engine>(
 ) {
     let sandbox = job.spec.features.sandbox.as_ref().map(|_| attempt.key);
     sandbox.inspect(|key| context.sandboxes.expect(*key));
-    let (tasks, context) =
-        (if sandbox.is_some() { &context.sandbox_tasks } else { &context.attempt_tasks }, Arc::clone(context));
+    let tasks = if sandbox.is_some() { &context.sandbox_tasks } else { &context.attempt_tasks };
+    let context = Arc::clone(context);
     tasks.spawn(async move {
         run(&context, job, attempt, found, delivered, slot).await;
         sandbox.inspect(|key| context.sandboxes.remove(*key));
@@ -107,7 +107,8 @@ async fn open_spool<E: Engine>(
 ) -> std::io::Result<SpoolWriter> {
     let total = job.spec.output_max.unwrap_or(context.config.output_bytes_max);
     let limits = OutputLimits { held: context.config.spool_bytes_max, total };
-    let (progress, share) = (attempt.progress.clone(), Arc::clone(&attempt.share));
+    let progress = attempt.progress.clone();
+    let share = Arc::clone(&attempt.share);
     // A found spool is continued even if the attempt starts from the beginning: the coordinator may have some of it.
     let spool = SpoolWriter::open(&attempt.spool, found, progress, share, limits).await?;
     Ok(spool.showing(attempt.partials.clone()))
@@ -134,7 +135,8 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         FoundState::Result(CommandResult { outcome, exec_ms, usage, outputs, observed }) => {
             // The last incarnation may have begun its commit.
             task.workspace.doubt();
-            (task.outputs, task.observed) = (outputs, observed.map(|it| *it).unwrap_or_default());
+            task.outputs = outputs;
+            task.observed = observed.map(|it| *it).unwrap_or_default();
             task.set_run_time(Duration::from_millis(exec_ms));
             End { usage: usage.map(Box::new), ..End::of(outcome) }
         }

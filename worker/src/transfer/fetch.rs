@@ -73,7 +73,8 @@ async fn fetch_once<E: Engine>(
     route: Route,
     progress: &mut Progress,
 ) -> Result<(), TransferError> {
-    let (context, snapshot) = (&*shared.context, &order.snapshot);
+    let context = &*shared.context;
+    let snapshot = &order.snapshot;
     if context.engine.find_image(snapshot.as_str()).await?.is_some() {
         return Ok(());
     }

@@ -104,7 +104,8 @@ impl<E: Engine> Orders<E> {
             }
         };
         let _permit = permits.acquire().await;
-        let (began, mut progress) = (Instant::now(), Progress::default());
+        let began = Instant::now();
+        let mut progress = Progress::default();
         // The name comes from outside: no other image of the host is read or replaced.
         let is_ours = snapshot.as_str().starts_with("longshore/");
         let end = match order {
@@ -113,7 +114,8 @@ impl<E: Engine> Orders<E> {
             Order::Push(_) => foreign(snapshot, TransferFault::CannotPush),
             _ => foreign(snapshot, TransferFault::CannotFetch),
         };
-        let (Progress { bytes, retried, .. }, took_ms) = (progress, since_ms(began));
+        let Progress { bytes, retried, .. } = progress;
+        let took_ms = since_ms(began);
         let result = if let TransferEnd::Failed { reason, .. } = &end {
             tracing::warn!(%snapshot, direction, reason, "a transfer failed");
             self.shared.forget_credentials().await;

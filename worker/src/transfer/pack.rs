@@ -53,7 +53,8 @@ pub(super) fn pack(
 async fn compress(tar: LayerReader, diff_id: &Digest, mut output: Output) -> Result<Descriptor, TransferError> {
     let damaged = |reason: String| TransferError::Damaged(format!("layer {diff_id} is damaged: {reason}"));
     let mut input = Input { tar, sha256: Sha256::new(), crc: Crc::new(), bytes: 0 };
-    let (mut plain, mut packed) = (Vec::<Vec<u8>>::new(), vec![HEADER.to_vec()]);
+    let mut plain = Vec::<Vec<u8>>::new();
+    let mut packed = vec![HEADER.to_vec()];
     loop {
         // Three stages at once, each on what the one before it gave in the last round.
         let reading = blocking(move || input.read());
@@ -162,7 +163,8 @@ mod tests {
         for (len, size_max) in [(0, 30), (1, 30), (CHUNK_BYTES, CHUNK_BYTES + 200), (mixed.len(), 6 * CHUNK_BYTES)] {
             let tar = &mixed[..len];
             let (blob, bytes) = packed(tar, &Digest::of(tar)).await;
-            let (blob, bytes) = (blob.unwrap(), bytes.unwrap().concat());
+            let blob = blob.unwrap();
+            let bytes = bytes.unwrap().concat();
             assert!(bytes.len() <= size_max, "{len}: {blob:?}");
             assert_eq!((blob.size, blob.digest), (bytes.len() as u64, Digest::of(&bytes)));
             let mut unpacked = Vec::new();

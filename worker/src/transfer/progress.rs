@@ -90,7 +90,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_server_gets_the_minutes_that_it_asks_for_but_no_hour() {
-        let (mut progress, began) = (Progress::default(), Instant::now());
+        let mut progress = Progress::default();
+        let began = Instant::now();
         assert!(progress.retry(asks_for(Duration::from_mins(5))).await.is_ok());
         assert!(progress.retry(asks_for(Duration::from_hours(1))).await.is_err());
         assert_eq!(began.elapsed().as_secs(), 5 * 60);

@@ -52,7 +52,8 @@ async fn push_once<E: Engine>(
     route: Route,
     progress: &mut Progress,
 ) -> Result<Location, TransferError> {
-    let (context, snapshot) = (&shared.context, &order.snapshot);
+    let context = &shared.context;
+    let snapshot = &order.snapshot;
     let base = context.engine.find_image(&order.base).await?;
     let stand_in = || base.clone().filter(|base| SnapshotId::of_image(base.image.hash) == *snapshot);
     let Some(image) = context.engine.find_image(snapshot.as_str()).await?.or_else(stand_in) else {
@@ -80,7 +81,8 @@ async fn push_layers<E: Engine>(
     progress: &mut Progress,
 ) -> Result<Vec<Descriptor>, TransferError> {
     let scratch = shared.context.disk.dir();
-    let (mut blobs, mut readers) = (Vec::new(), None);
+    let mut blobs = Vec::new();
+    let mut readers = None;
     for (index, layer) in image.layers.iter().enumerate().skip(first) {
         let _layer = shared.pushing.lock(vec![layer.clone()]).await;
         if let Some(blob) = shared.blob_of(layer).await
@@ -113,7 +115,8 @@ async fn push_manifest<E: Engine>(
     progress: &mut Progress,
 ) -> Result<Location, TransferError> {
     let encoded = manifest.encode(snapshot);
-    let (blob, content) = (Descriptor::of(MANIFEST_TYPE, &encoded), Content::Memory(encoded));
+    let blob = Descriptor::of(MANIFEST_TYPE, &encoded);
+    let content = Content::Memory(encoded);
     let Target::Registry(registry) = target else {
         target.put(&blob, &content, progress).await?;
         let parts = [manifest.config].into_iter().chain(manifest.layers).map(|part| part.annotations.blake3);

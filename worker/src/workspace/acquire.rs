@@ -90,7 +90,8 @@ impl Workspace {
         image: String,
         command: CommandSpec,
     ) -> Result<Created, EngineError> {
-        let (name, MadeWith { tenant, network, shape }) = (self.container.clone(), self.made_with.clone());
+        let name = self.container.clone();
+        let MadeWith { tenant, network, shape } = self.made_with.clone();
         let hosts = job.spec.features.services.iter().map(|service| service.name.clone()).collect();
         let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
         let created = container::create(context, &spec).await?;

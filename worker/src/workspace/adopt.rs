@@ -23,7 +23,8 @@ pub(crate) async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &
     let what = match answer {
         // P19: that commit may still be running. So it is committed again, and no child may continue in it.
         Ok(Adopted::Idle | Adopted::Command { .. }) if parked.committing => {
-            let (evicting, mut lock) = (Arc::clone(context), park());
+            let evicting = Arc::clone(context);
+            let mut lock = park();
             let because = Some("a commit of it was running when the worker was restarted".to_owned());
             context.cleanups.start_now(async move {
                 let _ = evict::evict_parked(&evicting, &mut lock, Cause::Evicted, because).await;
@@ -36,7 +37,8 @@ pub(crate) async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &
         }
         // The crash came before the container was cleaned.
         Ok(Adopted::Command { attempt, .. }) if attempt == own => {
-            let (cleaning, lock) = (Arc::clone(context), park());
+            let cleaning = Arc::clone(context);
+            let lock = park();
             context.cleanups.start_now(async move { release::make_ready(&cleaning, lock).await });
             "parked"
         }

@@ -25,11 +25,12 @@ pub(crate) async fn evict_surplus<E: Engine>(context: &Context<E>, kind: Kind) {
 
 /// Evicts containers that have waited for too long, or that nobody needs, until the worker has stopped.
 pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
-    let (mut pressure, mut image_lost) =
-        (context.host_disk.pressure.subscribe(), context.host_disk.image_lost.subscribe());
+    let mut pressure = context.host_disk.pressure.subscribe();
+    let mut image_lost = context.host_disk.image_lost.subscribe();
     loop {
         // Both before the look, so that no change after it is missed.
-        let (changed, was_stopping) = (context.pool.changed(), context.shutdown.stopping.is_cancelled());
+        let changed = context.pool.changed();
+        let was_stopping = context.shutdown.stopping.is_cancelled();
         while let Some(row) = context.pool.choose_expired(|kind| context.limit(kind)) {
             let shared = Arc::clone(&context);
             // Each row is chosen once. A slow commit must not hold up the others.

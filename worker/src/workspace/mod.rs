@@ -125,7 +125,8 @@ impl Workspace {
     fn facts<'a, E: Engine>(&self, context: &Context<E>, job: &'a Job, outcome: &'a Outcome) -> Facts<'a> {
         let is_reusable =
             self.supervised && self.condition != Condition::Spent && job.spec.features.shares_containers();
-        let (spare, retired) = (context.limit(Kind::Spare), context.limit(Kind::Retired));
+        let spare = context.limit(Kind::Spare);
+        let retired = context.limit(Kind::Retired);
         Facts {
             handover: &job.handover,
             hands_over_failed: job.hands_over_failed,

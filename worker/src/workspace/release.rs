@@ -37,7 +37,9 @@ impl Workspace {
         let Self { container, made_with, chain, condition, mut next, .. } = self;
         let in_pool = match fate {
             Fate::Park => {
-                let (claim, container, since_ms) = (claim.clone(), container.clone(), now_ms());
+                let claim = claim.clone();
+                let container = container.clone();
+                let since_ms = now_ms();
                 let parked =
                     ParkedContainer { claim, container, made_with, chain, committed, committing: false, since_ms };
                 // If it cannot be reset, siblings need not wait for the child to hear that.
@@ -68,7 +70,8 @@ impl Release {
     /// Starts the rest in the background. P16: call when the step's result is on disk, because the supervisor forgets it.
     /// If it was not `reported`, nobody will ask for the step's files.
     pub(crate) async fn complete<E: Engine>(self, context: &Arc<Context<E>>, reported: bool) {
-        let (Self { claim, container, in_pool, is_clean }, shared) = (self, Arc::clone(context));
+        let Self { claim, container, in_pool, is_clean } = self;
+        let shared = Arc::clone(context);
         let Some(locked) = in_pool else {
             // Else it never existed, or was removed because something of the step might still have run.
             if context.containers.has(&container) {

@@ -24,7 +24,8 @@ const RESET_WAIT: Duration = Duration::from_millis(150);
 impl Workspace {
     /// The fork of a row that starts from an image. Other steps without a parent have no siblings.
     pub(crate) fn fork_of_image(&self, job: &Job, image: &str) -> Option<Fork> {
-        let (snapshot, made_with) = (SnapshotId(image.to_owned()), self.made_with.clone());
+        let snapshot = SnapshotId(image.to_owned());
+        let made_with = self.made_with.clone();
         job.spec.features.row.is_some().then(|| Fork { parent: None, snapshot, user: job.spec.user.clone(), made_with })
     }
 

@@ -139,7 +139,8 @@ async fn services_count_and_a_cancelled_step_leaves_the_line() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = start(&mut fleet).await;
     let db = json!({"name": "db", "image": "db", "ready_timeout_ms": 1000, "resources": {"memory_bytes": 8 * GIB}});
-    let (a, b) = (step(&fleet, "a", 8), with(step(&fleet, "b", 1), json!({"services": [db]})));
+    let a = step(&fleet, "a", 8);
+    let b = with(step(&fleet, "b", 1), json!({"services": [db]}));
     assert!(runs(&mut fleet, &worker, &a).await && !runs(&mut fleet, &worker, &b).await);
     fleet.control(&worker, Control::Cancel { claim: claim(&b), by: CancelledBy::User, at_once: false }).await;
     let cancelled = fleet.finished_of(&claim(&b)).await;

@@ -119,7 +119,8 @@ async fn p16_output_is_complete_however_often_the_worker_is_killed() {
 async fn p10_an_adopted_step_takes_a_slot_and_can_be_cancelled() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let (job, next) = (fleet.job("a", "await never"), fleet.job("b", "true"));
+    let job = fleet.job("a", "await never");
+    let next = fleet.job("b", "true");
     fleet.start_job(&job).await;
     worker.crash().await;
     let worker = adopts(&mut fleet, &job, &Phase::Running).await;

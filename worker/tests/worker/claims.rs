@@ -89,7 +89,8 @@ async fn p4_a_job_is_acked_before_its_step_runs() {
 async fn p4_a_full_worker_leaves_jobs_to_others() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let (first, second) = (fleet.job("a", "sleep 1000"), fleet.job("b", "true"));
+    let first = fleet.job("a", "sleep 1000");
+    let second = fleet.job("b", "true");
     fleet.dispatch(&first).await;
     fleet.dispatch(&second).await;
     assert_eq!(fleet.accepted().await, claim(&first));
@@ -130,7 +131,8 @@ async fn p4_a_job_that_the_worker_has_already_is_acked_and_dropped() {
     let mut fleet = Fleet::new().await;
     fleet.slots = 2;
     let (worker, _) = fleet.started().await;
-    let (first, other) = (fleet.job("a", "sleep 1000"), fleet.job("b", "true"));
+    let first = fleet.job("a", "sleep 1000");
+    let other = fleet.job("b", "true");
     fleet.dispatch(&first).await;
     assert_eq!(fleet.accepted().await, claim(&first));
     assert!(matches!(fleet.event().await, Event::Started(_)));

@@ -183,7 +183,8 @@ impl Fleet {
     /// The job of a step that starts on its parent's files.
     pub(crate) fn child(&self, step: &str, script: &str, parent: &Finished) -> Job {
         let Finished { claim, result } = parent;
-        let (snapshot, image) = (result.snapshot.clone(), result.image);
+        let snapshot = result.snapshot.clone();
+        let image = result.image;
         let base = Base::Parent { execution: claim.execution, attempt: claim.attempt, snapshot, image };
         Job { base, ..self.job(step, script) }
     }
@@ -368,7 +369,8 @@ impl Fleet {
             let message = self.output().await;
             assert_eq!(message.claim, *claim);
             for run in message.runs {
-                let (end, bytes) = (run.end(), log.bytes.entry(run.stream).or_default());
+                let end = run.end();
+                let bytes = log.bytes.entry(run.stream).or_default();
                 let known = log.end.of_mut(run.stream);
                 if end <= *known {
                     continue;

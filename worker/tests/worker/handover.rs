@@ -82,7 +82,8 @@ async fn a_container_that_is_parked_too_long_is_committed_and_removed() {
 async fn a_worker_that_parks_nothing_commits() {
     for direct in [false, true] {
         let mut fleet = Fleet::new().await;
-        (fleet.direct, fleet.parked_max) = (direct, if direct { None } else { Some(0) });
+        fleet.direct = direct;
+        fleet.parked_max = if direct { None } else { Some(0) };
         let (worker, _) = fleet.started().await;
         let parent = live(fleet.job("parent", "echo of the parent > /f"));
         let finished = fleet.run_job(&parent).await;
@@ -208,7 +209,8 @@ async fn p7_snapshots_are_listed_once_and_followed() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let image = |name: &[u8]| cache_key().on_image(ImageHash::of(name));
-    let (first, second) = (image(b"first"), image(b"second"));
+    let first = image(b"first");
+    let second = image(b"second");
     // Committed by another worker of the same Engine.
     for snapshot in [&first, &second] {
         fleet.engine.add_image(snapshot.as_str(), &[], &[]);

@@ -39,7 +39,9 @@ impl Host {
         let mut config = Config { parked_max: Some(0), ..fleet.config() };
         configure(&mut config);
         let worker = Worker::open(config, Arc::new(fleet.broker.another()), engine).await.unwrap();
-        let (id, incarnation, shutdown) = (worker.id().clone(), worker.incarnation(), CancellationToken::new());
+        let id = worker.id().clone();
+        let incarnation = worker.incarnation();
+        let shutdown = CancellationToken::new();
         let running = tokio::spawn(worker.run(shutdown.clone()));
         assert!(matches!(fleet.event().await, Event::Hello(hello) if hello.transfers));
         Self { fleet, base: "base", steps: 0, id, incarnation, shutdown, running }
@@ -73,7 +75,9 @@ impl Host {
     }
 
     pub(crate) async fn order(&self, control: Control) {
-        let (epoch, worker, incarnation) = (self.fleet.epoch, self.id.clone(), self.incarnation);
+        let epoch = self.fleet.epoch;
+        let worker = self.id.clone();
+        let incarnation = self.incarnation;
         let message = ControlMessage { epoch, worker, incarnation, control };
         self.fleet.publish(&self.fleet.topology.control(&self.id), wire::encode(&message)).await;
     }
@@ -97,7 +101,8 @@ impl Host {
     }
 
     pub(crate) async fn order_fetch(&self, pushed: &Transfer) {
-        let (snapshot, from) = (pushed.snapshot.clone(), location(pushed));
+        let snapshot = pushed.snapshot.clone();
+        let from = location(pushed);
         self.order(Control::Fetch(Fetch { snapshot, base: self.base.into(), built_from: Vec::new(), from })).await;
     }
 

@@ -31,7 +31,8 @@ async fn p10_a_second_process_on_the_same_directory_is_refused() {
 async fn p10_each_start_is_an_incarnation_of_the_same_worker() {
     let mut fleet = Fleet::new().await;
     let (first, _) = fleet.started().await;
-    let (id, incarnation) = (first.id.clone(), first.incarnation);
+    let id = first.id.clone();
+    let incarnation = first.incarnation;
     first.stop().await;
     let (second, _) = fleet.started().await;
     assert_eq!(second.id, id);

@@ -11,7 +11,8 @@ use crate::fleet::Fleet;
 
 /// Uploads a directory with this Dockerfile.
 fn upload(fleet: &Fleet, dockerfile: &str) -> Build {
-    let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    let mut tar = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
     header.set_size(dockerfile.len() as u64);
     header.set_mode(0o644);
     tar.append_data(&mut header, "Dockerfile", dockerfile.as_bytes()).unwrap();

@@ -173,7 +173,8 @@ async fn p16_outputs_survive_a_crash_after_the_container_was_cleaned() {
 
 #[tokio::test]
 async fn outputs_that_the_store_refuses_are_never_named() {
-    let (mut fleet, server) = (Fleet::new().await, Server::start().await);
+    let mut fleet = Fleet::new().await;
+    let server = Server::start().await;
     server.fail(&Method::PUT, &[Fault::Status(507), Fault::Status(507), Fault::Status(413)]);
     let worker = start_with_store(&mut fleet, server.blobs()).await;
     let passed = fleet.run_job(&build(&fleet, "passes", "true")).await;
@@ -236,7 +237,8 @@ async fn a_stopping_worker_hands_back_a_failed_step_whose_outputs_it_cannot_coll
 #[tokio::test]
 async fn p9_no_job_is_claimed_while_unsettled_results_have_too_many_values() {
     let mut fleet = Fleet::new().await;
-    (fleet.slots, fleet.heartbeat_every) = (2, Duration::from_millis(500));
+    fleet.slots = 2;
+    fleet.heartbeat_every = Duration::from_millis(500);
     let (worker, _) = fleet.started().await;
     let mut unsettled = Vec::new();
     for n in 0..6 {
@@ -260,7 +262,8 @@ async fn p9_steps_that_end_at_once_wait_until_their_values_fit_into_a_heartbeat(
     // Eleven results of 720,000 bytes fit into 8 MiB.
     const FIT: usize = 11;
     let mut fleet = Fleet::new().await;
-    (fleet.slots, fleet.heartbeat_every) = (13, Duration::from_millis(500));
+    fleet.slots = 13;
+    fleet.heartbeat_every = Duration::from_millis(500);
     let (worker, _) = fleet.started().await;
     for n in 0..fleet.slots {
         let script = "await all; echo v=$BIG >> $LONGSHORE_OUTPUT";

@@ -36,7 +36,9 @@ impl Process {
         let shutdown = CancellationToken::new();
         let (opened, answer) = tokio::sync::oneshot::channel();
         let engine = engine.another();
-        let (token, broker, its_engine) = (shutdown.clone(), tap.clone(), engine.clone());
+        let token = shutdown.clone();
+        let broker = tap.clone();
+        let its_engine = engine.clone();
         let ended = runtime.spawn(async move {
             match Worker::open(config, Arc::new(broker), its_engine).await {
                 Ok(worker) => {

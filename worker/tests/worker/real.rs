@@ -46,7 +46,9 @@ impl Real {
         let events = broker.consume(&topology.events(Shard(0)), 100).await.unwrap();
         let config = Config { prefix, slots, output_bytes_max, ..fleet.config() };
         let worker = Worker::open(config, Arc::new(broker.clone()), engine.clone()).await.unwrap();
-        let (id, incarnation, shutdown) = (worker.id().clone(), worker.incarnation(), CancellationToken::new());
+        let id = worker.id().clone();
+        let incarnation = worker.incarnation();
+        let shutdown = CancellationToken::new();
         let running = tokio::spawn(worker.run(shutdown.clone()));
         let mut real = Self {
             fleet,
@@ -76,7 +78,8 @@ impl Real {
 
     async fn cancel(&self, job: &Job) {
         let cancel = Control::Cancel { claim: claim(job), by: CancelledBy::User, at_once: false };
-        let (worker, incarnation) = (self.id.clone(), self.incarnation);
+        let worker = self.id.clone();
+        let incarnation = self.incarnation;
         let message = ControlMessage { epoch: self.fleet.epoch, worker, incarnation, control: cancel };
         let control = self.topology.control(&self.id);
         self.broker.publish(vec![Outgoing::new(control.address(), wire::encode(&message))]).await.unwrap();

@@ -56,7 +56,9 @@ impl Services {
 
     async fn host(&self, engine: u8, blobs: BlobSource, registry: Option<String>) -> Host {
         let configure = |config: &mut Config| {
-            (config.blobs, config.registry, config.heartbeat) = (blobs, registry, Duration::from_secs(1));
+            config.blobs = blobs;
+            config.registry = registry;
+            config.heartbeat = Duration::from_secs(1);
         };
         let mut host = Host::start(self.engine(engine).await, configure).await;
         host.base = IMAGE;
@@ -92,7 +94,8 @@ async fn arrives(pushed: &Transfer, to: &mut Host) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn p23_snapshots_move_between_engines_and_docker_pulls_them() {
-    let (services, server) = (Services::start(), Server::start().await);
+    let services = Services::start();
+    let server = Server::start().await;
     let mut one = services.host(1, server.blobs(), None).await;
     let mut other = services.host(2, server.blobs(), None).await;
     let parent = one.commit(None, WRITE).await;
@@ -100,7 +103,8 @@ async fn p23_snapshots_move_between_engines_and_docker_pulls_them() {
     let files = one.output(&child, SHOW).await;
 
     // The base image first, then one layer at a time.
-    let (hash, engine) = (parent.result.image.unwrap(), services.engine(2).await);
+    let hash = parent.result.image.unwrap();
+    let engine = services.engine(2).await;
     one.order_push(SnapshotId::of_image(hash), true).await;
     arrives(&one.answer().await, &mut other).await;
     assert_eq!(engine.find_image(SnapshotId::of_image(hash).as_str()).await.unwrap().unwrap().image.hash, hash);
@@ -134,7 +138,8 @@ async fn p23_snapshots_move_between_engines_and_docker_pulls_them() {
 /// On the containerd store, a pull after the load would leave the base without its layers' blobs (moby#49473).
 async fn a_base_that_came_with_a_snapshot_stays_whole(services: &Services, server: &Server) {
     let registry = &services.0["LONGSHORE_TEST_REGISTRY"];
-    let (base, other_child) = (&*format!("{registry}/ci/base:1").leak(), &format!("{registry}/ci/child:1"));
+    let base = &*format!("{registry}/ci/base:1").leak();
+    let other_child = &format!("{registry}/ci/child:1");
     services.docker(1, &["tag", IMAGE, base]);
     services.docker(1, &["push", base]);
     let host = async |engine| {
@@ -142,7 +147,8 @@ async fn a_base_that_came_with_a_snapshot_stays_whole(services: &Services, serve
         host.base = base;
         host
     };
-    let (mut one, mut other) = (host(1).await, host(2).await);
+    let mut one = host(1).await;
+    let mut other = host(2).await;
     let step = one.commit(None, "echo 1 > /file").await;
     arrives(&one.push(&step).await, &mut other).await;
     assert_eq!(other.output(&step, "cat /file").await, "1\n");

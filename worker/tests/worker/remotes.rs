@@ -23,7 +23,8 @@ async fn p23_a_registry_gets_whole_images_and_loses_the_manifest_when_no_run_nee
     for (scheme, login) in [("Basic", &password), ("Bearer", &password), ("Bearer", &Login::Token("secret".into()))] {
         let server = Server::start().await;
         server.content.send_modify(|content| content.scheme = Some(scheme));
-        let (mut one, mut other) = (with_registry(&server).await, Host::fake(|_| {}).await);
+        let mut one = with_registry(&server).await;
+        let mut other = Host::fake(|_| {}).await;
         one.fleet.engine.log_in(login.clone());
         other.fleet.engine.log_in(login.clone());
         let parent = one.commit(None, "echo hello > /file").await;
@@ -60,7 +61,8 @@ async fn p23_a_wrong_password_is_in_no_message_and_a_new_one_counts_at_once() {
 #[tokio::test]
 async fn p23_a_registry_in_trouble_is_asked_again_when_it_says() {
     let server = Server::start().await;
-    let (mut one, mut other) = (with_registry(&server).await, with_registry(&server).await);
+    let mut one = with_registry(&server).await;
+    let mut other = with_registry(&server).await;
     let parent = one.commit(None, "echo hello > /file").await;
     for hopeless in [RetryAfter(3600), Status(403), Status(507)] {
         server.fail(&Method::PUT, &[hopeless]);
@@ -79,7 +81,8 @@ async fn p23_a_registry_in_trouble_is_asked_again_when_it_says() {
 async fn p23_the_coordinator_decides_whether_a_blob_was_damaged_on_the_way() {
     let server = Server::start().await;
     let host = || Host::fake(|config| config.blobs = server.blobs());
-    let (mut one, mut other) = (host().await, host().await);
+    let mut one = host().await;
+    let mut other = host().await;
     let parent = one.commit(None, "echo hello > /file").await;
     let pushed = one.push(&parent).await;
     let layer = location(&pushed).blobs()[1].to_string();
@@ -93,7 +96,8 @@ async fn p23_the_coordinator_decides_whether_a_blob_was_damaged_on_the_way() {
 
 /// A tar of 1536 bytes with one empty file.
 fn source(server: &Server, name: &str) -> Source {
-    let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    let mut tar = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
     header.set_size(0);
     header.set_mode(0o644);
     tar.append_data(&mut header, name, &[][..]).unwrap();
@@ -107,7 +111,9 @@ fn source(server: &Server, name: &str) -> Source {
 async fn sources_travel_once_and_the_least_recently_used_goes_first() {
     let server = Server::start().await;
     let mut host = Host::fake(|config| {
-        (config.blobs, config.slots, config.sources_bytes_max) = (server.blobs(), 3, 4000);
+        config.blobs = server.blobs();
+        config.slots = 3;
+        config.sources_bytes_max = 4000;
         std::fs::create_dir_all(config.state_dir.join("sources")).unwrap();
         std::fs::write(config.state_dir.join("sources/.tmp-of-a-killed-worker"), "half").unwrap();
     })

@@ -80,7 +80,8 @@ async fn p9_a_sync_is_answered_with_all_records_and_the_next_number() {
     let mut fleet = Fleet::new().await;
     fleet.slots = 2;
     let (worker, _) = fleet.started().await;
-    let (ended, running) = (fleet.job("a", "exit 7"), fleet.job("b", "sleep 1000"));
+    let ended = fleet.job("a", "exit 7");
+    let running = fleet.job("b", "sleep 1000");
     fleet.run_job(&ended).await;
     fleet.dispatch(&running).await;
     assert_eq!(fleet.accepted().await, claim(&running));
@@ -201,7 +202,8 @@ async fn p15_no_more_than_the_window_is_sent_until_something_is_stored() {
     let (worker, _) = fleet.started().await;
     let job = fleet.job("a", "head -c 20000000 /dev/zero; echo end >&2");
     let finished = fleet.run_job(&job).await;
-    let (mut end, mut stored) = (Offsets::default(), Offsets::default());
+    let mut end = Offsets::default();
+    let mut stored = Offsets::default();
     while end != finished.result.output {
         // Without an answer the worker sends the whole window, and at most one batch more.
         while end.total() < (stored.total() + WINDOW_BYTES).min(finished.result.output.total()) {
@@ -228,7 +230,8 @@ async fn p15_beside_other_steps_the_window_is_smaller_and_the_rate_is_limited() 
     let job = fleet.job("noisy", "head -c 20000000 /dev/zero");
     let finished = fleet.run_job(&job).await;
     let share = window_bytes(2);
-    let (mut end, mut stored) = (0, 0);
+    let mut end = 0;
+    let mut stored = 0;
     let began = Instant::now();
     while end < finished.result.output.stdout {
         while end < (stored + share).min(finished.result.output.stdout) {
@@ -309,7 +312,9 @@ async fn p15_a_step_that_waits_for_space_asks_less_often_while_nobody_answers() 
     let noisy = fleet.job("a", "head -c 30000000 /dev/zero");
     fleet.start_job(&noisy).await;
     fleet.heartbeat_where(|hb| hb.full == [claim(&noisy)]).await;
-    let (mut sent, mut asked, mut read) = (0, Vec::new(), 0);
+    let mut sent = 0;
+    let mut asked = Vec::new();
+    let mut read = 0;
     while asked.len() < 2 {
         let runs = fleet.output().await.runs;
         read += 1;

@@ -51,7 +51,8 @@ async fn an_unscored_row_keeps_its_values_and_hands_over_no_files_whatever_its_e
     let (worker, _) = fleet.started().await;
     for (exit, handover) in [(0, Handover::Snapshot), (1, Handover::Always)] {
         let mut job = row(fleet.job(&format!("a#{exit}"), &format!("echo x > /f; {UNSCORED}; exit {exit}")), "k");
-        (job.handover, job.hands_over_failed) = (handover, true);
+        job.handover = handover;
+        job.hands_over_failed = true;
         job.spec.features.outputs = vec!["/f".into(), "/missing".into()];
         let result = fleet.run_job(&job).await.result;
         assert_eq!(result.outcome, Outcome::infra(InfraStage::Exec, InfraCause::Unscored.with("HTTP 429")));

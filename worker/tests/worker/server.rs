@@ -76,7 +76,8 @@ impl Content {
             return answer;
         }
         let fault = self.faults.pop_front_if(|(method, _)| *method == request.method).map_or(Fault::Pass, |(_, f)| f);
-        let (path, query) = (request.uri.path(), request.uri.query().unwrap_or_default());
+        let path = request.uri.path();
+        let query = request.uri.query().unwrap_or_default();
         let name = path.rsplit('/').next().unwrap();
         match (fault, request.method.as_str()) {
             (Fault::Status(status), _) => (StatusCode::from_u16(status).unwrap(), "secret").into_response(),

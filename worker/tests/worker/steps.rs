@@ -95,7 +95,8 @@ async fn a_step_that_takes_too_long_is_ended_and_keeps_its_output() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let mut job = fleet.job("a", "trap 'echo ending' TERM; echo begun; sleep 1000 & wait");
-    (job.spec.timeout_ms, job.spec.grace_ms) = (2_000, 60_000);
+    job.spec.timeout_ms = 2_000;
+    job.spec.grace_ms = 60_000;
     let (finished, log) = ends(&mut fleet, &job).await;
     assert_eq!(finished.result.outcome, Outcome::TimedOut);
     assert_eq!(log.text(Stream::Stdout), "begun\nending\n");
@@ -130,7 +131,8 @@ async fn a_cached_step_is_not_run() {
     let (worker, _) = fleet.started().await;
     let id = cache_key();
     let cached = |name: &str| Job { handover: Handover::Cached { id: id.clone() }, ..fleet.job(name, "echo ran") };
-    let (first, second) = (cached("a"), cached("b"));
+    let first = cached("a");
+    let second = cached("b");
     let finished = fleet.run_job(&first).await;
     let id = id.on_image(finished.result.image.unwrap());
     assert_eq!(

@@ -76,7 +76,8 @@ async fn p23_a_blob_that_was_removed_or_damaged_is_lost_and_the_next_push_restor
 #[tokio::test]
 async fn p23_a_base_that_no_registry_has_needs_a_whole_push() {
     let (mut one, mut other) = hosts().await;
-    (one.base, other.base) = ("missing", "missing");
+    one.base = "missing";
+    other.base = "missing";
     one.fleet.engine.add_image("missing:latest", &[("/base", "local\n")], &[]);
     let parent = one.commit(None, "echo hello > /file").await;
     assert_eq!(fault(&other.fetch(&one.push(&parent).await).await), TransferFault::BaseMissing);

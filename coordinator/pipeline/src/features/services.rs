@@ -79,7 +79,8 @@ fn read_one(
     let image = builds::read(reader, named, &raw.image, node.get("image"), values);
     let command = reader.words(&raw.command, node.get("command"), values);
     let env = reader.variables(&raw.env, node.get("env"), values);
-    let (mut own_limits, place) = (Limits::new(None), node.get("resources"));
+    let mut own_limits = Limits::new(None);
+    let place = node.get("resources");
     let shape = shape::read(reader, &[(&raw.resources, place)], &mut own_limits, values);
     let shape = shape.filter(|shape| reader.check(no_gpus(shape), place.and_then(|it| it.get("gpus"))).is_some());
     let no_disk =
@@ -91,7 +92,10 @@ fn read_one(
     let timeout = ready.and_then(|(ready, _)| ready.timeout.as_ref());
     let timeout_ms =
         reader.duration(timeout, ready.and_then(|(_, place)| place.get("timeout")), values, limits::timeout_ms);
-    let ((), (image, build), shape, resources) = (has_name?, image?, shape?, own_limits.known.resources);
+    let () = has_name?;
+    let (image, build) = image?;
+    let shape = shape?;
+    let resources = own_limits.known.resources;
     Some(Service {
         name: raw.name.clone(),
         image,

@@ -121,7 +121,8 @@ pub(crate) fn read(
     limits: &mut Limits,
     values: &Values,
 ) -> Option<Shape> {
-    let (mut shape, mut valid) = (Shape::default(), true);
+    let mut shape = Shape::default();
+    let mut valid = true;
     for (at, &(raw, node)) in layers.iter().enumerate() {
         let place = |key| node.and_then(|node| node.get(key));
         let is_overridden = |limit| layers[at + 1..].iter().any(|(later, _)| later.limits().any(|(it, _)| it == limit));

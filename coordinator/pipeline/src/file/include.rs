@@ -66,7 +66,8 @@ impl Reader<'_> {
                 return None;
             }
         };
-        let (start, mut found) = (self.texts.add(&path, &text), Diagnostics::default());
+        let start = self.texts.add(&path, &text);
+        let mut found = Diagnostics::default();
         let root = tree::parse(&self.texts.all()[start..], &mut found);
         self.diagnostics.add_moved(found, start);
         let mut root = root?;

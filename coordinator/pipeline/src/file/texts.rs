@@ -58,7 +58,10 @@ impl SourceCode for Texts {
         let (name, start, text) = self.at(span.offset());
         let read = text.read_span(&(span.offset() - start, span.len()).into(), before, after)?;
         let span = (read.span().offset() + start, read.span().len()).into();
-        let (data, line, column, lines) = (read.data(), read.line(), read.column(), read.line_count());
+        let data = read.data();
+        let line = read.line();
+        let column = read.column();
+        let lines = read.line_count();
         Ok(Box::new(MietteSpanContents::new_named(name.to_owned(), data, span, line, column, lines)))
     }
 }

@@ -21,7 +21,8 @@ pub(super) fn expand(
     let by_name: HashMap<_, _> = steps.iter().enumerate().map(|(at, step)| (comparable(&step.name), at)).collect();
     let parent_of = |at: usize| by_name.get(&comparable(steps[at].from.as_deref()?)).copied();
     let mut all: Vec<Option<Expansion>> = steps.iter().map(|_| None).collect();
-    let (mut count, mut seen) = (0, vec![false; steps.len()]);
+    let mut count = 0;
+    let mut seen = vec![false; steps.len()];
     for first in 0..steps.len() {
         // Expand parents first. In a cycle, the walk stops at a step that was already seen. The cycle is reported
         // later.

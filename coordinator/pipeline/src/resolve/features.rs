@@ -14,7 +14,8 @@ impl Resolver<'_> {
     /// Resolves a step's features, except its build, its network, and whether its values are read. `shape` comes from
     /// the step's `resources`.
     pub(super) fn features(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Features> {
-        let (defaults, named) = (&self.raw.defaults, self.builds);
+        let defaults = &self.raw.defaults;
+        let named = self.builds;
         let [of_secrets, of_services, of_caches] =
             ["secrets", "services", "caches"].map(|key| self.own_or_default(node, key));
         let (disk, of) = match &step.resources.disk {

@@ -110,7 +110,8 @@ fn add_cleanups(steps: &[RawStep], nodes: &[Node], links: &mut [Links]) {
     for (at, links) in links.iter().enumerate().filter(|_| !cleanups.is_empty()) {
         links.all().for_each(|link| dependents[link.target.step()].push(at));
     }
-    let (mut is_late, mut ahead) = (vec![false; steps.len()], cleanups.clone());
+    let mut is_late = vec![false; steps.len()];
+    let mut ahead = cleanups.clone();
     while let Some(at) = ahead.pop() {
         if !std::mem::replace(&mut is_late[at], true) {
             ahead.extend(&dependents[at]);

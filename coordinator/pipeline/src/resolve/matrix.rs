@@ -75,7 +75,8 @@ impl MatrixReader<'_> {
     }
 
     fn read(&mut self, step: &RawStep, place: &Node, parent: &Pairing<'_>) -> (ComputedMatrix, Known) {
-        let (mut read, mut known) = (ComputedMatrix::default(), Known::new());
+        let mut read = ComputedMatrix::default();
+        let mut known = Known::new();
         if place.entries().is_empty() {
             let error = Diagnostic::new("the matrix is empty").at(place.head(), "no names");
             self.errors.push(error.hint("write for example `cc: [gcc, clang]`"));
@@ -112,7 +113,8 @@ impl MatrixReader<'_> {
     }
 
     fn axis(&mut self, entry: &Entry, known: &mut Known) -> Axis {
-        let (key, node) = (&entry.key, &entry.node);
+        let key = &entry.key;
+        let node = &entry.node;
         let values: Vec<(String, &Node)> = match (&node.value, only_expression(node.text())) {
             (Value::List(items), _) => items.iter().filter_map(|item| Some((self.scalar(item)?, item))).collect(),
             (Value::Map(cases), _) => cases.iter().map(|case| (case.key.clone(), &case.node)).collect(),
@@ -151,7 +153,8 @@ impl MatrixReader<'_> {
 
     /// Adds the values of a matrix key's cases, if it has any.
     fn cases(&mut self, entry: &Entry, matrix: &ComputedMatrix, parent: &Pairing<'_>, all: &mut Cases) {
-        let (key, cases) = (&entry.key, entry.node.entries());
+        let key = &entry.key;
+        let cases = entry.node.entries();
         if cases.is_empty() {
             return;
         }
@@ -205,7 +208,8 @@ impl MatrixReader<'_> {
 
     /// The entries of `include` or `exclude`.
     fn adjustments(&mut self, list: &Entry, axes: &IndexMap<String, Axis>, parent: &Pairing<'_>) -> Vec<Values> {
-        let (key, items) = (&list.key, list.node.items());
+        let key = &list.key;
+        let items = list.node.items();
         if items.len() > ADJUSTMENTS_MAX {
             let message = format!("`{key}` has {} entries, the limit is {ADJUSTMENTS_MAX}", items.len());
             self.errors.push(Diagnostic::new(message).at(list.key_span.clone(), "too many"));
@@ -217,7 +221,8 @@ impl MatrixReader<'_> {
         for entry in items.iter().flat_map(Node::entries) {
             self.errors.extend(check_name("matrix", "matrix", entry));
             self.check_value(entry.node.text(), &entry.node);
-            let (name, value) = (&entry.key, entry.node.text());
+            let name = &entry.key;
+            let value = entry.node.text();
             let unknown = match axes.get(name) {
                 _ if key == "include" => continue,
                 Some(Axis::Values(values)) if values.iter().any(|own| own == value) => continue,

@@ -83,7 +83,8 @@ pub(super) fn resolve(
     let named = links.iter().flat_map(|links| &links.named).filter(|named| !named.reference.is_outcome);
     let read: HashSet<usize> = named.map(|named| named.link.target.step()).collect();
     let builds = &images::named_builds(raw, root, diagnostics);
-    let (computed, deferred) = (Vec::new(), Deferred::default());
+    let computed = Vec::new();
+    let deferred = Deferred::default();
     let mut resolver = Resolver {
         raw,
         root,
@@ -114,7 +115,8 @@ pub(super) fn resolve(
     if resolver.diagnostics.is_empty() {
         rows::complete(&mut steps, raw, nodes, &links, resolver.diagnostics);
     }
-    let (timeout_ms, concurrency) = (resolver.run_timeout(), resolver.run_group());
+    let timeout_ms = resolver.run_timeout();
+    let concurrency = resolver.run_group();
     check_cache_keys(raw, &steps, nodes, resolver.diagnostics);
     check_text_bytes(steps.iter().map(PlannedStep::text_bytes).sum(), root, resolver.diagnostics)?;
     Some(Pipeline {

@@ -74,7 +74,8 @@ pub(super) fn check(steps: &[RawStep], nodes: &[Node], diagnostics: &mut Diagnos
 
 impl<'a> Names<'a> {
     pub(super) fn new(steps: &'a [RawStep], expansions: &'a [Expansion]) -> Self {
-        let (mut exact, mut matrices) = (HashMap::new(), Vec::new());
+        let mut exact = HashMap::new();
+        let mut matrices = Vec::new();
         for (at, (step, Expansion { instances, .. })) in steps.iter().zip(expansions).enumerate() {
             let mut names: Vec<Vec<_>> = instances.iter().map(|values| values.keys().collect()).collect();
             names.sort_unstable_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));

@@ -24,7 +24,8 @@ impl Resolver<'_> {
     /// The instances that a link refers to. If the matrix values in `own` select one instance, only that instance is
     /// returned. If some instances have the same rows as the current instance, only those are returned.
     pub(super) fn linked(&self, link: &Link, own: Option<&Values>) -> Vec<StepName> {
-        let (at, all) = (link.target.step(), &self.expansions[link.target.step()].instances);
+        let at = link.target.step();
+        let all = &self.expansions[link.target.step()].instances;
         let instances = match link.target {
             Target::Instance(_, one) => &all[one..=one],
             Target::Step(_) => {
@@ -82,7 +83,8 @@ impl Resolver<'_> {
         links: &Links,
         values: &Values,
     ) -> Option<Vec<PlannedInput>> {
-        let (mut inputs, mut valid) = (Vec::new(), true);
+        let mut inputs = Vec::new();
+        let mut valid = true;
         let places = self.list("inputs", node.get("inputs"))?;
         for ((input, link), place) in step.inputs.iter().zip(&links.inputs).zip(places) {
             let path = self.optional(input.path.as_ref(), place.get("path"), values, outputs::check_input_path);

@@ -22,7 +22,8 @@ impl Resolver<'_> {
     /// The instances of a step. Stops at the first one with an error, because the others would have the same error.
     /// `has_readers` says whether another step uses this step's values.
     pub(super) fn step(&mut self, at: usize, node: &Node, links: &Links, has_readers: bool) -> Vec<PlannedStep> {
-        let (raw, expansion) = (self.raw, &self.expansions[at]);
+        let raw = self.raw;
+        let expansion = &self.expansions[at];
         self.cases = &expansion.cases;
         self.check_choices(&raw.steps[at], node);
         let names = expansion
@@ -67,12 +68,17 @@ impl Resolver<'_> {
         let when = self.when(step, node, values);
         let retry = self.retry(step, node);
         let queue_timeout_ms = self.queue_timeout(step, node, values);
-        let (approval, allow_failure) = (self.approval(step, node, values), self.allow_failure(step, node, values));
+        let approval = self.approval(step, node, values);
+        let allow_failure = self.allow_failure(step, node, values);
         let concurrency = self.concurrency(step, node, values);
         let cache = self.cache(step, node, values);
         let for_each = self.for_each(step, node, links, values);
         let deferred = self.take_deferred(at, links, values)?;
-        let (mut spec, sources, (cache_key, cache), (parent, build), when) = (spec?, sources?, cache?, parent?, when?);
+        let mut spec = spec?;
+        let sources = sources?;
+        let (cache_key, cache) = cache?;
+        let (parent, build) = parent?;
+        let when = when?;
         self.check(limits::total(&spec), node.get("name"))?;
         spec.features.build = build;
         let follows_failures = !when.is_passed() || !deferred.may_fail.is_empty();
@@ -140,7 +146,8 @@ impl Resolver<'_> {
 
     fn parent_step(&mut self, link: &Link, step: &RawStep, values: &Values) -> Option<StepName> {
         let at = link.target.step();
-        let (parent, expansion) = (&self.raw.steps[at], &self.expansions[at]);
+        let parent = &self.raw.steps[at];
+        let expansion = &self.expansions[at];
         if expansion.computed.is_some() {
             let error = Diagnostic::new(format!(
                 "`{}` cannot continue from `{}`: its matrix is computed",
@@ -176,7 +183,8 @@ impl Resolver<'_> {
 /// The error if `from` names a matrix step, and none of its instances agrees with the step's own values.
 fn no_such_parent(link: &Link, step: &RawStep, parent: &RawStep, example: &Values, values: &Values) -> Diagnostic {
     let values: Vec<_> = example.keys().filter_map(|key| Some(format!("{key}={}", values.get(key)?))).collect();
-    let (name, values) = (&parent.name, values.join(", "));
+    let name = &parent.name;
+    let values = values.join(", ");
     let message = format!("`{}` cannot continue from `{name}`, which has no instance with {values}", step.name);
     let example = matrix::instance_name(name, example);
     let hint = format!("give the step a matrix with the same names and values, or name one instance: `{example}`");

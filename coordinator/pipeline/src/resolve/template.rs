@@ -77,14 +77,16 @@ impl Templates {
         }
         environment.add_filter(operators::LISTED, operators::listed);
         environment.add_filter("bool", |value: &Value| operators::is_true(value));
-        let (checkout, hashes) = (submission.checkout.clone(), Mutex::default());
+        let checkout = submission.checkout.clone();
+        let hashes = Mutex::default();
         environment.add_function("hash", move |patterns: Rest<String>| {
             hash(checkout.as_deref(), &hashes, &patterns)
                 .map_err(|reason| minijinja::Error::new(ErrorKind::InvalidOperation, reason))
         });
         let id = submission.run.map_or_else(|| uuid::Uuid::nil().to_string(), |run| run.to_string());
         let run = group([("id", id), ("name", submission.name.as_deref().unwrap_or(name).to_owned())]);
-        let (event, checkout) = (submission.event.values(), submission.checkout.clone());
+        let event = submission.event.values();
+        let checkout = submission.checkout.clone();
         Self { environment, parameters, run, event, checkout, git: OnceCell::new() }
     }
 
@@ -152,7 +154,8 @@ impl Templates {
         let mut names: Vec<_> = expression.undeclared_variables(true).into_iter().collect();
         names.sort();
         // `names` omits variables that are sliced, as in `row.commit[:7]`, so look for `row` separately.
-        let (mut used, mut is_deferred) = (Known::new(), uses_row(code));
+        let mut used = Known::new();
+        let mut is_deferred = uses_row(code);
         for name in &names {
             is_deferred |= match self.look_up(name, matrix, &mut used) {
                 // `include` can add a key to only some of the instances.
@@ -192,7 +195,8 @@ impl Templates {
     /// Adds the value of a name to `used`. Returns whether the value is known only later. An error comes with a hint.
     fn look_up(&self, name: &str, matrix: Matrix<'_>, used: &mut Known) -> Result<bool, (String, Option<String>)> {
         let mut path = name.split('.');
-        let (root, key) = (path.next().unwrap_or_default(), path.next());
+        let root = path.next().unwrap_or_default();
+        let key = path.next();
         let of_matrix = || matrix.known().map(|(key, value)| (key.clone(), Json::from(&**value))).collect();
         let values: &Group = match root {
             "hash" => return Ok(false),
@@ -285,7 +289,8 @@ fn hash(
     known: &Mutex<HashMap<String, BlobHash>>,
     patterns: &[String],
 ) -> Result<String, String> {
-    let (checkout, mut all) = (checkout.ok_or(NO_DIRECTORY)?, String::new());
+    let checkout = checkout.ok_or(NO_DIRECTORY)?;
+    let mut all = String::new();
     let mut known = known.lock();
     for pattern in patterns {
         if !known.contains_key(pattern) {

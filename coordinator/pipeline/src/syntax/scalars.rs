@@ -113,7 +113,8 @@ impl<S: JsonSchema, L: JsonSchema> JsonSchema for Either<S, L> {
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let (short, mut long) = (S::json_schema(generator), L::json_schema(generator));
+        let short = S::json_schema(generator);
+        let mut long = L::json_schema(generator);
         let types = [&short, &long].into_iter().filter_map(|schema| schema.get("type"));
         let types: Vec<_> =
             types.flat_map(|kind| kind.as_array().cloned().unwrap_or_else(|| vec![kind.clone()])).collect();

@@ -124,7 +124,8 @@ fn a_computed_matrix_has_an_instance_for_each_entry_of_a_list() {
          - {name: b, image: 'i:${{ matrix.v }}', run: x, \
             matrix: {v: '${{ steps.a.list }}', os: [x, y], exclude: [{v: 1, os: y}]}}",
     );
-    let (b, long) = (step(&pipeline, "b"), format!("[{:?}]", "x".repeat(1025)));
+    let b = step(&pipeline, "b");
+    let long = format!("[{:?}]", "x".repeat(1025));
     let instances = |list| {
         evaluate(b, &[("list", list)], |mut scope| {
             let instances = scope.instances(&b.name, b.deferred.as_ref().unwrap().matrix.as_ref().unwrap())?;

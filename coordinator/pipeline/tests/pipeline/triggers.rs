@@ -97,7 +97,9 @@ fn no_text_of_an_event_stands_where_it_could_become_code() {
 #[test]
 fn our_own_pipeline_has_the_suites_and_the_environment_of_ci_run() {
     let read = |path| std::fs::read_to_string(format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    let (text, script, suites) = (read(".longshore/ci.yaml"), read(".ci/run"), read("scripts/suites.sh"));
+    let text = read(".longshore/ci.yaml");
+    let script = read(".ci/run");
+    let suites = read("scripts/suites.sh");
     assert!(triggers_of("ci.yaml", &text).unwrap().unwrap().wants(&push("heads/main", None)));
     let short = suites.split_once("short() {").unwrap().1.lines().skip(2).take_while(|line| *line != "END");
     let expected: Vec<_> = short.map(|line| line.split_whitespace().skip(2).collect::<Vec<_>>().join(" ")).collect();

@@ -22,7 +22,8 @@ pub fn shown_address(uri: &str) -> Option<String> {
 
 /// Like [`shown_address`], for a URI that is already parsed.
 pub(super) fn shown(uri: &AMQPUri) -> String {
-    let (host, port) = (&uri.authority.host, uri.authority.port);
+    let host = &uri.authority.host;
+    let port = uri.authority.port;
     let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
     let vhost = if uri.vhost == "/" { String::new() } else { format!("/{}", uri.vhost) };
     format!("{}://{host}:{port}{vhost}", uri.scheme)

@@ -58,7 +58,8 @@ async fn ask(session: &Session, queue: ShortString) -> lapin::Result<Answer> {
         // A request that involves no queue measures the round trip.
         let began = Instant::now();
         channel.basic_qos(1, BasicQosOptions::default()).await?;
-        let (asked, round_trip) = (Instant::now(), began.elapsed());
+        let asked = Instant::now();
+        let round_trip = began.elapsed();
         let passive = QueueDeclareOptions { passive: true, ..Default::default() };
         let queue = channel.queue_declare(queue, passive, FieldTable::default()).await?;
         let took = asked.elapsed().saturating_sub(round_trip);

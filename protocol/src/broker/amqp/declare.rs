@@ -31,7 +31,8 @@ impl Declared {
     /// names those.
     pub(super) async fn declare(&self, session: &Session, queues: &[Queue]) -> Result<(), BrokerError> {
         let mut channel = session.channel().await.map_err(|error| lost(&error))?;
-        let (mut differ, mut first) = (Vec::new(), None);
+        let mut differ = Vec::new();
+        let mut first = None;
         for queue in queues {
             match declare_one(session, &mut channel, queue).await? {
                 None => drop(self.queues.lock().insert(queue.name.clone(), queue.clone())),
@@ -75,7 +76,8 @@ impl Declared {
 /// existing queue differs, in the broker's words. The channel is open afterwards.
 async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) -> Result<Option<String>, BrokerError> {
     let name = address::name(&queue.name)?;
-    let (exchange, key) = (address::name(&queue.exchange)?, address::name(&queue.routing_key)?);
+    let exchange = address::name(&queue.exchange)?;
+    let key = address::name(&queue.routing_key)?;
     // The type is always explicit. Without it, RabbitMQ uses the virtual host's default, which may have changed since
     // the queue was created. Where that was `quorum`, earlier versions of Longshore created a quorum queue for the
     // heartbeats.
@@ -91,7 +93,9 @@ async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) ->
             let durable = QueueDeclareOptions { durable: true, ..Default::default() };
             let arguments = arguments(queue, queue_type, session.server.major());
             channel.queue_declare(name.clone(), durable, arguments).await?;
-            let (name, exchange, key) = (name.clone(), exchange.clone(), key.clone());
+            let name = name.clone();
+            let exchange = exchange.clone();
+            let key = key.clone();
             channel.queue_bind(name, exchange, key, QueueBindOptions::default(), FieldTable::default()).await
         };
         match session.answer(declaring).await {

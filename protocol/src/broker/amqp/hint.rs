@@ -24,7 +24,8 @@ impl Account {
         let prefix = exchange.rsplit_once('.').map_or(exchange, |(prefix, _)| prefix);
         // Use `[.]` rather than `\.`, because a JSON log would show two backslashes.
         let ours = format!("{}[.]", prefix.replace('.', "[.]"));
-        let (vhost, user) = (quote(&self.vhost), quote(&self.user));
+        let vhost = quote(&self.vhost);
+        let user = quote(&self.user);
         format!("`rabbitmqctl set_permissions --vhost {vhost} {user} '^{ours}' '^({ours}|amq[.]default$)' '^{ours}'`")
     }
 

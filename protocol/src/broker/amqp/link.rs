@@ -102,7 +102,9 @@ impl Keeper {
             };
             if !warned {
                 warned = true;
-                let (connection, broker, reason) = (&self.name, address::shown(&self.uri), error.reason());
+                let connection = &self.name;
+                let broker = address::shown(&self.uri);
+                let reason = error.reason();
                 tracing::warn!(connection, broker, reason, "cannot connect to the broker; retrying until it works");
             }
             tokio::time::sleep(pauses.next().unwrap_or(BACKOFF_MAX)).await;

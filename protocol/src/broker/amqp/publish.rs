@@ -108,7 +108,8 @@ impl<'a> Ready<'a> {
 
     async fn send(&self, channel: &Channel) -> lapin::Result<PublisherConfirm> {
         let mandatory = BasicPublishOptions { mandatory: true, ..Default::default() };
-        let (exchange, key) = (self.exchange.clone(), self.routing_key.clone());
+        let exchange = self.exchange.clone();
+        let key = self.routing_key.clone();
         channel.basic_publish(exchange, key, mandatory, &self.message.body, self.properties.clone()).await
     }
 }

@@ -151,7 +151,8 @@ impl Server {
                 let consumer = state.consumers.get_mut(&id)?;
                 if let Some(tag) = consumer.inbox.pop_front() {
                     let entry = &consumer.unacked[&tag];
-                    let (message, redelivered) = (Arc::clone(&entry.message), entry.returns > 0);
+                    let message = Arc::clone(&entry.message);
+                    let redelivered = entry.returns > 0;
                     return Some(Taken { tag, message, redelivered });
                 }
                 if consumer.status != Status::Open {

@@ -201,7 +201,8 @@ mod tests {
     fn context(id: &str, endpoint: &str, files: &[&str]) -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         let contexts = dir.path().join("contexts");
-        let (meta, tls) = (contexts.join("meta").join(id), contexts.join("tls").join(id).join("docker"));
+        let meta = contexts.join("meta").join(id);
+        let tls = contexts.join("tls").join(id).join("docker");
         std::fs::create_dir_all(&meta).unwrap();
         let text = format!(r#"{{"Name": "x", "Metadata": {{}}, "Endpoints": {{"docker": {endpoint}}}}}"#);
         std::fs::write(meta.join("meta.json"), text).unwrap();

@@ -61,7 +61,8 @@ impl Context {
 
 /// Of two entries with one name, the later one counts.
 fn append(mut tar: &File, dockerfile: &Dockerfile, with_second_names: bool) -> io::Result<()> {
-    let (mut end, mut entries) = (0, Vec::new());
+    let mut end = 0;
+    let mut entries = Vec::new();
     for entry in Archive::new(tar).entries_with_seek()? {
         let entry = entry?;
         end = (entry.raw_file_position() + entry.size()).next_multiple_of(512);

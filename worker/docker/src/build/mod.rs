@@ -65,7 +65,9 @@ impl Builds {
         }
         // The tar is read twice.
         let scratch = supervisors.duty().map_or_else(std::env::temp_dir, |duty| duty.dir.clone());
-        let (tar, description, parents) = (spool(packed, scratch).await?, build.clone(), parents.clone());
+        let tar = spool(packed, scratch).await?;
+        let description = build.clone();
+        let parents = parents.clone();
         let prepared = blocking(move || Context::read(tar, description, &parents));
         let context = prepared.await.map_err(|error| disk(&error))?;
 

@@ -53,7 +53,8 @@ pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sende
         request.map(|empty| body.lock().take().unwrap_or(empty))
     });
     let mut answer = pin!(client.export_image("replaced"));
-    let (mut unread, mut progress) = (Vec::new(), Progress::default());
+    let mut unread = Vec::new();
+    let mut progress = Progress::default();
     while let Some(chunk) = answer.try_next().await.map_err(|error| api.error("build", error))? {
         unread.extend_from_slice(&chunk);
         while let Some(end) = memchr::memchr(b'\n', &unread) {

@@ -71,7 +71,8 @@ impl HostCaches for DockerEngine {
     }
 
     async fn remove_host_cache(&self, cache: &HostCache) -> Result<bool, EngineError> {
-        let (api, client) = (&self.parts.api, self.parts.api.client());
+        let api = &self.parts.api;
+        let client = self.parts.api.client();
         let name = match HostCache::parse_pulled(cache.name()) {
             Some((reference, hash))
                 if self.parts.images.find(reference).await?.is_some_and(|it| it.image.hash == hash) =>

@@ -111,7 +111,8 @@ impl Images {
     /// What a pull from this host would use.
     pub(crate) async fn registry_access(&self, host: &str) -> RegistryAccess {
         let login = credentials::find(&self.config_dir, host).await.map(credentials::Credentials::into_login);
-        let (dir, host) = (Arc::clone(&self.config_dir), host.to_owned());
+        let dir = Arc::clone(&self.config_dir);
+        let host = host.to_owned();
         RegistryAccess { login, authorities: blocking(move || authorities::read(&dir, &host)).await }
     }
 

@@ -54,7 +54,8 @@ struct Listed {
 }
 
 fn find_layers(archive: &Section) -> io::Result<Vec<Section>> {
-    let (mut files, mut links) = (BTreeMap::new(), BTreeMap::new());
+    let mut files = BTreeMap::new();
+    let mut links = BTreeMap::new();
     archive.file().rewind()?;
     for entry in tar::Archive::new(archive.file()).entries_with_seek()? {
         let entry = entry?;

@@ -56,7 +56,8 @@ impl Storage {
 
     /// The directory of one of these layers that was deleted behind the Engine's back, as far as this process sees.
     pub(crate) async fn lost(&self, layers: &[Digest]) -> Result<Option<PathBuf>, EngineError> {
-        let (overlay, chain) = (self.layout(Route::Quick).await?.overlay, Digest::chain(layers));
+        let overlay = self.layout(Route::Quick).await?.overlay;
+        let chain = Digest::chain(layers);
         Ok(blocking(move || overlay?.lost(&chain)).await)
     }
 

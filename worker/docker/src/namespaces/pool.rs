@@ -153,7 +153,9 @@ impl Namespaces {
         match (records, holder.tenant.clone()) {
             (Some(records), Some(tenant)) if in_order => {
                 holder.usage = Use::Checked;
-                let (id, process, own) = (holder.id.clone(), holder.process, holder.own);
+                let id = holder.id.clone();
+                let process = holder.process;
+                let own = holder.own;
                 Some(Returned { number: *number, id, process, own, records, tenant })
             }
             // Without a tenant it was in use when this worker began: nobody knows who had it before.

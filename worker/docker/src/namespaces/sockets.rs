@@ -67,7 +67,8 @@ impl Process {
     /// The sockets in its namespace, as soon as they are `enough` or the time is over in which closed ones disappear.
     /// Errors as for [`sockets`](Self::sockets).
     pub(super) async fn settled(self, enough: impl Fn(&Sockets) -> bool) -> io::Result<Sockets> {
-        let (until, mut pause) = (Instant::now() + SETTLE, SETTLE_STEP);
+        let until = Instant::now() + SETTLE;
+        let mut pause = SETTLE_STEP;
         loop {
             let found = blocking(move || self.sockets()).await;
             let gone = found.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);

@@ -211,7 +211,8 @@ mod tests {
             let tags = names.iter().map(|name| name.as_str().to_owned()).chain(["a:1".to_owned()]).collect();
             Some(ImageInspect { repo_tags: Some(tags), ..ImageInspect::default() })
         };
-        let (made, removed) = (SnapshotChange::Made, SnapshotChange::Removed);
+        let made = SnapshotChange::Made;
+        let removed = SnapshotChange::Removed;
         let mut names = Names::default();
         assert_eq!(names.update("1", called(&[&first])), [made(first.clone())]);
         assert_eq!(names.update("1", called(&[&first])), []);

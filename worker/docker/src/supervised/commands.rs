@@ -93,7 +93,8 @@ impl Commands for Supervisors {
 
 impl Supervisors {
     pub(crate) async fn calls(&self, container: &ContainerName) -> Result<Calls, EngineError> {
-        let (supervised, begun) = (self.require(container).await?, self.begun()?);
+        let supervised = self.require(container).await?;
+        let begun = self.begun()?;
         let listener = begun.listen(container.as_str(), Files::listen_for_calls).await?;
         let door = begun.door(container.as_str(), supervised.pid, listener);
         let sockets = stream::unfold(door, async |mut door| Some((door.supervisor().await, door)));

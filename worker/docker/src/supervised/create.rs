@@ -59,7 +59,8 @@ impl Supervisors {
         resources: Resources,
     ) -> Result<(), EngineError> {
         let begun = self.begun()?;
-        let (files, of_name) = (Arc::clone(&begun.files), name.to_owned());
+        let files = Arc::clone(&begun.files);
+        let of_name = name.to_owned();
         // The Engine refuses to create a container if the source of a mount is missing.
         blocking(move || files.make_dir(&of_name)).await.map_err(|error| disk(name, &error))?;
         let dir = begun.files.dir(name).display().to_string();
@@ -102,7 +103,8 @@ impl Supervisors {
         connected.link.answer(opened).await?;
         if self.runtime().is_some() {
             Box::pin(runtime::check_writes(&self.api, name, probes)).await?;
-            let (files, of_name) = (Arc::clone(&begun.files), name.to_owned());
+            let files = Arc::clone(&begun.files);
+            let of_name = name.to_owned();
             blocking(move || files.remove_key(&of_name)).await.map_err(|error| disk(name, &error))?;
         }
         Ok(connected)
@@ -135,7 +137,8 @@ impl Supervisors {
             blocking(move || Overlay::of(pid, upper.as_deref()).and_then(|it| it.check_seen().map(|()| it))).await;
         let unseen = |error: &io::Error| tracing::debug!(container = name, %error, "cannot see a container's layers");
         let overlay = overlay.inspect_err(unseen).ok().map(Arc::new);
-        let (image, resources) = (Arc::default(), Resources::default());
+        let image = Arc::default();
+        let resources = Resources::default();
         Ok(Supervised {
             link,
             pid,
@@ -162,7 +165,8 @@ impl Begun {
         container: &str,
         listen: fn(&Files, &str) -> io::Result<StdUnixListener>,
     ) -> Result<UnixListener, EngineError> {
-        let (files, name) = (Arc::clone(&self.files), container.to_owned());
+        let files = Arc::clone(&self.files);
+        let name = container.to_owned();
         let listener = blocking(move || listen(&files, &name)).await;
         listener.and_then(UnixListener::from_std).map_err(|error| disk(container, &error))
     }

@@ -97,7 +97,8 @@ mod tests {
     #[tokio::test]
     async fn only_the_key_opens_and_silent_callers_keep_nobody_out() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, key) = (dir.path().join("sock"), blake3::hash(b"key"));
+        let path = dir.path().join("sock");
+        let key = blake3::hash(b"key");
         let mut door = Door::new(UnixListener::bind(&path).unwrap(), Proof::Key(key));
         let mut callers = Vec::new();
         let silent = std::iter::repeat_n(Vec::new(), 2 * WAITING_MAX);

@@ -306,7 +306,9 @@ mod tests {
         let word = |at: usize, len: usize| {
             BINARY[at..at + len].iter().rev().fold(0_usize, |sum, byte| sum << 8 | usize::from(*byte))
         };
-        let (table, size, count) = (word(32, 8), word(54, 2), word(56, 2));
+        let table = word(32, 8);
+        let size = word(54, 2);
+        let count = word(56, 2);
         assert!(count > 0 && (0..count).all(|n| word(table + n * size, 4) != 3));
     }
 

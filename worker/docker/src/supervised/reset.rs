@@ -75,7 +75,9 @@ impl Supervisors {
         if let Some(runtime) = self.runtime() {
             return Err(Failure::Unfit(ContainerUse::Runtime, format!("it runs under {runtime}")));
         }
-        let (begun, pid, upper) = (self.begun()?, supervised.pid, supervised.layer.clone());
+        let begun = self.begun()?;
+        let pid = supervised.pid;
+        let upper = supervised.layer.clone();
         let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await.map_err(no_layers)?;
         let needs_viewer = begun.duty.uses_viewer && !overlay.is_rootless();
         // Boxed: it is large, and most workers do without.
@@ -128,7 +130,8 @@ async fn clean_and_compare(
 ) -> Result<Difference, Failure> {
     let had_originals = undo.content_bytes() > 0;
     let root = clean(supervised, undo).await?;
-    let (pid, notes) = (supervised.pid, Arc::clone(notes));
+    let pid = supervised.pid;
+    let notes = Arc::clone(notes);
     blocking(move || {
         if had_originals {
             fs::remove_file(&originals)?;

@@ -138,7 +138,8 @@ impl Supervisors {
         if duty.direct {
             return Err("it was asked for".to_owned());
         }
-        let (dir, has_keys) = (duty.dir.clone(), duty.runtime.is_some());
+        let dir = duty.dir.clone();
+        let has_keys = duty.runtime.is_some();
         let certificates = duty.ca_certificates.clone();
         let files = blocking(move || {
             let files = Files::unpack(&dir)?.with_ca_certificates(&certificates)?;
@@ -254,7 +255,8 @@ impl Supervisors {
     pub(crate) async fn forget(&self, container: &str) {
         self.containers().remove(container);
         let Some(begun) = self.begun.get() else { return };
-        let (files, name) = (Arc::clone(&begun.files), container.to_owned());
+        let files = Arc::clone(&begun.files);
+        let name = container.to_owned();
         if let Err(error) = blocking(move || files.remove_dir(&name)).await {
             tracing::warn!(container, %error, "the directory of a removed container could not be removed");
         }

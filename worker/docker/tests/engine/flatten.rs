@@ -267,12 +267,15 @@ async fn configured(bench: &Bench) -> SnapshotId {
 async fn a_chain_of_130_commits_is_never_deeper_than_100_and_keeps_every_file() {
     let bench = bench().await;
     let base = configured(&bench).await;
-    let (mut short, mut long) = (base.clone(), base.clone());
+    let mut short = base.clone();
+    let mut long = base.clone();
     for change in changes() {
         short = bench.link(short.as_str(), change).await;
     }
     short = bench.link(short.as_str(), Change::Files(padding(0))).await;
-    let (mut deepest, mut flattened, mut before) = (0, 0, 0);
+    let mut deepest = 0;
+    let mut flattened = 0;
+    let mut before = 0;
     let mut changes = changes().into_iter();
     for commit in (0..130).rev() {
         // One change in the middle of every thirty commits, so that some are below the flat layer and some above.
@@ -292,7 +295,8 @@ async fn a_chain_of_130_commits_is_never_deeper_than_100_and_keeps_every_file() 
         flattened >= 1 && (DEPTH_MAX - 5..=DEPTH_MAX).contains(&deepest),
         "{deepest} deep, flattened {flattened} times"
     );
-    let (expected, found) = (bench.tree(short.as_str()).await, bench.tree(long.as_str()).await);
+    let expected = bench.tree(short.as_str()).await;
+    let found = bench.tree(long.as_str()).await;
     for path in expected.keys().chain(found.keys()) {
         assert_eq!(found.get(path), expected.get(path), "{path}");
     }

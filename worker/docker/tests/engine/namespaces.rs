@@ -52,7 +52,9 @@ impl Rig {
     }
 
     async fn begin(&self) {
-        let (worker, dir, namespaces) = (self.worker.clone(), self.dir.path().to_owned(), self.namespaces);
+        let worker = self.worker.clone();
+        let dir = self.dir.path().to_owned();
+        let namespaces = self.namespaces;
         let duty = WorkerSetup { namespaces, ..WorkerSetup::new(worker, dir, Duration::from_mins(10)) };
         self.engine.begin(duty).await.unwrap();
         // The first holder finds this out.

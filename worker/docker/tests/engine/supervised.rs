@@ -148,7 +148,8 @@ impl Ran {
 
 /// Reads to the end, and acknowledges what was read, as the spool does.
 async fn read(mut running: Running) -> Ran {
-    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
     while let Some(piece) = running.output.recv().await {
         let into = if piece.stream == Stream::Stdout { &mut stdout } else { &mut stderr };
         into.extend_from_slice(&piece.bytes);
@@ -416,7 +417,9 @@ async fn p16_a_gigabyte_of_output_takes_no_memory() {
     let rig = Rig::new().await;
     let name = rig.create(BUSYBOX).await;
     let mut running = rig.engine.start(&name, &sh(&format!("head -c {BYTES} /dev/zero"))).await.unwrap();
-    let (before, mut peak, mut seen) = (resident(), 0, 0);
+    let before = resident();
+    let mut peak = 0;
+    let mut seen = 0;
     while let Some(piece) = running.output.recv().await {
         assert!(piece.bytes.iter().all(|byte| *byte == 0) && piece.bytes.len() <= 64 * 1024);
         seen += piece.bytes.len() as u64;

@@ -71,7 +71,8 @@ fn p14_a_long_spool_is_read_in_several_chunks() {
     let bytes = spool(&runs);
     std::fs::write(&path, &bytes).unwrap();
     let file = File::open(&path).unwrap();
-    let (mut position, mut seen) = (Position::default(), Vec::new());
+    let mut position = Position::default();
+    let mut seen = Vec::new();
     while position.byte < bytes.len() as u64 {
         let chunk = read(&file, position, bytes.len() as u64).unwrap();
         assert!(!chunk.torn && chunk.next.byte > position.byte);

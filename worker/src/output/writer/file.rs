@@ -114,7 +114,9 @@ impl SpoolFile {
         self.broken = true;
         self.unsynced_bytes += self.frames.len() as u64;
         // The buffer is not kept: a hundred quiet steps must not hold memory.
-        let (file, path, frames) = (self.file.clone(), self.path.clone(), std::mem::take(&mut self.frames));
+        let file = self.file.clone();
+        let path = self.path.clone();
+        let frames = std::mem::take(&mut self.frames);
         let bytes = frames.len() as u64;
         let written = move || {
             let file = file.map_or_else(|| File::create(path).map(Arc::new), Ok)?;

@@ -21,7 +21,8 @@ fn piece(stream: Stream, bytes: impl Into<Bytes>) -> Piece {
 fn sent(path: &Path, progress: &watch::Sender<SpoolProgress>) -> Vec<Segment> {
     let file = File::open(path).unwrap();
     let to = progress.borrow().written;
-    let (mut at, mut runs) = (Position::default(), Vec::new());
+    let mut at = Position::default();
+    let mut runs = Vec::new();
     while at.byte < to {
         let chunk = spool::read(&file, at, to).unwrap();
         assert!(!chunk.torn);
@@ -108,7 +109,8 @@ async fn p14_many_short_lines_arrive_whole_and_are_not_held_in_memory() {
 #[tokio::test]
 async fn a_command_that_can_wait_never_leaves_much_for_one_sync() {
     let dir = tempfile::tempdir().unwrap();
-    let (running, ended) = (CancellationToken::new(), CancellationToken::new());
+    let running = CancellationToken::new();
+    let ended = CancellationToken::new();
     ended.cancel();
     for (over, waits) in [(Some(&running), true), (Some(&ended), false), (None, false)] {
         let path = dir.path().join("x.log");
@@ -228,7 +230,8 @@ async fn p15_the_last_output_of_an_ended_command_goes_into_a_full_spool() {
         sender.try_send(piece(Stream::Stdout, [&[b'x'; 99][..], b"\n"].concat())).unwrap();
     }
     drop(sender);
-    let (acked, over) = (watch::Sender::default(), CancellationToken::new());
+    let acked = watch::Sender::default();
+    let over = CancellationToken::new();
     let mut watched = progress.subscribe();
     let ended = async {
         watched.wait_for(|now| now.held() >= 900).await.unwrap();
@@ -275,7 +278,8 @@ async fn p15_a_step_that_finds_no_shared_space_waits_for_it() {
     let path = dir.path().join("x.log");
     let mut writer = SpoolWriter::open(&path, None, progress.clone(), space.share(), AMPLE).await.unwrap();
     let (sender, output) = mpsc::channel(1);
-    let (acked, never) = (watch::Sender::default(), CancellationToken::new());
+    let acked = watch::Sender::default();
+    let never = CancellationToken::new();
     let bytes = OWN_BYTES + 512 * 1024;
     let writing = async {
         for _ in 0..bytes / 65536 {

@@ -52,7 +52,8 @@ impl Registry {
     }
 
     pub(crate) async fn put_blob(&self, digest: &Digest, content: &Content) -> Result<(), RemoteError> {
-        let (url, nothing) = (self.address.url("blobs/uploads/"), Content::Memory(Bytes::new()));
+        let url = self.address.url("blobs/uploads/");
+        let nothing = Content::Memory(Bytes::new());
         let begun = http::check(self.call(Method::POST, url, Some((BLOB_TYPE, &nothing))).await?)?;
         let url = http::header(&begun, &LOCATION).and_then(|location| begun.url().join(location).ok());
         let mut url =

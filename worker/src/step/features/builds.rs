@@ -118,7 +118,8 @@ async fn ensure_one<E: Engine>(context: &Context<E>, task: &mut Task, build: &Bu
 
 /// The build may take as long as the step's command. Its progress goes to the step's log.
 async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, reference: &str) -> Result<Image, End> {
-    let (mut stop, limit) = (task.attempt.stop.clone(), Duration::from_millis(task.job.spec.timeout_ms));
+    let mut stop = task.attempt.stop.clone();
+    let limit = Duration::from_millis(task.job.spec.timeout_ms);
     task.note(&format!("building the image of `{}`", build.path)).await;
     let (progress, lines) = mpsc::channel(LINES_MAX);
     let tenant = task.job.tenant.clone();

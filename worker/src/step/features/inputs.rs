@@ -38,7 +38,8 @@ async fn inject_input<E: Engine>(
     let source = Source::whole((files.blob.clone(), files.bytes), target);
     let broken = |reason: String| EngineError::Input { reason: format!("the outputs of `{from}`: {reason}") };
     let call = || async {
-        let ((whole, to_select), (part, to_inject)) = (duplex(CHUNK_BYTES), duplex(CHUNK_BYTES));
+        let (whole, to_select) = duplex(CHUNK_BYTES);
+        let (part, to_inject) = duplex(CHUNK_BYTES);
         let copied = async { context.blobs.copy(&source, whole).await.map_err(|error| broken(error.to_string())) };
         let selected = async {
             let selected = select(BufReader::with_capacity(CHUNK_BYTES, to_select), part, path, now_ms() / 1000).await;

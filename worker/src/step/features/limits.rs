@@ -17,7 +17,8 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
         (hit.pids, LimitKind::Pids, "the command wanted more processes and threads"),
         (hit.disk, LimitKind::Disk, "the command wrote too much"),
     ];
-    let (limits, mut last) = (Limits::of(&task.job.spec), None);
+    let limits = Limits::of(&task.job.spec);
+    let mut last = None;
     task.observed.hit_host_memory = hit.memory && limits.get(LimitKind::Memory).is_none();
     for (_, kind, what) in all.into_iter().filter(|(is_hit, ..)| *is_hit) {
         let text = match limits.get(kind) {

@@ -56,14 +56,17 @@ pub(super) fn gives_only_files(job: &Job) -> bool {
 
 /// The command to start in the step's container, with what the features give it.
 pub(super) fn command_of(task: &Task) -> CommandSpec {
-    let (Job { run, step, attempt, spec, .. }, is_supervised) = (&task.job, task.workspace.is_supervised());
+    let Job { run, step, attempt, spec, .. } = &task.job;
+    let is_supervised = task.workspace.is_supervised();
     // Without a supervisor the file costs two calls to the Engine, and stays in the snapshot.
-    let (values, summary) = (spec.features.values, is_supervised || spec.features.summary);
+    let values = spec.features.values;
+    let summary = is_supervised || spec.features.summary;
     let paths = Paths {
         values: values.then(|| StepFile::Values.path(is_supervised)),
         summary: summary.then(|| StepFile::Summary.path(is_supervised)),
     };
-    let (secrets, unmounted) = (task.secrets.clone(), spec.features.unmounted.clone());
+    let secrets = task.secrets.clone();
+    let unmounted = spec.features.unmounted.clone();
     let devices = task.room.as_ref().map(|room| room.devices.clone()).unwrap_or_default();
     let command = CommandSpec {
         provided: Provided {

@@ -75,7 +75,9 @@ async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<En
 /// Hands out all that it can. `Err`: the attempt was stopped, and hands out nothing.
 async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Vec<Problem>, End> {
     let features = &task.job.spec.features;
-    let (mut outputs, mut logs, mut problems) = (Outputs::default(), Vec::new(), Vec::new());
+    let mut outputs = Outputs::default();
+    let mut logs = Vec::new();
+    let mut problems = Vec::new();
     if features.values || !features.services.is_empty() {
         if let Some(missing) = missing_secret(task).await? {
             problems.push(missing);
@@ -142,7 +144,8 @@ async fn pack<E: Engine>(
     logs: &[Log],
     problems: &mut Vec<Problem>,
 ) -> Result<Option<(Archive, u64)>, EngineError> {
-    let (patterns, bytes_max) = (&task.job.spec.features.outputs, context.config.outputs_bytes_max);
+    let patterns = &task.job.spec.features.outputs;
+    let bytes_max = context.config.outputs_bytes_max;
     if !patterns.is_empty() {
         let request = Extract {
             workdir: task.job.spec.workdir.clone(),
@@ -197,7 +200,8 @@ async fn begin_archive<E: Engine>(context: &Context<E>, logs: &[Log]) -> Result<
 
 /// The store takes a blob whole or not at all, so a try that broke off leaves nothing.
 async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Archive) -> Result<Stored, RemoteError> {
-    let (began, mut pause) = (Instant::now(), UPLOAD_WAIT_FIRST);
+    let began = Instant::now();
+    let mut pause = UPLOAD_WAIT_FIRST;
     loop {
         match context
             .blobs

@@ -85,7 +85,8 @@ async fn store<E: Engine>(
         }
         Extracted::Unreadable(reason) => return Err(reason),
     }
-    let (tar, mut masker) = (archive.tar().clone(), (!task.secrets.is_empty()).then(|| task.masker()));
+    let tar = archive.tar().clone();
+    let mut masker = (!task.secrets.is_empty()).then(|| task.masker());
     let inherited = task.inherited_reports.clone();
     let read = blocking(move || {
         let mut mask = |text: &str| match &mut masker {

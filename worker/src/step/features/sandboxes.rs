@@ -19,7 +19,8 @@ use crate::step::task::{End, Task};
 pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     if spec.features.sandbox.is_some() {
         command.env.clear();
-        (command.provided.sandbox, command.provided.summary) = (true, false);
+        command.provided.sandbox = true;
+        command.provided.summary = false;
     }
     command
 }

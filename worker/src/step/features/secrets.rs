@@ -11,7 +11,8 @@ use crate::step::task::{End, Task, in_time, unless_stopped};
 /// P29: waits for the coordinator's answer, unless the task has it. Heartbeats ask for it meanwhile, so a lost one comes again.
 pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), End> {
     // They are received all at once.
-    let (needs_none, has_them) = (task.job.spec.features.secrets.is_empty(), !task.secrets.is_empty());
+    let needs_none = task.job.spec.features.secrets.is_empty();
+    let has_them = !task.secrets.is_empty();
     if needs_none || has_them {
         return Ok(());
     }

@@ -61,7 +61,8 @@ pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task
 
 /// Starts all services, and waits until they are ready. The log of one that is not goes into the step's.
 pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    let (began, services) = (Instant::now(), task.job.spec.features.services.clone());
+    let began = Instant::now();
+    let services = task.job.spec.features.services.clone();
     let ready = async {
         // Never dropped half-way: the Engine could create a service after its step was removed.
         let started = join_all(services.iter().map(|service| start_one(context, task, service))).await;
@@ -131,7 +132,9 @@ async fn wait_until_ready<E: Engine>(
 ) -> Result<(), NotReady> {
     let Service { name, probe: Some(probe), ready_timeout_ms, .. } = service else { return Ok(()) };
     let failed = |what| Err(NotReady::Service { name: name.clone(), what });
-    let (began, limit, mut pause) = (Instant::now(), Duration::from_millis(*ready_timeout_ms), PROBE_PAUSE_FIRST);
+    let began = Instant::now();
+    let limit = Duration::from_millis(*ready_timeout_ms);
+    let mut pause = PROBE_PAUSE_FIRST;
     loop {
         let probed = context.retrying("probe_service", || context.engine.probe_service(step, name, probe)).await;
         let Probed::NotReady(answer) = probed.map_err(NotReady::Engine)? else { return Ok(()) };

@@ -57,7 +57,8 @@ async fn store<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<Bl
 /// Uploads something that the step can do without. The error is for its log.
 pub(super) async fn put<E: Engine>(context: &Context<E>, task: &Task, bytes: Vec<u8>) -> Result<BlobHash, String> {
     let patience = UPLOAD_MAX + Duration::from_secs(bytes.len() as u64 / UPLOAD_BYTES_PER_SECOND);
-    let (blob, content) = (BlobHash::of(&bytes), Content::Memory(bytes.into()));
+    let blob = BlobHash::of(&bytes);
+    let content = Content::Memory(bytes.into());
     let backoff = ExponentialBuilder::default().with_min_delay(UPLOAD_WAIT_FIRST).with_max_times(UPLOAD_RETRIES);
     let upload = (|| context.blobs.store.put_outputs(&task.job.tenant, &blob, content.clone())).retry(backoff);
     let upload = timeout(patience, upload.when(|error| matches!(error, RemoteError::Transient { .. })));

@@ -13,7 +13,8 @@ use crate::step::task::End;
 
 /// P28: the job may have been on its queue before this worker replaced a newer one.
 pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
-    let (needs, has) = (job.spec.features.shape.gpus, context.admission.capacity.gpus);
+    let needs = job.spec.features.shape.gpus;
+    let has = context.admission.capacity.gpus;
     if needs > has {
         let reason = format!("the step has `gpus: {needs}`, and `--gpus` of worker {} names {has}", context.id);
         return Err(End::infra(InfraStage::Prepare, reason));
@@ -49,7 +50,8 @@ pub(crate) async fn refusal<E: Engine>(
         Box::pin(context.check_token()).await;
     }
     let under_runtime = || {
-        let (runtime, what) = (context.config.runtime.as_ref()?, needs_default_runtime(step)?);
+        let runtime = context.config.runtime.as_ref()?;
+        let what = needs_default_runtime(step)?;
         Some(format!("worker {} runs steps under {runtime}, where {what}", context.id))
     };
     let reason = breach().map(|breach| breach.message).or_else(|| names_a_snapshot(tenant, step, image));

@@ -31,7 +31,8 @@ pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result
     };
     let is_row = task.job.spec.features.row.is_some();
     let values = parse(&file).or_else(|why| only_unscored(&file).filter(|_| is_row).ok_or(why));
-    let (values, masker) = (values.map_err(refused)?, task.masker());
+    let values = values.map_err(refused)?;
+    let masker = task.masker();
     match values.iter().find(|(key, value)| masker.finds(format!("{key}={value}").as_bytes())) {
         Some((key, _)) => {
             Err(refused(format!("the value `{key}` contains a secret; give later steps the secret itself")))

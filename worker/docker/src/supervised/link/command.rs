@@ -93,7 +93,8 @@ impl Command {
             wire::Stream::Stderr => (Stream::Stderr, &mut self.seen.stderr),
         };
         let Some(known) = seen.checked_sub(output.offset) else {
-            let (from, to) = (*seen, output.offset);
+            let from = *seen;
+            let to = output.offset;
             return Err(MissingOutput(format!("bytes {from} to {to} of its {} are missing", stream.word())));
         };
         let mut bytes = Bytes::from(output.bytes);

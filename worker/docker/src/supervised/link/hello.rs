@@ -21,7 +21,9 @@ impl Task {
         if let Some(connection) = &mut self.connection {
             connection.greeted = true;
         }
-        (self.provides, self.guards, self.sandboxes) = (hello.provides, hello.guards, hello.sandboxes);
+        self.provides = hello.provides;
+        self.guards = hello.guards;
+        self.sandboxes = hello.sandboxes;
         let orphan_ms = u64::try_from(self.identity.orphan.as_millis()).unwrap_or(u64::MAX);
         self.send(&ToSupervisor::Hello(WorkerHello { version: VERSION, orphan_ms }));
         match self.opening.take() {

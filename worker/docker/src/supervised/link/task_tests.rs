@@ -103,7 +103,8 @@ impl FakeSupervisor {
     }
 
     async fn write(&mut self, offset: u64, text: &str) {
-        let (id, bytes) = ("a".to_owned(), text.as_bytes().to_vec());
+        let id = "a".to_owned();
+        let bytes = text.as_bytes().to_vec();
         let output = wire::Output { id, stream: wire::Stream::Stdout, at_ms: 0, offset, bytes };
         self.send(FromSupervisor::Output(output)).await;
     }

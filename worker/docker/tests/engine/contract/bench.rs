@@ -195,7 +195,8 @@ impl<E: Engine> Bench<E> {
         F: Future<Output = T>,
     {
         assert!(!self.begun.initialized(), "the next incarnation has begun");
-        let (connect, duty) = (Arc::clone(&self.kit.connect), self.duty.clone());
+        let connect = Arc::clone(&self.kit.connect);
+        let duty = self.duty.clone();
         let life = tokio::task::spawn_blocking(move || {
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
             let done = runtime.block_on(async {
@@ -262,7 +263,8 @@ pub async fn create<E: Engine>(engine: &E, spec: &ContainerSpec) -> Created {
 
 /// Reads to the end, and acknowledges what was read, as the spool does.
 pub async fn read(mut running: Running) -> Ran {
-    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
     while let Some(piece) = running.output.recv().await {
         assert!(!piece.bytes.is_empty() && piece.bytes.len() <= 64 * 1024);
         running.spooled.send_modify(|spooled| *spooled.of_mut(piece.stream) += piece.bytes.len() as u64);

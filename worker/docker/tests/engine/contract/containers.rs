@@ -35,7 +35,8 @@ async fn spool_some(running: &mut Running, from: usize) -> Vec<u8> {
 
 pub async fn p10_a_command_is_adopted_in_the_middle_of_its_output<E: Engine>(bench: Bench<E>) {
     let spec = bench.spec(&format!("seq {LINES}; echo end >&2; exit 7"));
-    let (name, attempt) = (spec.name.clone(), spec.command.attempt.clone());
+    let name = spec.name.clone();
+    let attempt = spec.command.attempt.clone();
     let mut spooled = bench
         .before_its_death(|engine| async move {
             create(&engine, &spec).await;
@@ -44,7 +45,9 @@ pub async fn p10_a_command_is_adopted_in_the_middle_of_its_output<E: Engine>(ben
         })
         .await;
     // The second worker is killed as well.
-    let (container, known, have) = (name.clone(), attempt.clone(), spooled.len());
+    let container = name.clone();
+    let known = attempt.clone();
+    let have = spooled.len();
     let more = bench
         .before_its_death(move |engine| async move {
             match engine.adopt(&container, at(have)).await.unwrap() {
@@ -71,7 +74,8 @@ pub async fn p10_a_command_is_adopted_in_the_middle_of_its_output<E: Engine>(ben
 /// P16: the exit is kept until it is on the worker's disk.
 pub async fn p16_an_exit_is_found_after_a_restart<E: Engine>(bench: Bench<E>) {
     let spec = bench.spec("echo one; echo two >&2; exit 5");
-    let (name, attempt) = (spec.name.clone(), spec.command.attempt.clone());
+    let name = spec.name.clone();
+    let attempt = spec.command.attempt.clone();
     bench
         .before_its_death(|engine| async move {
             create(&engine, &spec).await;
@@ -91,7 +95,8 @@ pub async fn p16_an_exit_is_found_after_a_restart<E: Engine>(bench: Bench<E>) {
 
 pub async fn p10_an_adopted_command_is_stopped<E: Engine>(bench: Bench<E>) {
     let spec = bench.spec("trap 'echo bye; exit 5' TERM\necho up\nsleep 3600 & wait\necho not reached");
-    let (name, attempt) = (spec.name.clone(), spec.command.attempt.clone());
+    let name = spec.name.clone();
+    let attempt = spec.command.attempt.clone();
     bench
         .before_its_death(|engine| async move {
             create(&engine, &spec).await;
@@ -108,8 +113,10 @@ pub async fn p10_an_adopted_command_is_stopped<E: Engine>(bench: Bench<E>) {
 
 /// A new container and a parked one: a command may start in both.
 pub async fn p10_an_idle_container_is_adopted<E: Engine>(bench: Bench<E>) {
-    let (made, parked) = (bench.spec("echo made"), bench.spec("echo parked > /f"));
-    let (first, second) = (made.clone(), parked.clone());
+    let made = bench.spec("echo made");
+    let parked = bench.spec("echo parked > /f");
+    let first = made.clone();
+    let second = parked.clone();
     bench
         .before_its_death(|engine| async move {
             create(&engine, &first).await;
@@ -163,7 +170,8 @@ pub async fn p17_a_command_past_its_limit_ends_without_its_worker<E: Engine>(ben
 /// P18: the supervisor ends the command, and the next worker hears how.
 pub async fn p18_a_lease_ends_without_a_worker<E: Engine>(bench: Bench<E>) {
     let mut spec = bench.spec("trap '' TERM; echo up; sleep 3600");
-    let (name, attempt) = (spec.name.clone(), spec.command.attempt.clone());
+    let name = spec.name.clone();
+    let attempt = spec.command.attempt.clone();
     let dead_by = bench
         .before_its_death(|engine| async move {
             create(&engine, &spec).await;

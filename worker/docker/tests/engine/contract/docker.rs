@@ -369,7 +369,8 @@ async fn a_removed_snapshot_leaves_no_image_behind() {
 
 #[tokio::test]
 async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used_it_stops() {
-    let (remover, user) = (bench().await, bench().await);
+    let remover = bench().await;
+    let user = bench().await;
     let snapshot = remover.committed("echo kept > /file").await;
     let id = behind().await.inspect_image(snapshot.as_str()).await.unwrap().id.unwrap();
     // Its first removal lists the removed snapshots; the next listing is a minute away.
@@ -403,7 +404,8 @@ async fn a_commit_has_only_the_steps_files() {
     assert_eq!(bench.engine.clean(&spec.name).await.unwrap(), Cleaned::Ready);
     let after = bench.snapshot();
     bench.engine.commit(&spec.name, &after).await.unwrap();
-    let (before, after) = (paths_of(before.as_str()).await, paths_of(after.as_str()).await);
+    let before = paths_of(before.as_str()).await;
+    let after = paths_of(after.as_str()).await;
     let new: Vec<_> = after.iter().filter(|path| !before.contains(path)).collect();
     assert_eq!(new, ["injected/", "injected/f", "of-the-step"]);
     assert!(before.iter().all(|path| !path.contains("longshore")), "{before:?}");

@@ -39,7 +39,8 @@ async fn proxied_with(direct: bool, change: fn(&mut [u8])) -> Proxied {
     let told = cut.subscribe();
     tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
-            let (address, mut told) = (address.clone(), told.clone());
+            let address = address.clone();
+            let mut told = told.clone();
             tokio::spawn(async move {
                 let mut far = UnixStream::connect(address.strip_prefix("unix://").unwrap()).await.unwrap();
                 let mut head = vec![0; 4096];
@@ -64,7 +65,8 @@ async fn proxied_with(direct: bool, change: fn(&mut [u8])) -> Proxied {
 }
 
 async fn relay(near: &mut UnixStream, far: &mut UnixStream, change: fn(&mut [u8])) -> std::io::Result<((), ())> {
-    let ((mut from_near, mut to_near), (mut from_far, mut to_far)) = (near.split(), far.split());
+    let (mut from_near, mut to_near) = near.split();
+    let (mut from_far, mut to_far) = far.split();
     let requests = async {
         tokio::io::copy(&mut from_near, &mut to_far).await?;
         to_far.shutdown().await
@@ -84,7 +86,8 @@ async fn relay(near: &mut UnixStream, far: &mut UnixStream, change: fn(&mut [u8]
 #[tokio::test]
 async fn an_oom_kill_is_known_although_the_containers_state_lacks_it() {
     fn unset(answer: &mut [u8]) {
-        let (set, unset) = (br#""OOMKilled":true"#, br#""OOMKilled":null"#);
+        let set = br#""OOMKilled":true"#;
+        let unset = br#""OOMKilled":null"#;
         if let Some(at) = answer.windows(set.len()).position(|bytes| bytes == set) {
             answer[at..][..unset.len()].copy_from_slice(unset);
         }
@@ -103,7 +106,9 @@ async fn an_oom_kill_is_known_although_the_containers_state_lacks_it() {
 async fn one_error_of_the_engine_leaves_no_namespace_after_the_end() {
     static FAILS: AtomicBool = AtomicBool::new(false);
     fn fail_one_list(answer: &mut [u8]) {
-        let (passed, failed, names) = (b"HTTP/1.1 200", b"HTTP/1.1 500", br#""Names":["/"#);
+        let passed = b"HTTP/1.1 200";
+        let failed = b"HTTP/1.1 500";
+        let names = br#""Names":["/"#;
         let lists_containers = answer.starts_with(passed) && answer.windows(names.len()).any(|bytes| bytes == names);
         if lists_containers && FAILS.swap(false, Ordering::SeqCst) {
             answer[..failed.len()].copy_from_slice(failed);
@@ -169,7 +174,8 @@ async fn a_command_that_closes_its_output_goes_on_and_its_exit_code_counts() {
 #[tokio::test]
 async fn a_container_that_is_killed_from_outside_is_reported_at_once() {
     let bench = bench().await;
-    let (running, parked) = (bench.spec("echo up; sleep 3600"), bench.spec("true"));
+    let running = bench.spec("echo up; sleep 3600");
+    let parked = bench.spec("true");
     bench.create(&running).await;
     let mut started = bench.start(&running).await;
     read_until(&mut started, "up\n").await;
@@ -219,8 +225,10 @@ async fn p17_containers_that_nobody_adopts_end() {
     let mut bench = bench().await;
     // This time begins with the supervisor's start, and the worker hears of that only from the Engine's answer.
     bench.duty.orphan = Duration::from_secs(5);
-    let (running, idle) = (bench.spec("trap '' TERM; echo up; sleep 3600"), bench.spec("true"));
-    let (first, second) = (running.clone(), idle.clone());
+    let running = bench.spec("trap '' TERM; echo up; sleep 3600");
+    let idle = bench.spec("true");
+    let first = running.clone();
+    let second = idle.clone();
     bench
         .before_its_death(|engine| async move {
             create(&engine, &second).await;

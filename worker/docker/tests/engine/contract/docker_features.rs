@@ -97,7 +97,8 @@ async fn the_engine_knows_no_secret_and_its_user_can_read_it() {
     let bench = supervised().await;
     let mut spec = bench
         .spec("echo -n $TOKEN | base64; stat -L -c '%u %a' /run/secrets/key; wc -l < /run/secrets/key; sleep 1000");
-    (spec.command.provided.secrets, spec.command.user) = (secrets(), Some("1234".to_owned()));
+    spec.command.provided.secrets = secrets();
+    spec.command.user = Some("1234".to_owned());
     bench.create(&spec).await;
     let mut running = bench.start(&spec).await;
     read_until(&mut running, "***\n1234 400\n2\n").await;
@@ -155,22 +156,24 @@ async fn a_build_ends_at_its_target_and_needs_no_image_of_a_later_stage() {
     let first = Build { target: Some("first".to_owned()), ..host_caches::description() };
     let image = host_caches::build(&bench, &first, &dockerfile).await.0.unwrap();
     assert_eq!(bench.run(&bench.spec_on(&image.id.0, "stat -c %a /first")).await.text(), "700\n");
-    let (engine, built) = (bench.engine.clone(), HostCache::Image(first.reference(bench.duty.worker.as_str())));
+    let engine = bench.engine.clone();
+    let built = HostCache::Image(first.reference(bench.duty.worker.as_str()));
     bench.clean().await;
     assert!(engine.remove_host_cache(&built).await.unwrap());
 }
 
 #[tokio::test]
 async fn a_build_pulls_the_image_that_it_begins_with() {
-    let (bench, base) = (supervised().await, pushed().await);
+    let bench = supervised().await;
+    let base = pushed().await;
     assert!(behind().await.inspect_image(&base).await.is_err());
     let dockerfile = format!("FROM {base}\nRUN echo {} > /built\n", bench.duty.worker);
     let image = host_caches::build(&bench, &host_caches::description(), &dockerfile).await.0.unwrap();
     assert_eq!(bench.run(&bench.spec_on(&image.id.0, "cat /built")).await.text().trim(), bench.duty.worker.as_str());
     // BuildKit's own pull would have left no name.
     behind().await.remove_image(&base, None::<RemoveImageOptions>, None).await.unwrap();
-    let (engine, built) =
-        (bench.engine.clone(), HostCache::Image(host_caches::description().reference(bench.duty.worker.as_str())));
+    let engine = bench.engine.clone();
+    let built = HostCache::Image(host_caches::description().reference(bench.duty.worker.as_str()));
     bench.clean().await;
     assert!(engine.remove_host_cache(&built).await.unwrap());
 }
@@ -179,7 +182,8 @@ async fn a_build_pulls_the_image_that_it_begins_with() {
 #[tokio::test]
 async fn a_build_that_is_dropped_leaves_no_process() {
     let bench = supervised().await;
-    let (tenant, description) = (bench.duty.worker.as_str(), host_caches::description());
+    let tenant = bench.duty.worker.as_str();
+    let description = host_caches::description();
     let dockerfile = format!("FROM {IMAGE}\nRUN echo $((6 * 7)) is up; sleep 600; echo {tenant}\n");
     let context = Cursor::new(tar_of(&[("d/", ""), ("d/File", &dockerfile)]));
     let (progress, mut lines) = mpsc::channel::<String>(1);
@@ -188,7 +192,8 @@ async fn a_build_that_is_dropped_leaves_no_process() {
         while !lines.recv().await.unwrap().contains("42 is up") {}
         assert!(is_running(), "this test must see the Engine's processes");
     };
-    let (reference, parents) = (description.reference(tenant), BTreeMap::new());
+    let reference = description.reference(tenant);
+    let parents = BTreeMap::new();
     tokio::select! {
         ended = bench.begun().await.build_image(&reference, &description, &parents, context, progress) => panic!("{ended:?}"),
         begun = timeout(4 * PATIENCE, begun) => begun.expect("the build's command starts"),
@@ -212,7 +217,8 @@ async fn a_device_that_the_engine_lacks_is_its_hosts_fault() {
         engine.ensure_image(IMAGE).await.unwrap();
         for (device, says) in [("GPU-of-no-host", "gpu"), ("example.com/none=0", "cdi")] {
             let mut spec = bench.spec("true");
-            (spec.shape.gpus, spec.command.provided.devices) = (1, vec![device.to_owned()]);
+            spec.shape.gpus = 1;
+            spec.command.provided.devices = vec![device.to_owned()];
             let started = async {
                 engine.create(&spec).await?;
                 engine.start(&spec.name, &spec.command).await

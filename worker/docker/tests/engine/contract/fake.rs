@@ -13,7 +13,9 @@ use crate::contract::bench::{Bench, IMAGE, Kit, create, read, read_until};
 /// All connections share one fake.
 pub fn kit(direct: bool) -> Kit<FakeEngine> {
     let engine = FakeEngine::default();
-    let (other, images, behind) = (engine.clone(), engine.clone(), engine);
+    let other = engine.clone();
+    let images = engine.clone();
+    let behind = engine;
     Kit {
         connect: Arc::new(move || Box::pin(std::future::ready(other.clone()))),
         image: Arc::new(move |files, volumes| {
@@ -127,7 +129,9 @@ async fn calls_can_be_held() {
     bench.run(&spec).await;
     let hold = bench.engine.hold("commit");
     let snapshot = bench.snapshot();
-    let (engine, name, id) = (bench.engine.clone(), spec.name.clone(), snapshot.clone());
+    let engine = bench.engine.clone();
+    let name = spec.name.clone();
+    let id = snapshot.clone();
     let commit = tokio::spawn(async move { engine.commit(&name, &id).await });
     hold.reached().await;
     assert_eq!(bench.snapshots().await, []);
@@ -156,8 +160,10 @@ async fn p17_containers_that_nobody_adopts_in_time_end() {
     let mut bench = bench().await;
     bench.duty.orphan = Duration::from_mins(10);
     let spec = bench.spec("echo up; sleep 100000");
-    let (parked, running) = (bench.spec("true"), spec.clone());
-    let (first, second) = (parked.clone(), running.clone());
+    let parked = bench.spec("true");
+    let running = spec.clone();
+    let first = parked.clone();
+    let second = running.clone();
     bench
         .before_its_death(|engine| async move {
             create(&engine, &first).await;

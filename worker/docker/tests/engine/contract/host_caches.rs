@@ -20,7 +20,8 @@ pub fn cached<E: Engine>(bench: &Bench<E>, path: &str, exclusive: bool, script: 
 
 /// As [`Bench::clean`], with the test's caches.
 pub async fn clean<E: Engine>(bench: Bench<E>) {
-    let (engine, key) = (bench.engine.clone(), bench.duty.worker.to_string());
+    let engine = bench.engine.clone();
+    let key = bench.duty.worker.to_string();
     bench.clean().await;
     for cache in ["test", "other"].map(|tenant| HostCache::volume(tenant, &key)) {
         assert!(engine.remove_host_cache(&cache).await.unwrap());
@@ -47,7 +48,8 @@ pub async fn a_cache_stays_for_its_tenant_and_is_in_no_snapshot<E: Engine>(bench
 }
 
 pub async fn an_exclusive_cache_has_one_command_at_a_time<E: Engine>(bench: Bench<E>) {
-    let (shared, alone) = (cached(&bench, "/a", false, "sleep 1000"), cached(&bench, "/b", true, "echo 1 > /b/f"));
+    let shared = cached(&bench, "/a", false, "sleep 1000");
+    let alone = cached(&bench, "/b", true, "echo 1 > /b/f");
     bench.create(&shared).await;
     let _running = bench.start(&shared).await;
     assert_eq!(bench.run(&cached(&bench, "/c", false, "true")).await.code(), 0);
@@ -90,7 +92,8 @@ pub async fn build<E: Engine>(
 }
 
 pub async fn an_image_is_built_once_and_removed<E: Engine>(bench: Bench<E>) {
-    let (engine, worker) = (&bench.engine, bench.duty.worker.as_str());
+    let engine = &bench.engine;
+    let worker = bench.duty.worker.as_str();
     let reference = description().reference(worker);
     assert!(matches!(engine.ensure_image(&reference).await, Err(EngineError::NoImage { .. })));
 
@@ -106,14 +109,16 @@ pub async fn an_image_is_built_once_and_removed<E: Engine>(bench: Bench<E>) {
     assert_eq!(engine.ensure_image(&reference).await.unwrap(), image);
     assert!(engine.snapshots().await.unwrap().iter().all(|snapshot| snapshot.as_str() != reference));
 
-    let (spec, snapshot) = (bench.spec_on(&image.id.0, "cat /word /copied"), bench.snapshot());
+    let spec = bench.spec_on(&image.id.0, "cat /word /copied");
+    let snapshot = bench.snapshot();
     assert_eq!(bench.run(&spec).await.text(), "a&b c\ncontent\n");
     engine.commit(&spec.name, &snapshot).await.unwrap();
     let entrypoint = engine.entrypoint(snapshot.as_str()).await.unwrap();
     assert_eq!(entrypoint.argv(&[]), ["echo", "own"]);
     assert_eq!(entrypoint.argv(&["given".to_owned()]), ["echo", "given"]);
 
-    let (engine, kept) = (engine.clone(), HostCache::Image(reference));
+    let engine = engine.clone();
+    let kept = HostCache::Image(reference);
     assert!(engine.host_caches().await.unwrap().contains(&kept));
     assert!(!engine.remove_host_cache(&kept).await.unwrap(), "a container has it");
     bench.clean().await;

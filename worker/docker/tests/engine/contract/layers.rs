@@ -52,7 +52,8 @@ impl Taken {
 pub async fn p23_a_snapshot_is_loaded_from_the_layers_that_the_engine_lacks<E: Engine>(bench: Bench<E>) {
     let parent = bench.committed(&format!("echo {} > /gone; echo one > /kept", bench.fence())).await;
     for route in [Route::Quick, Route::Slow] {
-        let (spec, child) = (bench.spec_on(parent.as_str(), "rm /gone; echo two >> /kept"), bench.snapshot());
+        let spec = bench.spec_on(parent.as_str(), "rm /gone; echo two >> /kept");
+        let child = bench.snapshot();
         assert_eq!(bench.run(&spec).await.code(), 0);
         bench.engine.commit(&spec.name, &child).await.unwrap();
         bench.engine.destroy(&spec.name).await.unwrap();
@@ -73,7 +74,8 @@ pub async fn p23_a_snapshot_is_loaded_from_the_layers_that_the_engine_lacks<E: E
 
 pub async fn p23_a_broken_or_damaged_load_makes_no_snapshot<E: Engine>(bench: Bench<E>) {
     let snapshot = bench.committed(&format!("echo {} > /file", bench.fence())).await;
-    let (mut taken, hints) = (Taken::from(&bench, &snapshot, Route::Quick).await, [IMAGE.to_owned()]);
+    let mut taken = Taken::from(&bench, &snapshot, Route::Quick).await;
+    let hints = [IMAGE.to_owned()];
     taken.load(&bench, &snapshot, &hints, None).await.unwrap_err();
     taken.tars.last_mut().unwrap()[0] ^= 1;
     taken.load(&bench, &snapshot, &hints, Some(LayerPiece::End)).await.unwrap_err();

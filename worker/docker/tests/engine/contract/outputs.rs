@@ -11,12 +11,13 @@ use crate::contract::bench::{Bench, create, read};
 /// The answer, and each entry of the tar as `name=content`, `name/` or `name->target`, sorted.
 pub async fn extract<E: Engine>(engine: &E, container: &ContainerName, patterns: &[&str]) -> (Extracted, Vec<String>) {
     let patterns = patterns.iter().map(ToString::to_string).collect();
-    let (request, mut tar) =
-        (Extract { workdir: Some("/w".to_owned()), patterns, bytes_max: 1 << 20, ..Extract::default() }, Vec::new());
+    let request = Extract { workdir: Some("/w".to_owned()), patterns, bytes_max: 1 << 20, ..Extract::default() };
+    let mut tar = Vec::new();
     let extracted = engine.extract(container, &request, &mut tar).await.unwrap();
     let mut entries = Vec::new();
     for entry in tar::Archive::new(&tar[..]).entries().unwrap() {
-        let (mut entry, mut content) = (entry.unwrap(), String::new());
+        let mut entry = entry.unwrap();
+        let mut content = String::new();
         entry.read_to_string(&mut content).unwrap();
         let name = entry.path().unwrap().display().to_string();
         entries.push(match entry.link_name().unwrap() {
@@ -47,14 +48,14 @@ pub async fn the_selected_files_of_a_failed_command_are_extracted<E: Engine>(ben
 pub async fn too_many_bytes_are_refused_with_a_name<E: Engine>(bench: Bench<E>) {
     let spec = bench.spec("head -c 3000000 /dev/zero > /big");
     bench.run(&spec).await;
-    let (mut request, mut tar) = (
-        Extract { workdir: None, patterns: vec!["big".into()], bytes_max: 2_000_000, ..Extract::default() },
-        Vec::new(),
-    );
+    let mut request =
+        Extract { workdir: None, patterns: vec!["big".into()], bytes_max: 2_000_000, ..Extract::default() };
+    let mut tar = Vec::new();
     let extracted = bench.engine.extract(&spec.name, &request, &mut tar).await.unwrap();
     assert_eq!(extracted, Extracted::TooLarge("big".to_owned()));
 
-    (request.bytes_max, tar) = (4_000_000, Vec::new());
+    request.bytes_max = 4_000_000;
+    tar = Vec::new();
     let extracted = bench.engine.extract(&spec.name, &request, &mut tar).await.unwrap();
     assert_eq!(extracted, Extracted::Packed { files: 1, missing: Vec::new() });
     assert_eq!(tar.len(), 3_000_000_usize.next_multiple_of(512) + 3 * 512);
@@ -101,7 +102,8 @@ pub async fn the_largest_row_is_read_by_any_user<E: Engine>(bench: Bench<E>) {
     // Each quote doubles on its way to a supervisor.
     let row = "\"".repeat(ROW_BYTES_MAX) + "\n";
     let mut spec = bench.spec(&format!("cat {path}"));
-    (spec.command.provided.row, spec.command.user) = (Some(row.clone()), Some("1234".to_owned()));
+    spec.command.provided.row = Some(row.clone());
+    spec.command.user = Some("1234".to_owned());
     let ran = bench.run(&spec).await;
     assert!(ran.code() == 0 && ran.text() == row, "exit {}, {} bytes", ran.code(), ran.text().len());
 

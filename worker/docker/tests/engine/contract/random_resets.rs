@@ -98,12 +98,14 @@ async fn random_rows(bench: Bench<DockerEngine>) {
     let mut random = Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof());
     let snapshot = parent(&bench).await;
     let of_new = without_own_times(Row::new(&bench, &snapshot).await.first);
-    let (mut row, mut unfit) = (Row::new(&bench, &snapshot).await, BTreeMap::new());
+    let mut row = Row::new(&bench, &snapshot).await;
+    let mut unfit = BTreeMap::new();
     for n in 0..rows {
         let done = row.change(&bench, &mut random).await;
         match bench.engine.reset(&row.container).await.unwrap() {
             Reset::Ready { .. } => {
-                let (now, when) = (tree(&row.root), format!("LONGSHORE_SEED={seed}, row {n}:\n{done}"));
+                let now = tree(&row.root);
+                let when = format!("LONGSHORE_SEED={seed}, row {n}:\n{done}");
                 assert_same(&now, &row.first, &when);
                 assert_same(&without_own_times(now), &of_new, &when);
             }
@@ -174,8 +176,10 @@ impl Row {
         let mut done = Vec::new();
         // Before the command, while these paths lead through no link. Not every kind of file takes every attribute.
         for _ in 0..random.below(3) {
-            let (path, (name, value)) = (random.pick(&paths), random.pick(&ATTRIBUTES));
-            let (at, removes) = (self.root.join(path), random.below(3) == 0);
+            let path = random.pick(&paths);
+            let (name, value) = random.pick(&ATTRIBUTES);
+            let at = self.root.join(path);
+            let removes = random.below(3) == 0;
             let result = if removes {
                 rustix::fs::lremovexattr(&at, *name)
             } else {
@@ -184,7 +188,8 @@ impl Row {
             done.push(format!("# {name} of /{}, removed: {removes}: {result:?}", path.display()));
         }
         for _ in 0..=random.below(4) {
-            let (path, other) = (random.pick(&paths).display(), random.pick(&paths).display());
+            let path = random.pick(&paths).display();
+            let other = random.pick(&paths).display();
             let other = format!("/{other}{}", random.pick(&["", ".new", "/new"]));
             done.push(random.pick(CHANGES).replace('@', &format!("/{path}")).replace('%', &other));
         }
@@ -196,7 +201,8 @@ impl Row {
 
 /// Reads a container's files, without anything that the code under test uses.
 fn tree(root: &Path) -> Tree {
-    let (mut tree, mut ahead) = (Tree::new(), vec![PathBuf::new()]);
+    let mut tree = Tree::new();
+    let mut ahead = vec![PathBuf::new()];
     while let Some(path) = ahead.pop() {
         let at = root.join(&path);
         let about = fs::symlink_metadata(&at).unwrap();
@@ -209,7 +215,8 @@ fn tree(root: &Path) -> Tree {
         } else {
             format!("{} names, to {:?}", about.nlink(), fs::read_link(&at).ok())
         };
-        let (mode, owner) = (about.mode(), (about.uid(), about.gid()));
+        let mode = about.mode();
+        let owner = (about.uid(), about.gid());
         tree.insert(
             path,
             (format!("{what} {mode:o} {owner:?} {:?}", attributes(&at)), (about.mtime(), about.mtime_nsec())),
@@ -219,7 +226,8 @@ fn tree(root: &Path) -> Tree {
 }
 
 fn attributes(path: &Path) -> BTreeMap<String, Vec<u8>> {
-    let (mut names, mut value) = ([0; 4096], [0; 4096]);
+    let mut names = [0; 4096];
+    let mut value = [0; 4096];
     let length = rustix::fs::llistxattr(path, &mut names).unwrap();
     let names = names[..length].split(|byte| *byte == 0).filter(|name| !name.is_empty());
     let read = |name| {
@@ -249,7 +257,8 @@ async fn parent(bench: &Bench<DockerEngine>) -> SnapshotId {
     let options = CreateImageOptionsBuilder::new().from_src("-").repo(repository).tag(tag).build();
     let layer = bollard::body_full(layer(&bench.run_script("cat /usr/bin/busybox").await.stdout).into());
     behind().await.create_image(Some(options), Some(layer), None).try_for_each(|_| future::ok(())).await.unwrap();
-    let (spec, snapshot) = (bench.spec_on(image.as_str(), PARENT), bench.snapshot());
+    let spec = bench.spec_on(image.as_str(), PARENT);
+    let snapshot = bench.snapshot();
     assert_eq!(bench.run(&spec).await.code(), 0);
     bench.engine.commit(&spec.name, &snapshot).await.unwrap();
     snapshot
@@ -274,7 +283,8 @@ fn layer(busybox: &[u8]) -> Vec<u8> {
             tar.append_data(&mut header, path, content).unwrap();
         }
     };
-    let (mark, nanos) = (("SCHILY.xattr.user.of-the-image", &b"kept"[..]), ("mtime", &b"1234567890.123456789"[..]));
+    let mark = ("SCHILY.xattr.user.of-the-image", &b"kept"[..]);
+    let nanos = ("mtime", &b"1234567890.123456789"[..]);
     for path in ["bin", "tmp", "links", "w", "w/d", "w/d/sub", "w/d/sub/empty", "w/gone", "w/replaced"] {
         add(path, Directory, 0o755, b"", &[]);
     }

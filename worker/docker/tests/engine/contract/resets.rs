@@ -149,7 +149,8 @@ async fn on_docker_a_container_is_given_up_when_earlier_rows_make_each_reset_slo
 async fn on_docker_a_viewer_starts_when_it_is_wanted_and_again_when_it_has_ended() {
     let mut bench = supervised().await;
     bench.duty.uses_viewer = true;
-    let (docker, viewer) = (behind().await, format!("longshore.{}.view", bench.duty.worker));
+    let docker = behind().await;
+    let viewer = format!("longshore.{}.view", bench.duty.worker);
     let spec = bench.spec("true");
     bench.create(&spec).await;
     assert_eq!(bench.engine.set_baseline(&spec.name).await.unwrap(), Err(ContainerUse::NoLayers));
@@ -172,7 +173,8 @@ async fn on_docker_a_viewer_starts_when_it_is_wanted_and_again_when_it_has_ended
 #[tokio::test]
 async fn on_docker_a_viewer_goes_with_a_worker_that_is_killed() {
     let bench = with_viewer().await;
-    let (docker, viewer) = (behind().await, format!("longshore.{}.view", bench.duty.worker));
+    let docker = behind().await;
+    let viewer = format!("longshore.{}.view", bench.duty.worker);
     let spec = bench.spec("true");
     let has_baseline = bench.before_its_death(async move |engine| {
         engine.expect_resets();
@@ -250,7 +252,8 @@ async fn from_snapshot<E: Engine>(bench: &Bench<E>, image: &str) -> ContainerNam
 
 /// Runs a parent. Returns its own container and one from its snapshot, each with a baseline.
 async fn forked<E: Engine>(bench: &Bench<E>, image: &str, script: &str) -> [ContainerName; 2] {
-    let (parent, snapshot) = (bench.spec_on(image, script), bench.snapshot());
+    let parent = bench.spec_on(image, script);
+    let snapshot = bench.snapshot();
     assert_eq!(bench.run(&parent).await.code(), 0);
     bench.engine.clean(&parent.name).await.unwrap();
     bench.engine.commit(&parent.name, &snapshot).await.unwrap();

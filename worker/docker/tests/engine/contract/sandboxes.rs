@@ -17,7 +17,8 @@ async fn started<E: Engine>(bench: &Bench<E>) -> (ContainerName, Calls, Running)
 }
 
 async fn ask(calls: &mut Calls, call: &Call) -> (Reply, impl AsyncRead + Unpin + use<>) {
-    let (mut socket, mut frame) = (calls.next().await.unwrap().unwrap(), Vec::new());
+    let mut socket = calls.next().await.unwrap().unwrap();
+    let mut frame = Vec::new();
     calls::message(call, &mut frame);
     socket.write_all(&frame).await.unwrap();
     (serde_json::from_slice(&read_frame(&mut socket).await.unwrap().1).unwrap(), socket)
@@ -25,7 +26,8 @@ async fn ask(calls: &mut Calls, call: &Call) -> (Reply, impl AsyncRead + Unpin +
 
 /// Follows a process to its end. Returns its output and its exit code.
 async fn follow(calls: &mut Calls, call: &Call) -> (String, u8) {
-    let ((_, mut socket), mut output) = (ask(calls, call).await, Vec::new());
+    let (_, mut socket) = ask(calls, call).await;
+    let mut output = Vec::new();
     loop {
         match read_frame(&mut socket).await.unwrap() {
             (Kind::Message, json) => {
@@ -56,7 +58,8 @@ pub async fn p34_a_start_runs_once_and_its_output_is_kept_until_the_sandbox_ends
 }
 
 pub async fn p34_a_sandbox_goes_on_after_its_commit<E: Engine>(bench: Bench<E>) {
-    let ((name, mut calls, _running), snapshot) = (started(&bench).await, bench.snapshot());
+    let (name, mut calls, _running) = started(&bench).await;
+    let snapshot = bench.snapshot();
     follow(&mut calls, &start(1, "echo one > /f")).await;
     let held = ask(&mut calls, &Call::Hold).await;
     bench.engine.commit_held(&name, &snapshot).await.unwrap();

@@ -23,7 +23,8 @@ pub async fn a_secret_is_given_masked_and_left_nowhere<E: Engine>(bench: Bench<E
     assert_eq!((ran.text().as_str(), &ran.stderr[..], ran.code()), ("a *** b\n*** corr", &b"***\n"[..], 0));
 
     // Also before the container is cleaned.
-    let (snapshot, look) = (bench.snapshot(), r#"test ! -e /run/secrets/key; echo "[$TOKEN]""#);
+    let snapshot = bench.snapshot();
+    let look = r#"test ! -e /run/secrets/key; echo "[$TOKEN]""#;
     bench.engine.commit(&spec.name, &snapshot).await.unwrap();
     assert_eq!(bench.run(&bench.spec_on(snapshot.as_str(), look)).await.text(), "[]\n");
     assert_eq!(bench.engine.clean(&spec.name).await.unwrap(), Cleaned::Ready);

@@ -36,7 +36,8 @@ fn command(argv: &[&str]) -> Probe {
 }
 
 pub async fn a_service_is_probed_read_and_removed<E: Engine>(bench: Bench<E>) {
-    let (engine, spec) = (&bench.engine, with_db(bench.spec("test ! -e /ready; grep db /etc/hosts")));
+    let engine = &bench.engine;
+    let spec = with_db(bench.spec("test ! -e /ready; grep db /etc/hosts"));
     bench.create(&spec).await;
     for _ in 0..2 {
         engine.start_service(&spec.name, &service("echo $WORD; echo > /ready; sleep 1000")).await.unwrap();
@@ -58,7 +59,8 @@ pub async fn a_service_is_probed_read_and_removed<E: Engine>(bench: Bench<E>) {
 }
 
 pub async fn a_service_that_ends_is_never_ready<E: Engine>(bench: Bench<E>) {
-    let (engine, spec) = (&bench.engine, with_db(bench.spec("true")));
+    let engine = &bench.engine;
+    let spec = with_db(bench.spec("true"));
     bench.create(&spec).await;
     engine.start_service(&spec.name, &service("seq 100 >&2; exit 5")).await.unwrap();
     let ended = async {
