@@ -142,7 +142,8 @@ fn pair(one: &Path, other: &Path) -> io::Result<()> {
 }
 
 fn same(one: &Path, other: &Path) -> io::Result<String> {
-    let (one, other) = (fs::symlink_metadata(one)?, fs::symlink_metadata(other)?);
+    let one = fs::symlink_metadata(one)?;
+    let other = fs::symlink_metadata(other)?;
     Ok(if one.ino() == other.ino() { "one file" } else { "two files" }.to_owned())
 }
 

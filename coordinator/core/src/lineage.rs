@@ -54,7 +54,8 @@ pub fn kept_files(
     let is_usable = !run.has_ephemeral_files(index) && !has_other_sources;
     let files = run.available_files(index).filter(|_| is_usable).and_then(|files| {
         let made_by = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
-        let (snapshot, engine) = (files.snapshot.clone()?, files.engine.clone());
+        let snapshot = files.snapshot.clone()?;
+        let engine = files.engine.clone();
         Some(KeptFiles { snapshot, made_by, engine, image: files.image, bytes: files.bytes })
     });
     Ok((run.image_name(index).reference, files))

@@ -79,7 +79,8 @@ impl Images for FakeEngine {
     ) -> Result<longshore_engine::Image, EngineError> {
         let here = self.enter("build_image").await?.id_of(reference).is_some();
         if !here || build.no_cache {
-            let (mut tar, mut directory) = (Vec::new(), Files::default());
+            let mut tar = Vec::new();
+            let mut directory = Files::default();
             context.read_to_end(&mut tar).await.map_err(|error| EngineError::Input { reason: error.to_string() })?;
             directory.inject("/", &tar)?;
             let image = self.interpret(build, parents, &directory, &progress).await?;
@@ -138,7 +139,9 @@ impl FakeEngine {
             _ => Err(failed(&format!("{path}: not found"))),
         };
         let dockerfile = String::from_utf8_lossy(&read(&build.file)?).into_owned();
-        let (mut base, mut env, files) = (Image::default(), Vec::new(), Arc::new(Mutex::new(Files::default())));
+        let mut base = Image::default();
+        let mut env = Vec::new();
+        let files = Arc::new(Mutex::new(Files::default()));
         for line in dockerfile.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let _ = progress.send(line.to_owned()).await; // nobody need listen
             match line.split_once(' ').unwrap_or((line, "")) {

@@ -116,7 +116,8 @@ impl Host for FakeEngine {
     async fn begin(&self, duty: WorkerSetup) -> Result<(), EngineError> {
         let mut state = self.enter("begin").await?;
         state.made += 1;
-        let (worker, incarnation) = (duty.worker.clone(), state.made);
+        let worker = duty.worker.clone();
+        let incarnation = state.made;
         self.watch_worker(&duty, incarnation);
         let way = match (&state.no_supervisors, duty.direct) {
             (Some(because), _) => ExecMode::Direct { because: because.clone() },
@@ -190,7 +191,8 @@ impl Containers for FakeEngine {
         let adopted = match &container.phase {
             Phase::Idle => Adopted::Idle,
             Phase::Command(run) if run.reaches_back_to(have) => {
-                let (attempt, ran) = (run.attempt.clone(), run.ran());
+                let attempt = run.attempt.clone();
+                let ran = run.ran();
                 Adopted::Command { attempt, ran, running: run.link(have, fault) }
             }
             Phase::Command(_) => {
@@ -268,7 +270,8 @@ impl Commands for FakeEngine {
         let command = if container.direct { container.spec.command.clone() } else { command.clone() };
         let run = Run::new(command.attempt.clone(), container.direct, command.lease, &provided.secrets);
         if provided.sandbox {
-            (container.sandbox, container.phase) = (Some(self.run_sandbox(&run)), Phase::Command(Arc::clone(&run)));
+            container.sandbox = Some(self.run_sandbox(&run));
+            container.phase = Phase::Command(Arc::clone(&run));
             return Ok(run.link(Offsets::default(), fault));
         }
         let process = Process::new(&command, container.direct, Arc::clone(&container.files), Arc::clone(&run), flags)?;

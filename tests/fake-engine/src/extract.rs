@@ -17,7 +17,8 @@ impl Container {
         if self.running().is_some() {
             return Err(conflict("extract", format!("a command runs in {}", self.spec.name)));
         }
-        let (files, mut tar) = (self.files(), Vec::new());
+        let files = self.files();
+        let mut tar = Vec::new();
         let extracted = Packer::pack_all(&mut tar, request, |packer, pattern| {
             pack(&files, packer, pattern, &pattern.path_in(request.workdir.as_deref()))
         });

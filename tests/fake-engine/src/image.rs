@@ -37,7 +37,9 @@ impl Image {
         let mut files = Files::default();
         for mut rest in layers.iter().cloned() {
             while rest.has_remaining() {
-                let (kind, path, content) = (rest.get_u8(), text(field(&mut rest)), field(&mut rest));
+                let kind = rest.get_u8();
+                let path = text(field(&mut rest));
+                let content = field(&mut rest);
                 match kind {
                     b'-' => files.remove(&path),
                     b'd' => files.put(path, Node::Dir),

@@ -24,7 +24,10 @@ impl FakeEngine {
 
     /// Runs a command on the machine, whatever happens to the worker.
     pub(crate) fn run_command(&self, name: &ContainerName, command: &CommandSpec, run: &Arc<Run>, process: Process) {
-        let (ends, engine, name, limit) = (EndOnDrop(Arc::clone(run)), self.clone(), name.clone(), command.limit);
+        let ends = EndOnDrop(Arc::clone(run));
+        let engine = self.clone();
+        let name = name.clone();
+        let limit = command.limit;
         self.machine().spawn(async move {
             let run = Arc::clone(&ends.0);
             let direct = process.is_init();
@@ -40,7 +43,8 @@ impl FakeEngine {
             } else if tokio::time::timeout(limit, ran).await.is_err() {
                 // P17: the supervisor kills the command, and ends.
                 let status = ExitStatus::Signal(9);
-                let (ran, usage) = (Some(run.ran()), Some(USAGE));
+                let ran = Some(run.ran());
+                let usage = Some(USAGE);
                 let hit = Hit::default();
                 run.end(Ok(Exit {
                     status,
@@ -73,7 +77,8 @@ impl FakeEngine {
 
     /// Notices when the runtime of this worker ends.
     pub(crate) fn watch_worker(&self, duty: &WorkerSetup, incarnation: u64) {
-        let (engine, worker) = (self.clone(), duty.worker.clone());
+        let engine = self.clone();
+        let worker = duty.worker.clone();
         let life = WorkerLife { engine, worker, incarnation, orphan: duty.orphan };
         longshore_protocol::process::spawn(async move {
             let _life = life;
@@ -97,7 +102,8 @@ impl Drop for WorkerLife {
 }
 
 pub(crate) async fn run_to_end(run: &Run, process: Process) {
-    let (direct, files) = (process.is_init(), Arc::clone(&process.files));
+    let direct = process.is_init();
+    let files = Arc::clone(&process.files);
     let (ended, oom_killed) = process.run().await;
     let summary = Files::resolve("", StepFile::Summary.path(true));
     let wrote_summary = matches!(lock(&files).get(&summary), Some(Node::File(content)) if !content.is_empty());

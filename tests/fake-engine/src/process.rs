@@ -83,7 +83,8 @@ impl Process {
         let secrets = command.provided.secrets.iter().filter(|secret| secret.file.is_none());
         let secrets = secrets.map(|secret| (secret.name.clone(), secret.value.clone()));
         let env = image.chain(command.env.iter().cloned()).chain(secrets).collect();
-        let (argv, term) = (command.argv.clone(), run.term.subscribe());
+        let argv = command.argv.clone();
+        let term = run.term.subscribe();
         let trapped = Arc::default();
         Ok(Self { argv, env, dir, files, run, term, flags, init, trap: None, trapped, background: None, last: 0 })
     }
@@ -100,7 +101,9 @@ impl Process {
     /// Runs it to its end. Returns how it ended, and whether the OOM killer did that.
     pub(crate) async fn run(mut self) -> (Ended, bool) {
         let kill = self.run.kill.clone();
-        let (mut term, trapped, init) = (self.term.clone(), Arc::clone(&self.trapped), self.init);
+        let mut term = self.term.clone();
+        let trapped = Arc::clone(&self.trapped);
+        let init = self.init;
         let terminated = async move {
             // It cannot be closed: the run holds the sender.
             let _ = term.wait_for(|term| *term).await;

@@ -42,7 +42,9 @@ impl Sandboxes for FakeEngine {
         let connect = async |(engine, name): (Self, ContainerName)| {
             let found = engine.lock().containers.get(&name).and_then(|container| container.sandbox.clone());
             let Some(sandbox) = found.filter(|it| !it.own.is_over()) else { return std::future::pending().await };
-            let ((near, far), serving, container) = (tokio::io::duplex(BUFFER_BYTES), engine.clone(), name.clone());
+            let (near, far) = tokio::io::duplex(BUFFER_BYTES);
+            let serving = engine.clone();
+            let container = name.clone();
             engine.machine().spawn(async move {
                 tokio::select! {
                     biased;
@@ -65,9 +67,11 @@ impl FakeEngine {
     pub(crate) fn run_sandbox(&self, own: &Arc<Run>) -> Arc<Sandbox> {
         let life = watch::Sender::new(Some((Instant::now() + Duration::from_millis(UNCLAIMED_MS), false)));
         let sandbox = Arc::new(Sandbox { own: Arc::clone(own), life, processes: Mutex::default() });
-        let (ends, kept) = (EndOnDrop(Arc::clone(own)), Arc::clone(&sandbox));
+        let ends = EndOnDrop(Arc::clone(own));
+        let kept = Arc::clone(&sandbox);
         self.machine().spawn(async move {
-            let (own, mut term) = (&ends.0, ends.0.term.subscribe());
+            let own = &ends.0;
+            let mut term = ends.0.term.subscribe();
             let status = tokio::select! {
                 biased;
                 () = own.kill.cancelled() => ExitStatus::Signal(KILL),
@@ -75,7 +79,8 @@ impl FakeEngine {
                 () = kept.time_is_over() => ExitStatus::Code(0),
             };
             kept.processes.lock().iter().for_each(|(_, run)| run.kill.cancel());
-            let (ran, hit) = (Some(own.ran()), Hit::default());
+            let ran = Some(own.ran());
+            let hit = Hit::default();
             own.end(Ok(Exit {
                 status,
                 oom_killed: false,
@@ -126,13 +131,14 @@ impl FakeEngine {
         let key = Which::Key(start.key);
         if sandbox.find(&key).is_err() {
             let mut state = self.lock();
-            let (flags, run) = (state.flags.subscribe(), Run::new(String::new(), false, None, &[]));
+            let flags = state.flags.subscribe();
+            let run = Run::new(String::new(), false, None, &[]);
             let process = state.container(name).and_then(|container| {
                 let command = CommandSpec { argv: start.argv.clone(), ..container.spec.command.clone() };
                 Process::new(&command, false, Arc::clone(&container.files), Arc::clone(&run), flags)
             });
-            let (process, ends) =
-                (process.map_err(|error| Cause::Invalid.because(error.to_string()))?, EndOnDrop(Arc::clone(&run)));
+            let process = process.map_err(|error| Cause::Invalid.because(error.to_string()))?;
+            let ends = EndOnDrop(Arc::clone(&run));
             sandbox.processes.lock().push((start, run));
             self.machine().spawn(async move {
                 let ends = ends;

@@ -61,7 +61,9 @@ impl FakeEngine {
         env: Vec<(String, String)>,
         files: &Arc<Mutex<Files>>,
     ) -> Result<Beside, EngineError> {
-        let (attempt, limit, provided) = (String::new(), Duration::MAX, Provided::default());
+        let attempt = String::new();
+        let limit = Duration::MAX;
+        let provided = Provided::default();
         let command = CommandSpec { attempt, argv, env, workdir: None, user: None, limit, lease: None, provided };
         let run = Run::new(String::new(), false, None, &[]);
         let process = Process::new(&command, false, Arc::clone(files), Arc::clone(&run), state.flags.subscribe())?;
@@ -90,7 +92,8 @@ impl Services for FakeEngine {
         let no_image =
             || EngineError::NoImage { reference: service.image.clone(), reason: "it is not here".to_owned() };
         let files = state.images[state.id_of(&service.image).ok_or_else(no_image)?].files.clone();
-        let (files, env) = (Arc::new(Mutex::new(files)), service.env.clone().into_iter().collect::<Vec<_>>());
+        let files = Arc::new(Mutex::new(files));
+        let env = service.env.clone().into_iter().collect::<Vec<_>>();
         let for_ever = ["await", "a flag that nobody raises"].map(str::to_owned).to_vec();
         let argv = if service.command.is_empty() { for_ever } else { service.command.clone() };
         let process = self.run_beside(&state, argv, env.clone(), &files)?;

@@ -96,7 +96,8 @@ impl Core {
 
     /// An attempt's log is whole. If it passed under a cache key, or is a row's final failure, the record of that key learns of it.
     pub(super) fn update_record(&self, key: AttemptKey, now: Millis, out: &mut Decision) {
-        let (run, attempt) = (&self.state.runs[&key.run], self.state.attempt(key));
+        let run = &self.state.runs[&key.run];
+        let attempt = self.state.attempt(key);
         let passed = attempt.result().is_some_and(|result| result.outcome.is_passed());
         let is_result = passed || self.is_final_failure_of_row(key);
         // The user may have retried the step meanwhile, and other inputs give it another key.
@@ -104,7 +105,8 @@ impl Core {
         let is_outdated =
             run.pipeline.is_extended && (step.last() != key.attempt || matches!(step.stage, Stage::Waiting { .. }));
         let Some(cache_key) = run.cache_key(key.step).filter(|_| is_result && !is_outdated) else { return };
-        let (origin, log) = (run.origin(key.run, key.step, attempt), self.state.attempt_id(key));
+        let origin = run.origin(key.run, key.step, attempt);
+        let log = self.state.attempt_id(key);
         let change = match (self.result_for_key(key), run.steps[key.step].rebuild_of) {
             _ if attempt.follows.is_some() => CacheChange::Used(origin, log),
             (None, _) => return,

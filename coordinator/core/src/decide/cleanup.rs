@@ -82,7 +82,8 @@ impl Core {
 
     /// The worker that an ephemeral snapshot is named after.
     fn committer(&self, snapshot: &SnapshotId) -> Option<&Worker> {
-        let (owner, workers) = (snapshot.owner()?, &self.state.workers);
+        let owner = snapshot.owner()?;
+        let workers = &self.state.workers;
         let in_any_case =
             || workers.iter().find(|(id, _)| id.as_str().eq_ignore_ascii_case(owner)).map(|(_, worker)| worker);
         workers.get(&owner.parse::<WorkerId>().ok()?).or_else(in_any_case)

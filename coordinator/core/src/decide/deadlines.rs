@@ -121,7 +121,8 @@ impl Core {
             self.timers.insert((at, id, index));
             return false;
         }
-        let (execution, attempt) = (step.execution, step.last().next());
+        let execution = step.execution;
+        let attempt = step.last().next();
         let end = End::Expired { reason: self.why_expired(id, index) };
         if is_waiting {
             self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
@@ -136,7 +137,8 @@ impl Core {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);
         let pool = &planned.spec.pool;
-        let (slots, lacking) = (self.slots.of_pool(pool), self.lacking(run, index).unwrap_or_default());
+        let slots = self.slots.of_pool(pool);
+        let lacking = self.lacking(run, index).unwrap_or_default();
         let registry = self.awaited_registry(run, index).map(|(registry, _)| registry);
         let (because, hint) = match group_member(run, id, index) {
             _ if registry.is_some() => (

@@ -185,7 +185,8 @@ impl Core {
     /// Something changed about the rows of a head. `row`: the first step of the one that opened or closed.
     fn rows_changed(&mut self, id: RunId, head: &ExecutionId, row: Option<&ExecutionId>) -> Shown {
         let run = &self.state.runs[&id];
-        let (head, first) = (run.index(head), row.and_then(|row| run.find(row)));
+        let head = run.index(head);
+        let first = row.and_then(|row| run.find(row));
         let of_row = first.into_iter().flat_map(|first| run.steps_of_row(first));
         let shown = run.rows.sets[&head].members.iter().copied().chain(of_row).collect();
         self.changed.insert((id, head));
@@ -232,7 +233,8 @@ impl Core {
             self.add_load(key, worker);
         }
         let run = &self.state.runs[&key.run];
-        let (pool, tenant) = (run.planned(key.step).spec.pool.clone(), Arc::clone(&run.tenant));
+        let pool = run.planned(key.step).spec.pool.clone();
+        let tenant = Arc::clone(&run.tenant);
         let weight = self.config.weight(&tenant);
         let in_group = group_member(run, key.run, key.step);
         self.shares.dispatched((key.run, key.step), queue, &pool, (&tenant, weight), at);
@@ -347,7 +349,8 @@ impl Core {
         if let (Some(accepted), Some(demand)) = (attempt.accepted_at, self.demand_key(key.run, key.step)) {
             self.demands.sibling_ended(demand, at.saturating_sub(accepted), at);
         }
-        let (queue, owner) = (attempt.queue.clone(), attempt.owner.clone());
+        let queue = attempt.queue.clone();
+        let owner = attempt.owner.clone();
         if let Some(queue) = queue {
             self.queue_changed(&queue);
         }

@@ -54,7 +54,8 @@ impl Core {
 
     fn send_job(&mut self, id: RunId, index: usize, (queue, base): (JobQueue, Base), now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
-        let (execution, attempt) = (run.steps[index].execution, run.steps[index].last().next());
+        let execution = run.steps[index].execution;
+        let attempt = run.steps[index].last().next();
         let spec = match spec_of(run, index) {
             Ok(spec) => spec,
             Err(reason) => return self.fail_undispatched(id, index, reason.into(), now, out),
@@ -136,7 +137,8 @@ fn handover_of(run: &Run, index: usize) -> Handover {
 fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
     let Some(child) = children.next() else { return false };
-    let (from, to) = (run.planned(parent), run.planned(child));
+    let from = run.planned(parent);
+    let to = run.planned(child);
     let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
     let misfit = MadeWith::of(&run.tenant, &from.spec).misfit(&run.tenant, &to.spec);
     let fits = from.spec.features.shares_containers() && misfit.is_none();

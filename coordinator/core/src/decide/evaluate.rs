@@ -31,7 +31,8 @@ impl From<String> for Refusal {
 impl Core {
     pub(super) fn evaluate(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
-        let (execution, attempt) = (run.steps[index].execution, run.steps[index].last().next());
+        let execution = run.steps[index].execution;
+        let attempt = run.steps[index].last().next();
         match evaluation(run, index).map(Box::new) {
             Ok(evaluation) => self.append(Entry::Evaluated { run: id, execution, evaluation }, now, out),
             Err(Refusal::Skipped(because)) => self.settle(id, index, Outcome::Skipped { because }, now, out),
@@ -55,7 +56,8 @@ impl Core {
 }
 
 fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
-    let (planned, nothing) = (run.planned(index), Deferred::default());
+    let planned = run.planned(index);
+    let nothing = Deferred::default();
     let deferred = planned.deferred.as_deref().unwrap_or(&nothing);
     let mut scope = Scope::new(deferred, |names| result_of(run, index, names));
     let row = run.rows.row_of(index);
@@ -81,7 +83,8 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
         return Ok(Evaluation { inputs: Vec::new(), runs: Runs::Step(Rendered::default()) });
     }
     let mut room = TEXT_BYTES_MAX.saturating_sub(if row.is_some() { 0 } else { run.rendered_bytes });
-    let (mut inputs, mut bytes) = (Vec::new(), 0);
+    let mut inputs = Vec::new();
+    let mut bytes = 0;
     for input in &planned.inputs {
         let before = inputs.len();
         add_inputs(run, index, input, &mut inputs)?;
@@ -123,7 +126,8 @@ fn instances(
     room: &mut usize,
 ) -> Result<Vec<PlannedInstance>, String> {
     let instances = scope.instances(&run.planned(index).name, matrix)?;
-    let (new, steps) = (instances.len(), run.users_count());
+    let new = instances.len();
+    let steps = run.users_count();
     if steps + new > STEPS_MAX {
         return Err(format!(
             "its matrix has {new} instances and the run {steps} steps; the limit is {STEPS_MAX} in all"

@@ -123,7 +123,8 @@ impl Core {
 
     /// P9: an event is missing, so asks the worker for its records; again after some ticks.
     pub(super) fn ask_sync(&mut self, worker: &WorkerId, out: &mut Decision) {
-        let (tick, resend_ticks) = (self.fleet.tick, self.config.resend_ticks);
+        let tick = self.fleet.tick;
+        let resend_ticks = self.config.resend_ticks;
         if may_ask(&mut self.fleet.status(worker).sync_asked, tick, resend_ticks) {
             self.tell(worker, Control::Sync, out);
         }
@@ -131,7 +132,8 @@ impl Core {
 
     /// P9: the same for a worker whose `hello` is missing. It may only be late, since heartbeats overtake events.
     pub(super) fn ask_hello(&mut self, sender: Sender, out: &mut Decision) {
-        let (tick, resend_ticks) = (self.fleet.tick, self.config.resend_ticks);
+        let tick = self.fleet.tick;
+        let resend_ticks = self.config.resend_ticks;
         if may_ask(&mut self.unjoined(sender).sync_asked, tick, resend_ticks) {
             Self::reply(sender, Control::Sync, out);
         }

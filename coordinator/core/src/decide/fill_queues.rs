@@ -56,7 +56,8 @@ impl Core {
         }
         self.shares.time_passed(now);
         let Some(lane) = self.ready.next_changed() else { return false };
-        let (mut dispatched, mut too_large) = (false, None);
+        let mut dispatched = false;
+        let mut too_large = None;
         while self.changed.is_empty()
             && self.lane_has_room(&lane, None)
             && let Some(step) = self.ready.first(&lane, &self.shares)
@@ -317,6 +318,7 @@ pub(crate) fn group_member(run: &Run, id: RunId, index: usize) -> Option<(GroupN
     let planned = run.planned(index);
     let concurrency = planned.concurrency.as_ref()?;
     let name = (Arc::clone(&run.tenant), concurrency.group.clone());
-    let (priority, since) = (planned.priority, run.steps[index].ready_at);
+    let priority = planned.priority;
+    let since = run.steps[index].ready_at;
     Some((name, GroupMember { step: (id, index), priority, since, max: concurrency.max }))
 }

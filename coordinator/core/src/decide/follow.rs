@@ -54,7 +54,8 @@ impl Core {
         now: Millis,
         out: &mut Decision,
     ) -> AttemptKey {
-        let (execution, attempt) = (self.state.step(run, step).execution, self.state.step(run, step).last().next());
+        let execution = self.state.step(run, step).execution;
+        let attempt = self.state.step(run, step).last().next();
         self.append(Entry::Followed { run, execution, attempt, origin, log }, now, out);
         AttemptKey { run, step, attempt }
     }
@@ -83,7 +84,8 @@ impl Core {
     /// An attempt's result as other steps would get it. `None` if it ran on other images than its cache key says.
     pub(super) fn result_for_key(&self, key: AttemptKey) -> Option<SharedResult> {
         let attempt = self.state.attempt(key);
-        let (result, worker) = (attempt.result()?, attempt.owner.clone()?);
+        let result = attempt.result()?;
+        let worker = attempt.owner.clone()?;
         let run = &self.state.runs[&key.run];
         // A worker of 0.1.0 takes whatever its Engine has under the image's name.
         let on_image = run.build(key.step).is_some() || result.image == Some(run.resolved_image(key.step)?.image);

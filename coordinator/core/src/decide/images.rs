@@ -223,7 +223,8 @@ impl Core {
 
     /// After an attempt that could not start, the run asks again for those of its images that no host had.
     pub(super) fn note_unresolved_images(&mut self, key: AttemptKey) {
-        let (run, attempt) = (&self.state.runs[&key.run], self.state.attempt(key));
+        let run = &self.state.runs[&key.run];
+        let attempt = self.state.attempt(key);
         let has_failed = attempt.result().is_some_and(|result| !result.outcome.is_passed());
         if !has_failed || attempt.has_run() || run.outcome.is_some() {
             return;

@@ -68,7 +68,8 @@ impl Core {
     /// P28: what the workers of a step's pool lack for its run: the least that one lacks. `None` if one has all, or if
     /// the pool has no workers.
     pub(crate) fn lacking(&self, run: &Run, index: usize) -> Option<Capabilities> {
-        let (pool, needs) = (&run.planned(index).spec.pool, run.pipeline.needs);
+        let pool = &run.planned(index).spec.pool;
+        let needs = run.pipeline.needs;
         if needs.is_empty() || self.slots.able(pool, needs).next().is_some() {
             return None;
         }
@@ -85,7 +86,8 @@ impl Core {
     /// P28: the queue for a step that may run on any host, if one has room. A shared queue cannot filter, so a job that
     /// needs more than one stands for goes to a worker's own.
     pub(super) fn queue_anywhere(&self, run: &Run, index: usize, sized: Option<&SizedStep>) -> Option<JobQueue> {
-        let (pool, needs) = (&run.planned(index).spec.pool, run.pipeline.needs);
+        let pool = &run.planned(index).spec.pool;
+        let needs = run.pipeline.needs;
         if let Lane::Pool(pool) = lane_anywhere(run, index) {
             let shared = if needs.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
             return self.pool_has_room(&pool).then(|| shared(pool));
@@ -275,7 +277,8 @@ impl Core {
             let live = workers.filter(|worker| worker.alive && worker.hello.pool == *pool);
             live.map(|worker| &worker.hello.engine).collect()
         };
-        let (rebuilders, takers) = (engines_of(&run.planned(parent).spec.pool), engines_of(pool));
+        let rebuilders = engines_of(&run.planned(parent).spec.pool);
+        let takers = engines_of(pool);
         if rebuilders.is_empty() || takers.is_empty() {
             return Placement::Stranded;
         }

@@ -101,7 +101,8 @@ impl Core {
         id: RunId,
         like: usize,
     ) -> impl Iterator<Item = usize> {
-        let (run, rows) = (&self.state.runs[&id], self.pulls.rows_of(of, id).take(LOOK_MAX));
+        let run = &self.state.runs[&id];
+        let rows = self.pulls.rows_of(of, id).take(LOOK_MAX);
         rows.filter(move |row| {
             run.planned(*row).priority >= run.planned(like).priority && self.could_get(worker, run, *row)
         })

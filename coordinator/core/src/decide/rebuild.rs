@@ -42,7 +42,8 @@ impl Core {
             return self.settle(id, child, Outcome::Skipped { because }, now, out);
         }
         if run.planned(parent).runs_once() || !passed {
-            let (name, lost) = (&run.planned(parent).name, step.lost_because.as_deref().unwrap_or("they are lost"));
+            let name = &run.planned(parent).name;
+            let lost = step.lost_because.as_deref().unwrap_or("they are lost");
             let once = if run.planned(parent).spec.exclusive { "is exclusive" } else { "needs an approval" };
             let is = if passed { once } else { "did not pass" };
             let details = format!("{name} {is}, so its files are not rebuilt: {lost}");
@@ -77,7 +78,8 @@ impl Core {
     fn files_lost(&mut self, id: RunId, index: usize, reason: String, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let Some(files) = run.available_files(index).cloned() else { return };
-        let (execution, ephemeral) = (run.steps[index].execution, run.has_ephemeral_files(index));
+        let execution = run.steps[index].execution;
+        let ephemeral = run.has_ephemeral_files(index);
         self.append(Entry::FilesLost { run: id, execution, reason }, now, out);
         self.remove_stale_copies(&files.name(), out);
         // An owner that returns must remove them. A live owner keeps them, since other steps may be on their way to it.
@@ -98,7 +100,8 @@ impl Core {
         out: &mut Decision,
     ) {
         let step = self.state.step(id, index);
-        let (execution, attempt) = (step.execution, step.last().next());
+        let execution = step.execution;
+        let attempt = step.last().next();
         let end = End::Finished(AttemptResult::bare(Outcome::infra(InfraStage::Prepare, reason)));
         self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
     }
@@ -132,7 +135,9 @@ impl Core {
         let step = &run.steps[index];
         let unneeded = step.stage == Stage::Settled && step.files_needed_by == 0;
         let Some(files) = run.available_files(index).filter(|_| unneeded) else { return };
-        let (files, execution, ephemeral) = (files.clone(), step.execution, run.has_ephemeral_files(index));
+        let files = files.clone();
+        let execution = step.execution;
+        let ephemeral = run.has_ephemeral_files(index);
         if files.parked.is_some() {
             // If a child took the container and that report was lost, the worker finds nothing to remove (P19).
             self.append(Entry::Released { run: id, execution }, now, out);

@@ -55,7 +55,8 @@ impl Core {
         };
         let mut asked: BTreeSet<usize> = run.users_steps().filter(is_asked).collect();
         loop {
-            let (chosen, before) = (with_dependents(run, &asked)?, asked.len());
+            let chosen = with_dependents(run, &asked)?;
+            let before = asked.len();
             asked.extend(allowed_failures_below(run, &chosen));
             if asked.len() > before {
                 continue;
@@ -107,8 +108,10 @@ impl Core {
 /// These steps and those that wait for them, without those that are blocked. Each stands behind all that it waits for.
 fn with_dependents(run: &Run, asked: &BTreeSet<usize>) -> Result<Vec<usize>, NotRetried> {
     // Per step: one that it waits for is retried; one that blocks it is not.
-    let (mut after_retried, mut blocked) = (vec![false; run.steps.listed.len()], vec![false; run.steps.listed.len()]);
-    let (mut chosen, mut heads) = (Vec::<usize>::new(), BTreeMap::new());
+    let mut after_retried = vec![false; run.steps.listed.len()];
+    let mut blocked = vec![false; run.steps.listed.len()];
+    let mut chosen = Vec::<usize>::new();
+    let mut heads = BTreeMap::new();
     let submitted = run.users_steps().filter(|step| !run.graph.placeholder.contains_key(step));
     for index in submitted.flat_map(|step| run.instances_of(step).chain([step])) {
         let mut retried = (asked.contains(&index) || after_retried[index]) && !blocked[index];
@@ -136,7 +139,8 @@ fn with_dependents(run: &Run, asked: &BTreeSet<usize>) -> Result<Vec<usize>, Not
 
 /// The allowed failures whose files these steps need, and which are gone: the files of a failure are never rebuilt.
 fn allowed_failures_below(run: &Run, chosen: &[usize]) -> Vec<usize> {
-    let (mut seen, mut found): (BTreeSet<usize>, _) = (chosen.iter().copied().collect(), Vec::new());
+    let mut seen: BTreeSet<usize> = chosen.iter().copied().collect();
+    let mut found: _ = Vec::new();
     for step in chosen {
         let ancestors = std::iter::successors(run.parent(*step), |step| run.parent(*step));
         let gone = ancestors.take_while(|it| run.counts_as_passed(*it) && run.available_files(*it).is_none());

@@ -52,7 +52,8 @@ impl Core {
     /// Whether a step fits on a worker now, beside its attempts and the room that it keeps for others.
     pub(super) fn fits(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
         let (Some(step), Some(slots)) = (step, self.slots.of_worker(worker)) else { return step.is_none() };
-        let (size, taken) = (step.wants.size, slots.used + self.kept_for_others(worker, slots, step));
+        let size = step.wants.size;
+        let taken = slots.used + self.kept_for_others(worker, slots, step);
         if size.gpus > slots.capacity.gpus.into() {
             false
         } else if slots.capacity.is_unknown() {
@@ -96,7 +97,8 @@ impl Core {
             Lane::Engine(_, engine, _) => Box::new(self.slots.beside(engine).filter_map(known)),
             Lane::Worker(_, worker, _) => Box::new(known(worker).into_iter()),
         };
-        let (pool, least) = (step.wants.lane.pool(), step.needs.at_least());
+        let pool = step.wants.lane.pool();
+        let least = step.needs.at_least();
         hosts.filter(move |(_, slots)| slots.slots > 0 && slots.pool == *pool && slots.meets(least))
     }
 

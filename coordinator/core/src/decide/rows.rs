@@ -33,7 +33,8 @@ impl Core {
     /// An unsettled step that stands for rows has changed, or one of its rows has.
     pub(super) fn decide_member(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
-        let (step, cancelled_by) = (&run.steps[index], run.cancelled_by(index));
+        let step = &run.steps[index];
+        let cancelled_by = run.cancelled_by(index);
         let Some(set) = run.rows.sets.get(&index) else {
             // Whatever happens to the run, it ends after its head.
             if step.blockers == 0 {
@@ -64,7 +65,8 @@ impl Core {
 
     fn ask_for_rows(&mut self, id: RunId, head: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
-        let (limit, by) = (self.room(run, head, OPEN_MIN).min(PAGE_ROWS), asker(run, head));
+        let limit = self.room(run, head, OPEN_MIN).min(PAGE_ROWS);
+        let by = asker(run, head);
         if limit == 0 || self.reading_rows.contains(&(id, by.head)) {
             return;
         }
@@ -108,7 +110,8 @@ impl Core {
         if !was_asked || by != asker(run, head) || !is_ready || run.cancelled_by(head).is_some() {
             return;
         }
-        let (id, execution) = (by.run, by.head);
+        let id = by.run;
+        let execution = by.head;
         match answer {
             RowsAnswer::Prepared(data) => {
                 self.append(Entry::RowsPrepared { run: id, execution, data: data.clone() }, now, out);
@@ -133,7 +136,8 @@ impl Core {
             self.changed.remove(&(id, head));
             return;
         }
-        let (execution, attempt) = (run.steps[head].execution, run.steps[head].last().next());
+        let execution = run.steps[head].execution;
+        let attempt = run.steps[head].last().next();
         let end = End::Finished(AttemptResult::bare(outcome));
         self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
     }
@@ -143,7 +147,8 @@ impl Core {
         for _ in 0..PAGE_ROWS {
             let run = &self.state.runs[&id];
             let set = &run.rows.sets[&head];
-            let (cursor, repeats) = (set.checkpoint.cursor, set.for_each.repeat);
+            let cursor = set.checkpoint.cursor;
+            let repeats = set.for_each.repeat;
             let Ok(next) = rows.binary_search_by_key(&cursor.offset, |row| row.offset) else { return };
             if set.is_exhausted() || self.room(run, head, 1) == 0 {
                 return;
@@ -168,8 +173,8 @@ impl Core {
             if self.room(run, head, 1) == 0 {
                 return;
             }
-            let (cursor, retried) =
-                (run.rows.sets[&head].checkpoint.cursor, RowId { number: row.number, repeat: *repeat });
+            let cursor = run.rows.sets[&head].checkpoint.cursor;
+            let retried = RowId { number: row.number, repeat: *repeat };
             let retries_left = cursor.retries_left.saturating_sub(1);
             let cursor = RowCursor { retried: Some(retried), retries_left, ..cursor };
             self.append(opening(run, head, (row, *repeat), earlier, cursor), now, out);
@@ -190,7 +195,8 @@ impl Core {
             counts.count(run.counted(step), 1);
         }
         let first = run.rows.row_index(step);
-        let (execution, row) = (run.steps[member_of(first)].execution, run.steps[first].execution);
+        let execution = run.steps[member_of(first)].execution;
+        let row = run.steps[first].execution;
         self.append(Entry::RowClosed { run: id, execution, row, checkpoint }, now, out);
     }
 
@@ -224,7 +230,8 @@ fn question(run: &Run, head: usize, limit: usize) -> Result<RowsQuestion, String
         };
         return Ok(RowsQuestion::Prepare { for_each: Box::new(set.for_each.clone()), outputs });
     };
-    let (blob, cursor) = (data.in_running_order().0.clone(), set.checkpoint.cursor);
+    let blob = data.in_running_order().0.clone();
+    let cursor = set.checkpoint.cursor;
     Ok(match cursor.retried {
         Some(after) => {
             let members = set.members.iter().map(|member| run.planned(*member).name.clone()).collect();
@@ -241,7 +248,8 @@ fn is_valid(StoredRow { number, key, json, file, .. }: &StoredRow) -> bool {
 }
 
 fn opening(run: &Run, head: usize, (row, repeat): (&StoredRow, u32), earlier: &[Earlier], cursor: RowCursor) -> Entry {
-    let (id, cursor) = (RowId { number: row.number, repeat }, RowCursor { opened: cursor.opened + 1, ..cursor });
+    let id = RowId { number: row.number, repeat };
+    let cursor = RowCursor { opened: cursor.opened + 1, ..cursor };
     let steps = run.rows.sets[&head].members.iter().enumerate().map(|(place, member)| {
         let name = &run.planned(*member).name;
         let execution = ExecutionId::of_row(run.steps[*member].execution, cursor.opened);

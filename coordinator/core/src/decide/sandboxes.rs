@@ -35,8 +35,10 @@ impl Core {
 
     /// Beside a sandbox's files, or where they can be fetched. No run could rebuild them.
     pub(super) fn place_on_kept_files(&self, run: &Run, index: usize, files: &KeptFiles) -> Placement {
-        let (pool, made_by) = (&run.planned(index).spec.pool, &files.made_by);
-        let (snapshot, image) = (Some(files.snapshot.clone()), files.image);
+        let pool = &run.planned(index).spec.pool;
+        let made_by = &files.made_by;
+        let snapshot = Some(files.snapshot.clone());
+        let image = files.image;
         let base = Base::Parent { execution: made_by.execution, attempt: made_by.attempt, snapshot, image };
         let start = run.start_snapshot(index).expect("it has kept files");
         let is_lost = self.engines_with(&start).is_empty();

@@ -54,7 +54,8 @@ impl Core {
         let lost = &self.fleet.transfers.get(&image.id)?.lost;
         let is_untried = |slots: &WorkerSlots| slots.slots > 0 && !lost.contains(&slots.engine);
         let anywhere = |base: &Base| {
-            let (pool, needs) = (&run.planned(index).spec.pool, self.needs(run, index));
+            let pool = &run.planned(index).spec.pool;
+            let needs = self.needs(run, index);
             let able = self.slots.able(pool, needs.capabilities).filter(|(_, it)| it.meets(needs) && is_untried(it));
             self.place_on_workers(needs, pool, able.map(|(worker, _)| worker.clone()).collect(), None, base.clone())
         };
@@ -78,7 +79,8 @@ impl Core {
 
     /// Notes the images of services and the bases of builds that an attempt did not find on its host.
     pub(super) fn other_images_not_found(&mut self, key: AttemptKey) {
-        let (run, attempt) = (&self.state.runs[&key.run], self.state.attempt(key));
+        let run = &self.state.runs[&key.run];
+        let attempt = self.state.attempt(key);
         let Some(owner) = &attempt.owner else { return };
         for name in run.lacked_other_images(key.step, attempt) {
             if let Some(image) = run.images[&name].as_snapshot()

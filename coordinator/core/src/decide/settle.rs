@@ -112,7 +112,9 @@ impl Core {
 
     fn backoff(&self, id: RunId, index: usize, cause: RetryCause) -> Millis {
         let step = self.state.step(id, index);
-        let (execution, attempt, charged) = (step.execution, step.last(), step.charged);
+        let execution = step.execution;
+        let attempt = step.last();
+        let charged = step.charged;
         let outcome = step.attempts.last().and_then(AttemptState::outcome);
         let is_unscored = outcome.is_some_and(|outcome| outcome.cause() == Some(InfraCause::Unscored));
         match cause {

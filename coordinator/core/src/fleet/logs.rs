@@ -74,7 +74,8 @@ impl Logs {
             StoredNotice::Joined => stored > 0,
         };
         if tell {
-            (log.told_bytes, log.told_at) = (stored, Some(tick));
+            log.told_bytes = stored;
+            log.told_at = Some(tick);
         }
         tell
     }

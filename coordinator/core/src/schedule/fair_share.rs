@@ -201,7 +201,8 @@ impl FairShare {
         let Some(bill) = self.bills.get_mut(&step) else { return };
         bill.accepted_at = Some(at);
         self.due.insert((at + bill.paid_ms, step.0, step.1));
-        let (pool, tenant) = (bill.pool.clone(), Arc::clone(&bill.tenant));
+        let pool = bill.pool.clone();
+        let tenant = Arc::clone(&bill.tenant);
         self.each_account(&pool, &tenant, step.0, |account| account.owned(at));
     }
 
@@ -245,7 +246,8 @@ impl FairShare {
             let more = elapsed.saturating_sub(bill.paid_ms) + (elapsed / 4).max(FIRST_PAY_MS);
             bill.paid_ms += more;
             let until = bill.accepted_at.unwrap_or(now) + bill.paid_ms;
-            let (pool, tenant) = (bill.pool.clone(), Arc::clone(&bill.tenant));
+            let pool = bill.pool.clone();
+            let tenant = Arc::clone(&bill.tenant);
             self.due.insert((until, run, step));
             self.pay(&pool, &tenant, run, more);
             self.each_account(&pool, &tenant, run, |account| account.paid_ms += more);

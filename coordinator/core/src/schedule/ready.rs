@@ -103,7 +103,8 @@ pub(crate) struct ReadyStep {
 impl ReadyStep {
     /// The step with the least goes first, as within a lane.
     pub(crate) fn turn(&self, pool: &PoolName, shares: &FairShare) -> impl Ord + use<> {
-        let (of_tenant, of_run) = (shares.of_tenant(pool, &self.tenant), shares.of_runs(pool, &self.tenant)(self.run));
+        let of_tenant = shares.of_tenant(pool, &self.tenant);
+        let of_run = shares.of_runs(pool, &self.tenant)(self.run);
         (of_tenant, Arc::clone(&self.tenant), Reverse(self.priority), of_run, self.run, self.place())
     }
 

@@ -29,7 +29,8 @@ impl State {
         let (run, index) = self.of(run, execution)?;
         ensure(run.is_asking(index), "the step does not wait for an approval")?;
         let step = &mut run.steps[index];
-        (step.approval, step.ready_at) = (Approval::Given, at);
+        step.approval = Approval::Given;
+        step.ready_at = at;
         Ok(())
     }
 }

@@ -73,7 +73,8 @@ impl State {
         ensure(current.started_at.is_none(), "it started before")?;
         current.started_at = Some(at);
         current.container = Some(container.to_owned());
-        let (base, owner) = (current.base.clone(), current.owner.clone());
+        let base = current.base.clone();
+        let owner = current.owner.clone();
         // P32: a row leaves no trace outside itself. Its step's parent is always committed.
         if let Some(parent) = run.parent(step).filter(|parent| is_of_row(*parent) == is_of_row(step))
             && let Some(files) = run.steps[parent].files.as_mut()

@@ -200,7 +200,9 @@ impl CompactStep {
         }
         if let Some(RowLimits { resources, gpus, timeout_ms }) = limits {
             let spec = &mut Arc::make_mut(&mut self.common).spec;
-            (spec.resources, spec.features.shape.gpus, spec.timeout_ms) = (resources, gpus, timeout_ms);
+            spec.resources = resources;
+            spec.features.shape.gpus = gpus;
+            spec.timeout_ms = timeout_ms;
         }
     }
 

@@ -248,7 +248,8 @@ impl State {
             None => run.images.entry(name.clone()).or_default(),
         };
         ensure(!image.resolved || image.found.is_some() != found.is_some(), "the image is resolved")?;
-        (image.resolved, image.found) = (true, found.cloned());
+        image.resolved = true;
+        image.found = found.cloned();
         image.resolved_at = at;
         Ok(())
     }

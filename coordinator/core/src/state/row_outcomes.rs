@@ -67,8 +67,10 @@ impl AttemptState {
 }
 
 fn judge(counts: &RowCounts, min_percent: f64) -> Outcome {
-    let (passed, scored) = (counts.of(Verdict::Passed), counts.scored());
-    let (infra, unscored) = (counts.of(Verdict::Infra), counts.of(Verdict::Unscored));
+    let passed = counts.of(Verdict::Passed);
+    let scored = counts.scored();
+    let infra = counts.of(Verdict::Infra);
+    let unscored = counts.of(Verdict::Unscored);
     if infra + unscored > 0 {
         let reason = format!("{infra} infra and {unscored} unscored among {} rows", counts.results());
         Outcome::infra(InfraStage::Exec, reason)
@@ -94,7 +96,9 @@ impl RowSet {
         }
         let covered = self.count(&self.retried);
         let checkpoint = &mut self.checkpoint;
-        (checkpoint.cursor.retried, checkpoint.cursor.retries_left) = ((covered > 0).then(RowId::default), covered);
-        (checkpoint.began_at, checkpoint.closed) = (None, 0);
+        checkpoint.cursor.retried = (covered > 0).then(RowId::default);
+        checkpoint.cursor.retries_left = covered;
+        checkpoint.began_at = None;
+        checkpoint.closed = 0;
     }
 }

@@ -166,7 +166,8 @@ impl State {
 
     pub(super) fn rows_reopened(&mut self, run: RunId, head: ExecutionId) -> Checked {
         let cursor = &mut self.ready_set(run, head)?.checkpoint.cursor;
-        (cursor.retried, cursor.retries_left) = (None, 0);
+        cursor.retried = None;
+        cursor.retries_left = 0;
         Ok(())
     }
 

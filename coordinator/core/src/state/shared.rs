@@ -21,7 +21,8 @@ impl Run {
     /// What the step and its ancestors up to that one took from other steps counts too, and so do their other images.
     /// Files of a failure have no key.
     pub(crate) fn cache_key(&self, step: usize) -> Option<CacheKey> {
-        let (recipe, image) = (self.planned(step).cached.as_deref()?, self.image_in_key(step)?);
+        let recipe = self.planned(step).cached.as_deref()?;
+        let image = self.image_in_key(step)?;
         let mut recipe = self.with_evaluation(recipe.clone(), self.original(step))?;
         let mut ancestors = std::iter::successors(self.parent(step), |step| self.parent(*step));
         let cached = loop {

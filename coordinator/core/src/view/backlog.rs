@@ -63,8 +63,10 @@ impl Core {
         };
         let run = self.state.runs.get(run)?;
         let index = run.find(execution)?;
-        let (step, pool) = (&run.steps[index], &run.planned(index).spec.pool);
-        let (attempt, since_ready) = (step.attempt(*attempt)?, at.saturating_sub(step.ready_at));
+        let step = &run.steps[index];
+        let pool = &run.planned(index).spec.pool;
+        let attempt = step.attempt(*attempt)?;
+        let since_ready = at.saturating_sub(step.ready_at);
         Some(match entry {
             Entry::Accepted { .. } => {
                 Waited::Claimed { pool, since_ready, since_dispatch: at.saturating_sub(attempt.dispatched_at) }

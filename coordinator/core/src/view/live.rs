@@ -50,7 +50,8 @@ impl Core {
     pub fn present(&self, id: RunId, execution: ExecutionId, now: Millis) -> Option<LiveStep> {
         let run = self.state.runs.get(&id)?;
         let index = run.find(&execution)?;
-        let (step, pool) = (&run.steps[index], &run.planned(index).spec.pool);
+        let step = &run.steps[index];
+        let pool = &run.planned(index).spec.pool;
         let serving = self.state.workers.iter().filter(|(_, worker)| worker.alive && worker.hello.pool == *pool);
         let (workers, slots_free) =
             serving.fold((0, 0), |(count, free), (id, _)| (count + 1, free + self.fleet.slots_free(id).unwrap_or(0)));

@@ -13,7 +13,8 @@ impl Core {
     pub fn row_view(&self, run: RunId, index: usize) -> Option<RowView> {
         let run = self.state.runs.get(&run)?;
         let step = run.steps.get(index)?;
-        let (row, member) = (run.rows.row_of(index)?, member_of(index));
+        let row = run.rows.row_of(index)?;
+        let member = member_of(index);
         let earlier = run.earlier_result(index);
         let host = |attempt: &AttemptState| Some(self.state.workers.get(attempt.owner.as_ref()?)?.hello.host.clone());
         let ended_as = |attempt: &AttemptState, verdict| attempt.verdict() == Some(verdict);
@@ -41,7 +42,9 @@ impl RowView {
     pub fn as_earlier(&self) -> Option<Earlier> {
         let attempts = &self.view.attempts;
         let container = attempts.last().and_then(|attempt| attempt.container_use);
-        let (verdict, cached, exec_ms) = (self.verdict?, self.view.cached, self.exec_ms());
+        let verdict = self.verdict?;
+        let cached = self.view.cached;
+        let exec_ms = self.exec_ms();
         let has_failed = |attempt: &AttemptView| {
             let has_run = cached || attempt.started_at_ms.is_some();
             attempt.outcome.as_ref().is_some_and(|outcome| Verdict::of_row(outcome, has_run) == Verdict::Failed)

@@ -94,7 +94,8 @@ impl Core {
         self.state.workers.iter().flat_map(move |(id, worker)| {
             worker.owned.keys().filter(|key| !self.is_live_sandbox(**key)).map(move |key| {
                 let run = &self.state.runs[&key.run];
-                let (name, tenant) = (run.pipeline.name.clone(), run.tenant.to_string());
+                let name = run.pipeline.name.clone();
+                let tenant = run.tenant.to_string();
                 RunningStep { worker: id.clone(), run: key.run, name, tenant, step: run.log_name(key.step) }
             })
         })

@@ -184,7 +184,8 @@ impl Core {
     }
 
     fn waits_for_room(&self, id: RunId, index: usize, lane: &Lane) -> Option<WaitsFor> {
-        let (size, keeper) = (self.state.runs[&id].size(index), self.reservations.worker_of(lane));
+        let size = self.state.runs[&id].size(index);
+        let keeper = self.reservations.worker_of(lane);
         let is_own = |worker: &&WorkerId| {
             self.reservations.at(worker).iter().any(|held| (held.step.run, held.step.step) == (id, index))
         };
@@ -229,7 +230,8 @@ impl Core {
             }
             Lane::Worker(_, worker, _) => self.fleet.queues.len(&JobQueue::Worker(worker.clone())),
         };
-        let (waiting, priority) = (self.ready.len(lane), planned.priority);
+        let waiting = self.ready.len(lane);
+        let priority = planned.priority;
         let slots = self.slots.able(&pool, run.pipeline.needs).map(|(_, slots)| slots.slots).sum();
         Some(WaitsFor::Turn { pool, slots, queued, waiting, priority })
     }

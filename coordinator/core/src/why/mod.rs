@@ -117,6 +117,7 @@ pub fn why<'a>(
 ) -> Option<Why> {
     let timeline = Timeline::of(run, step, entries)?;
     let now = now::now(&timeline, present);
-    let (phase, outcome) = (timeline.phase(), timeline.outcome());
+    let phase = timeline.phase();
+    let outcome = timeline.outcome();
     Some(Why { run, step: step.clone(), phase, outcome, timeline: timeline.entries, now })
 }

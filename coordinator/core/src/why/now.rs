@@ -112,7 +112,9 @@ fn no_worker(pool: &str) -> String {
 
 /// P20: the files of its parent exist, but no live worker can use them.
 fn out_of_reach(timeline: &Timeline<'_>, Reach { engine, worker, alive }: &Reach) -> String {
-    let (parent, pool, worker) = (timeline.parent_name(), timeline.pool(), words::worker(worker));
+    let parent = timeline.parent_name();
+    let pool = timeline.pool();
+    let worker = words::worker(worker);
     let files = format!("the files of {parent} are on Engine {engine}");
     if *alive {
         format!("{files}; no worker of pool {pool} uses that Engine, and none can rebuild them")
@@ -126,7 +128,9 @@ fn out_of_reach(timeline: &Timeline<'_>, Reach { engine, worker, alive }: &Reach
 
 fn queued(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
     let Some(attempt) = &timeline.attempt else { return Vec::new() };
-    let (number, queue, pool) = (attempt.number, words::queue(attempt.queue), timeline.pool());
+    let number = attempt.number;
+    let queue = words::queue(attempt.queue);
+    let pool = timeline.pool();
     let Some(present) = present else {
         return vec![format!("attempt {number} is on {queue}, and no worker has claimed it")];
     };

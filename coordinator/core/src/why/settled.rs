@@ -13,7 +13,8 @@ impl Timeline<'_> {
     pub(super) fn settled(&mut self, at: Millis, execution: ExecutionId, outcome: &Outcome) {
         if let Some((of, _)) = self.progress.rebuild(execution) {
             if self.is_own_or_parent(of) {
-                let (rebuild, of) = (self.name_of(execution), self.name_of(of));
+                let rebuild = self.name_of(execution);
+                let of = self.name_of(of);
                 let text = if outcome.is_passed() {
                     format!("{rebuild} passed: the files of {of} are there again")
                 } else {

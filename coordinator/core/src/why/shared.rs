@@ -35,7 +35,8 @@ impl<'a> Timeline<'a> {
                 self.add(at, About::Files, text);
             }
             (Entry::Followed { execution, attempt, origin, .. }, _) if *execution == self.execution => {
-                (self.follows, self.backoff_until) = (Some(origin), None);
+                self.follows = Some(origin);
+                self.backoff_until = None;
                 let age = time(at.saturating_sub(origin.at_ms));
                 let text = format!(
                     "{} of run {} is an equal step, dispatched {age} before: this one gets its log",

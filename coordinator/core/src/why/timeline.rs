@@ -254,7 +254,8 @@ impl<'a> Timeline<'a> {
     }
 
     fn evaluated(&mut self, at: Millis, execution: ExecutionId, evaluation: &'a Evaluation) {
-        let (run, names) = (self.run, evaluation.instances().iter().map(|instance| &instance.name));
+        let run = self.run;
+        let names = evaluation.instances().iter().map(|instance| &instance.name);
         if execution == self.execution && matches!(evaluation.runs, Runs::Instances(_)) {
             let instances = if names.len() == 0 { "no instances".to_owned() } else { list(names.clone()) };
             self.add(at, About::Waits, format!("its matrix was computed: it stands for {instances}"));
@@ -266,7 +267,8 @@ impl<'a> Timeline<'a> {
 
     fn accepted(&mut self, at: Millis, attempt: Attempt, worker: &'a WorkerId) {
         let Some(current) = &mut self.attempt else { return };
-        (current.owner, current.accepted_at) = (Some(worker), Some(at));
+        current.owner = Some(worker);
+        current.accepted_at = Some(at);
         let waited = time(at.saturating_sub(current.dispatched_at));
         let text = format!("{} claimed attempt {attempt} after {waited} in the queue", words::worker(worker));
         self.add_of(attempt, at, About::Claimed, text);
@@ -302,11 +304,15 @@ impl<'a> Timeline<'a> {
     }
 
     fn reopened(&mut self, at: Millis, only: &[NotPassed], steps: &[ExecutionId]) {
-        (self.cancelled, self.run_cancelled) = (false, false);
+        self.cancelled = false;
+        self.run_cancelled = false;
         if !steps.contains(&self.execution) {
             return;
         }
-        (self.retries, self.attempt, self.backoff_until, self.is_asking) = (Retries::default(), None, None, false);
+        self.retries = Retries::default();
+        self.attempt = None;
+        self.backoff_until = None;
+        self.is_asking = false;
         let word = |missed: &NotPassed| match missed {
             NotPassed::Failed => "failed",
             NotPassed::Infra => "infra",

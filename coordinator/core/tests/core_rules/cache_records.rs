@@ -49,7 +49,8 @@ fn p25_another_tenant_another_image_and_no_cache_run_again() {
     for (tenant, image, no_cache) in
         [("other", image(), false), ("t", ImageHash::of(b"newer"), false), ("t", image(), true)]
     {
-        let ((mut core, _), run) = (filled(), RunId::new());
+        let (mut core, _) = filled();
+        let run = RunId::new();
         core.submit_pipeline(run, tenant, Pipeline { no_cache, ..pipeline(chain()) });
         assert_eq!(core.resolve("a", run, Some(image)).dispatched(), [claim(run, "s", 1)]);
     }

@@ -40,7 +40,8 @@ fn a_small_run_starts_within_one_steps_length_beside_ten_thousand_waiting_steps(
             assert!(waited <= 10_000, "{shape} on {workers} × {slots} slots: it started after {waited} ms");
             let took = fleet.now - submitted_at;
             assert!(took <= 60_000, "{shape}: three steps of 10 s took {took} ms");
-            let (queued, slots) = (fleet.queued_max, workers * slots);
+            let queued = fleet.queued_max;
+            let slots = workers * slots;
             assert!(queued < slots, "{queued} jobs were queued for {slots} slots");
         }
     }
@@ -61,7 +62,8 @@ fn tenants_receive_slot_time_by_weight_however_long_their_steps_are() {
         fleet.submit("one", roots(10_000));
         fleet.submit("three", roots(10_000));
         // Both have steps waiting all the time.
-        let (start, end) = (fleet.now, fleet.now + 600_000);
+        let start = fleet.now;
+        let end = fleet.now + 600_000;
         fleet.run_until(end);
         let [one, three] = ["one", "three"].map(|tenant| fleet.received(tenant, start, end) as f64);
         let ratio = three / one;
@@ -76,7 +78,8 @@ fn ten_tenants_receive_the_same_slot_time_whatever_the_length_and_shape_of_their
     let mut fleet = SimulatedFleet::new(&[], |job| 1_000 + 700 * (job.tenant.len() as u64 % 7));
     (0..5).for_each(|_| fleet.join(4));
     let tenants: Vec<String> = (1..=10).map(|length| "t".repeat(length)).collect();
-    let (start, end) = (fleet.now, fleet.now + 1_800_000);
+    let start = fleet.now;
+    let end = fleet.now + 1_800_000;
     for (n, tenant) in tenants.iter().enumerate() {
         fleet.submit(tenant, if n % 2 == 0 { roots(5_000) } else { chains(200, 25) });
     }
@@ -93,7 +96,8 @@ fn a_tenant_gets_no_credit_for_the_time_in_which_it_had_no_steps() {
     fleet.submit("stayed", roots(10_000));
     fleet.submit("returned", roots(40));
     fleet.run_until(fleet.now + 600_000);
-    let (start, end) = (fleet.now, fleet.now + 200_000);
+    let start = fleet.now;
+    let end = fleet.now + 200_000;
     fleet.submit("returned", roots(5_000));
     fleet.run_until(end);
     let [stayed, returned] = ["stayed", "returned"].map(|tenant| fleet.received(tenant, start, end) as f64);
@@ -143,7 +147,8 @@ fn a_tenants_priority_takes_nothing_from_another_tenant() {
     fleet.join(4);
     fleet.submit("loud", with_priority(100, roots(5_000)));
     fleet.submit("quiet", roots(5_000));
-    let (start, end) = (fleet.now, fleet.now + 300_000);
+    let start = fleet.now;
+    let end = fleet.now + 300_000;
     fleet.run_until(end);
     let [loud, quiet] = ["loud", "quiet"].map(|tenant| fleet.received(tenant, start, end) as f64);
     assert!((0.95..1.05).contains(&(loud / quiet)), "{loud} and {quiet}");

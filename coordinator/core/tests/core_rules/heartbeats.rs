@@ -44,7 +44,8 @@ fn p7_a_worker_must_abandon_the_attempts_of_others_and_may_delete_settled_record
     core.join("a", "e", 2);
     core.join("b", "e", 2);
     let (run, _) = core.submit(vec![step("s"), step("t")]);
-    let (s, t) = (claim(run, "s", 1), claim(run, "t", 1));
+    let s = claim(run, "s", 1);
+    let t = claim(run, "t", 1);
     core.accept("b", &s);
     core.run("a", &t, Outcome::Passed);
     let answer = core.heartbeat("a", vec![running(&s), finished_record(finished(&t, Outcome::Passed))]);

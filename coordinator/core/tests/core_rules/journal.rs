@@ -29,7 +29,8 @@ fn an_entry_that_cannot_follow_the_others_is_rejected_and_changes_nothing() {
 /// A journal of version 0.1.0, which did not park containers. Of a chain of two steps, the parent has passed, and
 /// worker `a` has claimed the child.
 fn journal_of_0_1_0(run: RunId) -> Vec<Entry> {
-    let (s, t) = (claim(run, "s", 1).execution, claim(run, "t", 1).execution);
+    let s = claim(run, "s", 1).execution;
+    let t = claim(run, "t", 1).execution;
     let snapshot = format!("longshore/a:{}-1", s.to_hex());
     let pipeline = pipeline(vec![step("s"), child("t", "s")]);
     let incarnation = json!({ "start": 1, "nonce": 100 });

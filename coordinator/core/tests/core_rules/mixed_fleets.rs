@@ -100,7 +100,8 @@ fn p28_tenants_share_alike_whatever_their_steps_need_and_no_slot_is_idle() {
         (older_workers..4).for_each(|_| fleet.join_with(4, Capabilities::of_this_version()));
         fleet.submit("plain", plain);
         fleet.submit("further", roots().map(on_chained_build).collect());
-        let (start, end) = (fleet.now, fleet.now + 200_000);
+        let start = fleet.now;
+        let end = fleet.now + 200_000;
         fleet.run_until(end);
         let [plain, further] = ["plain", "further"].map(|tenant| fleet.received(tenant, start, end) as f64);
         assert!((0.85..1.18).contains(&(plain / further)), "{older_workers} older: {plain} and {further}");

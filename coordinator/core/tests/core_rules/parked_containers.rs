@@ -120,7 +120,8 @@ fn p7_every_heartbeat_releases_the_parked_containers_that_no_step_needs() {
     core.join("a", "e", 4);
     core.join("b", "e", 4);
     let (run, _) = core.submit(vec![step("s"), step("slow"), child_after("t", "s", "slow")]);
-    let (s, slow) = (claim(run, "s", 1), claim(run, "slow", 1));
+    let s = claim(run, "s", 1);
+    let slow = claim(run, "slow", 1);
     core.park("a", &s, "c-s");
     core.accept("a", &slow);
     // `t` needs the first one, and the second attempt has not ended. Nobody knows the run of the third.
@@ -143,7 +144,8 @@ fn p7_a_heartbeat_from_before_a_child_took_the_container_does_not_remove_its_sib
     let mut core = TestCore::new();
     core.join("a", "e", 1);
     let (run, _) = core.submit(vec![step("s"), child("t", "s"), child("u", "s")]);
-    let (s, t) = (claim(run, "s", 1), claim(run, "t", 1));
+    let s = claim(run, "s", 1);
+    let t = claim(run, "t", 1);
     core.park_and_commit("a", &s, "c");
     core.has_parked("a", vec![s]);
     let before = core.new_heartbeat("a", vec![]);

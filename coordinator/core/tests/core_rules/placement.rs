@@ -41,7 +41,8 @@ fn a_step_with_a_cache_key_goes_to_a_worker_that_has_the_files_on_the_same_image
     let s = claim(run, "s", 1);
     core.accept("b", &s);
     let newer = ImageHash::of(b"newer");
-    let (snapshot, image) = (Some(id.on_image(newer)), Some(newer));
+    let snapshot = Some(id.on_image(newer));
+    let image = Some(newer);
     let result = AttemptResult { snapshot, image, ..AttemptResult::bare(Outcome::Passed) };
     core.event("b", Event::Finished(Finished { claim: s, result }));
     assert_eq!(core.submit(vec![cached()]).1.queues(), [pool_queue()]);

@@ -28,9 +28,12 @@ impl Dice {
 
 fn file(dice: &mut Dice) -> String {
     // The steps that have values and files of their own: no matrices.
-    let (mut file, mut single) = ("steps:\n- {name: s0, outputs: [out]}\n".to_owned(), vec![0]);
+    let mut file = "steps:\n- {name: s0, outputs: [out]}\n".to_owned();
+    let mut single = vec![0];
     for step in 1..3 + dice.below(5) {
-        let (one, other, any) = (single[dice.below(single.len())], single[dice.below(single.len())], dice.below(step));
+        let one = single[dice.below(single.len())];
+        let other = single[dice.below(single.len())];
+        let any = dice.below(step);
         let keys = [
             if dice.below(2) == 0 { format!("from: s{one}") } else { format!("needs: [s{one}]") },
             match dice.below(7) {
@@ -61,14 +64,18 @@ fn file(dice: &mut Dice) -> String {
 /// Steps to append: one with rows, some that continue them, and one that waits for them.
 fn rows(dice: &mut Dice) -> String {
     let when = ["keep_going: true", "when: always", "cache: true", "retry: 1", "priority: 0"];
-    let (count, repeat, parallel) = (1 + dice.below(4), 1 + dice.below(2), 1 + dice.below(4));
+    let count = 1 + dice.below(4);
+    let repeat = 1 + dice.below(2);
+    let parallel = 1 + dice.below(4);
     let mut file = format!(
         "- {{name: r0, from: s0, outputs: [out], for_each: {{range: {count}, repeat: {repeat}, parallel: {parallel}}}, {}}}\n",
         when[dice.below(5)]
     );
     let members = 1 + dice.below(3);
     for step in 1..members {
-        let (from, input, when) = (dice.below(step), dice.below(step), when[dice.below(5)]);
+        let from = dice.below(step);
+        let input = dice.below(step);
+        let when = when[dice.below(5)];
         writeln!(
             file,
             "- {{name: r{step}, from: r{from}, outputs: [out], inputs: [{{from: r{input}, target: /in}}], {when}}}"

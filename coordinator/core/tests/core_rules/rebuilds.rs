@@ -144,7 +144,8 @@ fn p20_files_in_a_parked_container_are_rebuilt_elsewhere_once_its_worker_is_lost
     let mut core = TestCore::new();
     core.join("a", "e", 1);
     let (run, _) = core.submit(vec![step("s"), step("slow"), child_after("t", "s", "slow")]);
-    let (s, slow) = (claim(run, "s", 1), claim(run, "slow", 1));
+    let s = claim(run, "s", 1);
+    let slow = claim(run, "slow", 1);
     core.park("a", &s, "c");
     core.join("b", "f", 2);
     core.accept("b", &slow);

@@ -103,7 +103,8 @@ fn the_repeats_of_a_row_stay_on_one_host() {
 fn the_row_of_a_slow_host_is_overtaken_only_so_often() {
     let mut fleet = Fleet::new("for_each: {range: 40}");
     fleet.work(&["a"]);
-    let (ran, of_b) = (&fleet.hosts["a"].ran, fleet.hosts["b"].told.first().unwrap());
+    let ran = &fleet.hosts["a"].ran;
+    let of_b = fleet.hosts["b"].told.first().unwrap();
     assert_eq!(ran.len(), 39);
     assert!(ran.iter().position(|(image, _)| image == of_b).is_some_and(|place| (10..24).contains(&place)), "{ran:?}");
 }

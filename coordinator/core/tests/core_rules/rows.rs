@@ -137,7 +137,8 @@ fn an_error_before_the_command_is_no_wrong_answer() {
         "- {name: s, for_each: {range: 3, min_passed: 0%}, timeout: '${{ row.n }}s'}
          - {name: t, from: s}",
     );
-    let (started, error) = (claim_of(&batch.jobs[1]), || Outcome::Error { reason: "no".to_owned() });
+    let started = claim_of(&batch.jobs[1]);
+    let error = || Outcome::Error { reason: "no".to_owned() };
     batch.does(|core| core.start_in("a", &started, "c"));
     batch.finish(run, |_| error());
     assert_eq!((batch.verdicts(run, "s"), batch.verdicts(run, "t")), ("iif".into(), "iif".into()));

@@ -27,7 +27,8 @@ fn sandbox(files: Option<KeptFiles>) -> Vec<PlannedStep> {
 /// With a worker `a` that has one slot.
 fn fleet() -> TestCore {
     let mut core = TestCore::new();
-    let (capabilities, orphan_secs) = (Capabilities::of_worker(HOST), Some(ORPHAN_SECS.into()));
+    let capabilities = Capabilities::of_worker(HOST);
+    let orphan_secs = Some(ORPHAN_SECS.into());
     core.join_saying("a", Hello { capabilities, capacity: HOST, orphan_secs, ..hello("a", 1, Vec::new()) });
     core
 }

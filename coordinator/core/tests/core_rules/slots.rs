@@ -21,7 +21,8 @@ fn each_free_slot_gets_a_job_and_busy_slots_share_a_short_queue() {
     let mut dispatched = 5;
     for n in 0..5 {
         dispatched += core.accept(if n < 3 { "a" } else { "b" }, &claim(run, &format!("s{n}"), 1)).jobs().len();
-        let (queued, free) = (dispatched - n - 1, 4 - n);
+        let queued = dispatched - n - 1;
+        let free = 4 - n;
         assert!(queued <= 4.max(free), "{queued} jobs are queued");
     }
     assert_eq!(dispatched - 5, 4, "all slots are busy: the queue holds one job fewer than there are slots");

@@ -43,7 +43,9 @@ pub(crate) struct Measured {
 /// Measures this many steps on this many workers. Few steps take too little time for a good measurement: several rounds
 /// time their events.
 pub(crate) fn measure(workers: usize, steps: usize, rounds: usize) -> Measured {
-    let (mut first, mut secs, mut events) = (None, 0.0, 0.0);
+    let mut first = None;
+    let mut secs = 0.0;
+    let mut events = 0.0;
     for _ in 0..rounds {
         let round = Round::run(workers, steps);
         secs += round.secs;
@@ -71,8 +73,10 @@ impl Round {
         let bytes_of_a_step = (resident_bytes() - before) / steps as f64;
         (0..workers).for_each(|_| fleet.join(1));
         let start = fleet.now;
-        let (processor, clock) = (processor_secs(), Instant::now());
-        let (inputs, in_core) = (fleet.inputs, fleet.time_in_core);
+        let processor = processor_secs();
+        let clock = Instant::now();
+        let inputs = fleet.inputs;
+        let in_core = fleet.time_in_core;
         let visits = run_half(&mut fleet, steps);
         // Of the processor time, the core has the same share as of the time on the clock.
         let share = fleet.time_in_core.saturating_sub(in_core).as_secs_f64() / clock.elapsed().as_secs_f64();

@@ -61,7 +61,8 @@ impl RowStore {
 
 /// Removes the entries of closed rows, and the checkpoints that a newer one replaces.
 pub(super) fn shorten(journal: &mut Vec<(Entry, Millis)>) {
-    let (mut gone, mut newest) = (BTreeSet::<ExecutionId>::new(), BTreeMap::new());
+    let mut gone = BTreeSet::<ExecutionId>::new();
+    let mut newest = BTreeMap::new();
     let closed: BTreeSet<_> = journal
         .iter()
         .filter_map(|(entry, _)| if let Entry::RowClosed { row, .. } = entry { Some(*row) } else { None })

@@ -174,7 +174,8 @@ impl TestCore {
 
     /// Its command starts in this container.
     pub(crate) fn start_in(&mut self, worker: &'static str, claim: &AttemptId, container: &str) -> Decision {
-        let (claim, container) = (claim.clone(), container.to_owned());
+        let claim = claim.clone();
+        let container = container.to_owned();
         self.event(worker, Event::Started(Started { claim, prepare_ms: 1, queue_to_start_ms: 1, container }))
     }
 
