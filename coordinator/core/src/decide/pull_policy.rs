@@ -47,20 +47,21 @@ impl Run {
 
 impl Core {
     /// Whether the run must resolve one of a step's images so that all of its steps get the same content. An image that
-    /// only one step starts from is left to that step's worker, which saves a pull on a second host.
+    /// one childless step uses is left to that step's worker, which saves a pull on a second host.
     pub(super) fn must_pin(&self, run: &Run, step: usize, name: &ImageName) -> bool {
         if run.is_named_by_row(step, name) {
             return false;
         }
         let own = run.planned(step).spec.features.pull;
-        let Some(policy) = own.or_else(|| self.default_policy(&name.pool)) else { return false };
-        // P20: a rebuild of the step's files must not pull a newer image.
-        let rebuild_would_pull =
-            run.steps[step].children > 0 && (policy != PullPolicy::Missing || run.pipeline.no_cache);
+        if own.or_else(|| self.default_policy(&name.pool)).is_none() {
+            return false;
+        }
+        // P20: a rebuild of the step's files may run on another host, or after the tag has moved.
+        let may_be_rebuilt = run.steps[step].children > 0;
         // A service or a build without its image is an `error`, after which no other host would be asked.
         let may_be_elsewhere =
             self.slots.of_pool(&name.pool).workers > 1 && run.other_images(step).any(|it| it == *name);
-        rebuild_would_pull
+        may_be_rebuilt
             || may_be_elsewhere
             || is_of_row(step)
             || run.pipeline.steps.len() > SEARCHED_STEPS_MAX

@@ -11,7 +11,7 @@ use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::pull::PullPolicy;
 use longshore_protocol::{InfraStage, Outcome, RunId};
 
-use crate::harness::{ReadDecision, TestCore, claim_of, hello, image, orders, own_queue, pipeline, step};
+use crate::harness::{ReadDecision, TestCore, child, claim_of, hello, image, orders, own_queue, pipeline, step};
 
 /// The hosts `a` and `b`, with this default policy.
 fn fleet(policy: PullPolicy) -> TestCore {
@@ -49,6 +49,14 @@ fn p24_steps_that_share_an_image_get_one_content_by_the_strictest_policy() {
     assert!(!orders(&core.ticks(3)).contains(&"b: look".to_owned()), "another host's copy may be stale");
     let jobs = core.resolve("a", run, Some(image())).jobs();
     assert_eq!(jobs.iter().map(|(_, job)| job.images.pinned["base"].image).collect::<Vec<_>>(), [image(); 2]);
+}
+
+#[test]
+fn p24_the_image_of_a_step_that_may_be_rebuilt_is_pinned() {
+    let mut core = fleet(PullPolicy::Missing);
+    let (run, asked) = core.submit(vec![step("s"), child("c", "s")]);
+    assert_eq!(orders(&asked), ["a: pull"]);
+    assert_eq!(core.resolve("a", run, Some(image())).first_job().images.pinned["base"].image, image());
 }
 
 #[test]
