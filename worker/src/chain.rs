@@ -1,4 +1,5 @@
-//! What would be lost with a container, and what its commits cost (`docs/internals/decisions/snapshots.md`).
+//! Tracks how much work would be lost with a container, and how long its commits take
+//! (`docs/internals/decisions/snapshots.md`).
 
 use std::time::Duration;
 
@@ -6,18 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::costs::{COMMIT_AT_LEAST, Costs};
 
-/// A chain is committed when the work that a loss would repeat took this many times as long as the commit will take.
+/// A chain is committed when its uncommitted work has taken this many times as long as the commit is expected to take.
 /// Checkpoints then cost at most 5 % of the time.
 const WORTH: u32 = 20;
 
-/// The commit of a smaller layer is slow for other reasons than its size: the containerd store compares whole trees. It
-/// would be as slow in a new container.
+/// If the commit of a layer below this size is slow, the size is not the cause: the containerd store compares whole
+/// file trees. The commit would be just as slow in a new container.
 const HEAVY_BYTES_MIN: u64 = 10_000_000;
 
 /// The work done in a container since its last commit: what would be lost with it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Chain {
-    /// How long commands ran in it since its last commit, or since it was created.
+    /// How long commands have run in the container since its last commit, or since it was created.
     pub(crate) ran_ms: u64,
     /// How many bytes its last commit wrote.
     pub(crate) layer_bytes: Option<u64>,
@@ -32,13 +33,13 @@ impl Chain {
         self.ran_ms += ms;
     }
 
-    /// The container was committed: nothing of it would be lost now.
+    /// Records a commit. At this point, losing the container would lose no work.
     pub(crate) fn record_commit(&mut self, bytes: Option<u64>, took: Duration) {
         *self = Self { ran_ms: 0, layer_bytes: bytes, commit_took: Some(took) };
     }
 
-    /// Whether losing the work would cost much more than a commit. That will take as long as the container's last one,
-    /// or else as the worker's usually do.
+    /// Whether losing the work would cost much more than a commit. The commit's duration is estimated from the
+    /// container's last commit, or else from the worker's average.
     pub(crate) fn is_worth_a_commit(&self, costs: &Costs) -> bool {
         let expected = self.commit_took.or(costs.commit()).unwrap_or_default().max(COMMIT_AT_LEAST);
         Duration::from_millis(self.ran_ms) > expected * WORTH
@@ -81,7 +82,7 @@ mod tests {
             assert!(!chain.is_worth_a_commit(&Costs::default()));
         }
         assert!(ran(600_000).is_worth_a_commit(&Costs::default()));
-        // Also if this worker's commits take seconds.
+        // This holds even if the worker's commits take seconds.
         assert!(ran(600_000).is_worth_a_commit(&measured(10_000, 250)));
         assert!(!ran(60_000).is_worth_a_commit(&measured(10_000, 250)));
     }

@@ -35,34 +35,36 @@ pub const OUTPUT_BYTES_MAX: u64 = 4 * SPOOL_BYTES_MAX;
 /// The default of [`Config::outputs_bytes_max`].
 pub const OUTPUTS_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
-/// How long a container stays parked. Nobody waits for a chain whose next step has not come by then; the container is
-/// committed and removed.
+/// How long a container stays parked. If the chain's next step has not arrived by then, the chain is not urgent, so the
+/// container is committed and removed.
 pub const PARKED_FOR: Duration = Duration::from_mins(10);
 
-/// P31: how long `longshore worker` and `up` keep the container of a failed step: until somebody is back from lunch.
+/// P31: how long `longshore worker` and `up` keep the container of a failed step. This is long enough for a user to
+/// come back from a lunch break.
 pub const FAILED_FOR: Duration = Duration::from_hours(1);
 
 /// P31: how many debug sessions a worker has at once. They take no slots.
 pub const DEBUG_SESSIONS_MAX: usize = 4;
 
-/// P17: longer than a restart of the worker or its host takes, and short enough for a worker that never returns.
+/// P17: how long a container lives without its worker. This is longer than a restart of the worker or its host, and
+/// short enough to clean up after a worker that never returns.
 pub const ORPHAN: Duration = Duration::from_mins(10);
 
-/// How long a stopping worker commits parked containers: service managers kill it after 90 s, orchestrators after 30,
-/// and the steps' own grace comes first.
+/// How long a stopping worker may spend committing parked containers. Service managers kill the worker after 90 s and
+/// orchestrators after 30 s, and the steps' grace period uses part of that time first.
 pub const LEAVING: Duration = Duration::from_secs(5);
 
-/// How long a stopping worker lets its steps finish. Together with their grace and [`LEAVING`] it stops within 30 s,
-/// the time that orchestrators allow by default.
+/// How long a stopping worker lets its steps finish. Including their grace period and [`LEAVING`], the worker stops
+/// within 30 s, the time that orchestrators allow by default.
 pub const DRAIN: Duration = Duration::from_secs(10);
 
-/// P27: the default of [`Config::disk_high`]. The rest is for what steps write until snapshots are evicted.
+/// P27: the default of [`Config::disk_high`]. The remaining space is for what steps write until snapshots are evicted.
 pub const DISK_HIGH: u8 = 90;
 
 /// P27: the default of [`Config::disk_low`]. The gap keeps eviction from starting again with each commit.
 pub const DISK_LOW: u8 = 80;
 
-/// The default of [`Config::sources_bytes_max`]: some versions of a large repository.
+/// The default of [`Config::sources_bytes_max`]. It is enough for several versions of a large repository.
 pub const SOURCES_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
 /// A worker's configuration.
@@ -75,9 +77,11 @@ pub struct Config {
     pub pool: PoolName,
     /// How many steps run at once; at least 1.
     pub slots: u32,
-    /// How much memory the limits of its steps may add up to. `None`: all that the Engine's host has.
+    /// The total that the memory limits of running steps may add up to. `None` means all the memory of the Engine's
+    /// host.
     pub memory_bytes: Option<u64>,
-    /// Likewise their processors, in thousandths of a core.
+    /// The total that the CPU limits of running steps may add up to, in thousandths of a core. `None` means all the
+    /// CPUs of the Engine's host.
     pub millicpus: Option<u64>,
     /// The devices for `resources.gpus`, as [`parse_devices`](longshore_engine::parse_devices) returns them.
     pub gpus: Vec<String>,
@@ -90,29 +94,31 @@ pub struct Config {
     pub lease: Duration,
     /// The blob store: it has the sources of steps, and pushed snapshots unless there is a registry.
     pub blobs: BlobSource,
-    /// How many bytes of downloaded sources stay in the state directory. The least recently used go first.
+    /// How many bytes of downloaded sources stay in the state directory. The least recently used are deleted first.
     pub sources_bytes_max: u64,
-    /// P23: where snapshots are pushed, `host[:port]/repository`. By https, except on loopback or after `http://`.
+    /// P23: where snapshots are pushed, `host[:port]/repository`. HTTPS is used unless the host is a loopback address
+    /// or the value begins with `http://`.
     pub registry: Option<String>,
-    /// P27: eviction begins when so many percent of the Engine's disk are used.
+    /// P27: eviction begins when this percentage of the Engine's disk is in use.
     pub disk_high: u8,
-    /// P27: eviction ends below so many percent, or below `disk_high` if that is less.
+    /// P27: eviction ends when disk usage falls below this percentage, or below `disk_high` if that is lower.
     pub disk_low: u8,
-    /// Whether it evicts snapshots by those marks, and takes no jobs while the disk is nearly full.
+    /// Whether the worker evicts snapshots according to `disk_high` and `disk_low`, and stops taking jobs while the
+    /// disk is nearly full.
     pub watches_disk: bool,
     /// Where `/metrics`, `/healthz` and `/readyz` are served, if anywhere.
     pub metrics_listen: Option<SocketAddr>,
     /// Renders `/metrics`. The process installs its one recorder, the worker only reads it.
     pub metrics_render: Option<PrometheusHandle>,
-    /// How often a worker of this id was started with another state directory, if known. This start is counted from
-    /// there (P10).
+    /// How often a worker of this id was started with another state directory, if known. Incarnation numbers continue
+    /// from this count (P10).
     pub starts_before: u64,
     /// The embedded worker gets its id here. `None`: the worker creates an id and keeps it in the state directory.
     pub worker_id: Option<WorkerId>,
-    /// P15: how many bytes of one step's spool may be on the disk before they are stored. With a supervisor the step
-    /// waits at this limit; without one the rest of its output is dropped and counted, and the log says so. At least
-    /// 128 MiB: 16 MiB are freed at a time, after another 64 KiB of output are stored, which take 2 MiB of frames if
-    /// every line is one byte.
+    /// P15: how many bytes of one step's spool may be on the disk before the coordinator has stored them. With a
+    /// supervisor the step waits at this limit; without one the rest of its output is dropped and counted, and the log
+    /// says so. The value must be at least 128 MiB. Space is freed 16 MiB at a time, and only after another 64 KiB of
+    /// output has been stored. That output takes 2 MiB of frames if every line is one byte.
     pub spool_bytes_max: u64,
     /// P15: how many bytes the spools of all steps may take together, beyond 8 MiB that every step always has. A step
     /// that finds no space waits in line if it has a supervisor. `None`: a quarter of the free space on the state
@@ -121,17 +127,18 @@ pub struct Config {
     /// P15: how many bytes of output one step may write in total, if its pipeline does not say. The rest is dropped and
     /// counted, and the log says so.
     pub output_bytes_max: u64,
-    /// How large the files that one step hands out may be together. They wait in the state directory for their upload.
+    /// The maximum total size of one step's output files. The files are kept in the state directory until they are
+    /// uploaded.
     pub outputs_bytes_max: u64,
-    /// Whether it starts privileged services. Whoever can submit such a step has all rights on this host.
+    /// Whether the worker starts privileged services. Anyone who can submit such a step has full control of this host.
     pub allow_privileged: bool,
-    /// The default and the maximum of what a step may use.
+    /// The default and maximum resource limits of a step.
     pub limits: HostLimits,
-    /// What steps reach with the networks `internet` and `allow`.
+    /// Which destinations steps can reach with the network modes `internet` and `allow`.
     pub egress: EgressConfig,
-    /// The Engine's name of the runtime for the containers of steps. `None`: its default.
+    /// The name of the runtime for step containers. `None` means the Engine's default runtime.
     pub runtime: Option<String>,
-    /// The Unix user whose cache directories it uses, if it serves only that one's own runs.
+    /// The Unix user whose cache directories the worker uses, if the worker serves only that user's runs.
     pub caches_of: Option<u32>,
     /// How many containers may be parked, each for a child that continues in it. `None`: as many as there are slots.
     pub parked_max: Option<u32>,
@@ -141,17 +148,18 @@ pub struct Config {
     pub failed_for: Duration,
     /// P31: the coordinator that relays debug sessions. Without one the worker ignores them.
     pub relay: Option<Relay>,
-    /// P34: opens the link of sandboxes, in place of a request to `relay`.
+    /// P34: if set, opens the link for sandboxes instead of an HTTP request to `relay`.
     pub dial: Option<Dial>,
     /// Use no supervisors, even where they would work: every command is its container's first process, and nothing is
     /// parked or adopted.
     pub direct: bool,
     /// P17: how long a container lives without its worker.
     pub orphan: Duration,
-    /// For a new worker of one run: see [`WorkerSetup::findings`](longshore_engine::WorkerSetup::findings).
+    /// Set for a new worker that lives for a single run. See
+    /// [`WorkerSetup::findings`](longshore_engine::WorkerSetup::findings).
     pub findings: Option<PathBuf>,
-    /// The pull policy for steps that set none. With `None`, missing images are pulled, and the worker gives runs no
-    /// reason to pin theirs (P24).
+    /// The pull policy for steps that set none. With `None`, missing images are pulled, and the worker does not cause
+    /// runs to pin their images (P24).
     pub pull: Option<PullPolicy>,
     /// Holds the time of each image's last pull.
     pub pull_times_dir: PathBuf,
@@ -161,7 +169,7 @@ pub struct Config {
     pub drain: Duration,
     /// How long a stopping worker commits parked containers; zero if no worker will need them.
     pub leaving: Duration,
-    /// Whether sandboxes run on when the worker stops, for the next one to adopt (P34).
+    /// Whether sandboxes keep running when the worker stops, so that its next incarnation can adopt them (P34).
     pub keeps_sandboxes: bool,
 }
 
@@ -216,10 +224,11 @@ impl Config {
         }
     }
 
-    /// Makes a step what it is on this host.
+    /// Applies this host's settings to a step.
     pub(crate) fn adapt(&self, step: &mut StepSpec) {
         self.limits.fill(step);
-        // A sandbox has it wherever it is allowed. Under another runtime it gains nothing.
+        // A sandbox gets `sudo` wherever that is allowed. Under a non-default runtime, the setting would gain it
+        // nothing.
         step.features.shape.sudo &= step.features.sandbox.is_none() || self.runtime.is_none();
         if let Some(uid) = self.caches_of {
             for cache in &mut step.features.shape.caches {
@@ -244,14 +253,15 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// A client for it. Following a redirect would send the token to another server.
+    /// Builds an HTTP client for the coordinator. The client follows no redirects, because that would send the token to
+    /// another server.
     pub(crate) fn client(&self) -> io::Result<reqwest::Client> {
         let client = for_address(&self.url)?.redirect(reqwest::redirect::Policy::none());
         let is_here = is_loopback(&reqwest::Url::parse(&self.url).map_err(io::Error::other)?);
         if is_here { client.no_proxy() } else { client }.build().map_err(io::Error::other)
     }
 
-    /// A request with its token.
+    /// Builds a POST request that carries the token.
     pub(crate) fn post(&self, client: &reqwest::Client, path: &str) -> reqwest::RequestBuilder {
         let request = client.post(format!("{}{path}", self.url.trim_end_matches('/')));
         match &self.token {
@@ -261,7 +271,7 @@ impl Relay {
     }
 }
 
-/// Connects to a coordinator that has no port.
+/// Connects to a coordinator that does not listen on a port.
 #[derive(Clone)]
 pub struct Dial(pub Arc<dyn Fn() -> Dialing + Send + Sync>);
 
@@ -288,7 +298,7 @@ pub enum BlobSource {
 }
 
 impl fmt::Debug for BlobSource {
-    /// Without the token (promise 8).
+    /// Omits the token (promise 8).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Dir(dir) => f.debug_tuple("Dir").field(dir).finish(),

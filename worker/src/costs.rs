@@ -1,14 +1,15 @@
-//! What this worker's Engine takes for a commit and for a new container. Both differ between image stores and disks by
-//! a factor of ten, so the rules of [`chain`](crate::chain) go by what the worker has measured.
+//! How long this worker's Engine takes to commit a container and to create one. Both times differ between image stores
+//! and disks by a factor of ten, so the rules of [`chain`](crate::chain) go by what the worker has measured.
 
 use std::time::Duration;
 
 use longshore_engine::clock::averaged;
 
-/// No commit counts as cheaper: on a fast Engine, chains of short steps would be committed all the time.
+/// The lowest cost that is assumed for a commit. Without this minimum, a fast Engine would commit chains of short steps
+/// all the time.
 pub(crate) const COMMIT_AT_LEAST: Duration = Duration::from_millis(90);
 
-/// For a worker that has only adopted containers so far.
+/// The assumed time to create a container, for a worker that has only adopted containers so far.
 const CREATE_UNMEASURED: Duration = Duration::from_millis(250);
 
 /// Averages of the worker's last calls.

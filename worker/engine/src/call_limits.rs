@@ -5,8 +5,8 @@ use longshore_protocol::metric::{MetricDoc, MetricKind};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-/// The limits of the worker. The one for pulls is in the Docker engine: only there it is known whether an image must be
-/// pulled at all.
+/// The worker's limits on concurrent calls. The limit on pulls is in the Docker implementation, because only that code
+/// knows whether an image has to be pulled at all.
 #[derive(Debug)]
 pub struct CallLimits {
     /// For `create` and `start`.
@@ -19,7 +19,8 @@ pub struct CallLimits {
 
 impl CallLimits {
     /// The limits for an Engine with this many CPUs. The reference machine has two: there, four starts and two commits
-    /// at once have the highest throughput. Beyond the upper bounds a daemon's locks and the disk are the limit.
+    /// at once have the highest throughput. The limits are capped, because above the caps the daemon's locks and the
+    /// disk are the bottleneck.
     pub fn new(cpus: Option<u32>) -> Self {
         let cpus = cpus.unwrap_or(2) as usize;
         Self {
@@ -39,7 +40,7 @@ pub struct CallLimit {
 }
 
 impl CallLimit {
-    /// For pulls: the Engine already fetches three layers of each at once.
+    /// The limit on concurrent pulls. Within each pull, the Engine already downloads three layers at once.
     pub fn pulls() -> Self {
         Self::new("pull", 3)
     }
@@ -79,7 +80,7 @@ pub const WAIT_METRIC: MetricDoc = MetricDoc {
     labels: &[KINDS],
 };
 
-/// From no wait at all to a pull that waits for others.
+/// The buckets range from no wait at all to the time that a pull waits for other pulls.
 pub const WAIT_BUCKETS: (&str, &[f64]) =
     (WAIT_SECONDS, &[0.001, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0]);
 

@@ -9,26 +9,27 @@ use tokio::time::Instant;
 
 pub use longshore_protocol::process::wall_ms as now_ms;
 
-/// The newest call counts for one part in this many, so an average follows about the last ten.
+/// The newest call has a weight of 1 divided by this number, so the average reflects roughly the last ten calls.
 const AVERAGE_SHARE: u32 = 8;
 
 /// A moment of the host's `CLOCK_BOOTTIME`, ms. This clock also counts while the host sleeps, and the supervisors use
 /// it too (P17, P18).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BootTime(
-    /// Since the host booted.
+    /// Milliseconds since the host booted.
     pub u64,
 );
 
 impl BootTime {
-    /// Now. Stands still while tokio's time is paused.
+    /// The current time. It does not advance while tokio's time is paused.
     pub fn now() -> Self {
         static FIRST: OnceLock<(Duration, Clock)> = OnceLock::new();
         if let Some(ms) = longshore_protocol::process::simulated_boot_ms() {
             return Self(ms);
         }
-        // Tokio counts by the monotonic clock unless a test has paused it. That clock lacks only the time that the host
-        // slept. P18: an error between two readings may only put this clock back, so that a lease ends early, not late.
+        // Tokio uses the monotonic clock unless a test has paused time. The monotonic clock differs from the boot clock
+        // only by the time that the host was suspended. P18: a delay between two readings may only make the result
+        // earlier, so that a lease ends early rather than late.
         let (at, first) = FIRST.get_or_init(|| (read(ClockId::Monotonic), Clock::now()));
         let now = Instant::now().into_std();
         let awake = match now.checked_duration_since(*first) {
@@ -51,7 +52,7 @@ impl BootTime {
         Self(self.0.saturating_sub(millis(time)))
     }
 
-    /// The time until then; zero if it is past.
+    /// The time left until this moment, or zero if the moment has passed.
     pub fn away(self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(Self::now().0))
     }
@@ -68,7 +69,7 @@ pub fn since_ms(then: Instant) -> u64 {
     millis(then.elapsed())
 }
 
-/// The average duration of calls, with one more in it.
+/// Updates the moving average of call durations with one more call.
 pub fn averaged(average: Option<Duration>, took: Duration) -> Duration {
     average.map_or(took, |average| (average * (AVERAGE_SHARE - 1) + took) / AVERAGE_SHARE)
 }
@@ -86,7 +87,7 @@ mod tests {
         let before = millis(read(ClockId::Boottime));
         let now = BootTime::now().0;
         let after = millis(read(ClockId::Boottime));
-        // One millisecond for what is lost between the readings of two clocks.
+        // Allow one millisecond for the time that passes between reading the two clocks.
         assert!((before.saturating_sub(1)..=after).contains(&now), "{before} {now} {after}");
     }
 

@@ -7,12 +7,13 @@ use tokio::net::UnixListener;
 
 use crate::{BootTime, CommandSpec, ContainerName, EngineError, Extract, Extracted, Running, StepFile};
 
-/// Gives a container files, runs a command in it, and reads what that has left. Docker has two implementations, with
-/// and without a supervisor.
+/// Copies files into a container, runs a command in it, and reads the files that the command leaves behind. Docker has
+/// two implementations, with and without a supervisor.
 pub trait Commands {
     /// Unpacks a tar (uncompressed) in a container in which no command runs, in constant memory. `target` is absolute.
-    /// Missing directories are made; they and the files belong to `user` (`None`: the image's). The files stay below the
-    /// target, except that links of the container to directories are followed. After an error some files may be there.
+    /// Missing directories are created. They and the files belong to `user`, or to the image's user if that is `None`.
+    /// The files stay below the target, except that existing symbolic links to directories are followed. After an error
+    /// some files may have been written.
     fn inject(
         &self,
         container: &ContainerName,
@@ -21,16 +22,17 @@ pub trait Commands {
         tar: impl AsyncRead + Send + Unpin + 'static,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Starts a command, and loses none of its output. Without a supervisor it is the one that the container was
-    /// created with. After [`EngineError::Busy`] it may be started again.
+    /// Starts a command without losing any of its output. Without a supervisor, this is the command that the container
+    /// was created with. The call may be retried after [`EngineError::Busy`].
     fn start(
         &self,
         container: &ContainerName,
         command: &CommandSpec,
     ) -> impl Future<Output = Result<Running, EngineError>> + Send;
 
-    /// Supervised: listens for the connections of a command to its [proxy](crate::Provided::proxy), in place of an earlier
-    /// listener. Any process of the container can connect. While nobody listens, their connections end at once.
+    /// Supervised: listens for the connections of a command to its [proxy](crate::Provided::proxy), replacing any
+    /// earlier listener. Any process of the container can connect. While there is no listener, connections are closed
+    /// immediately.
     fn connections(&self, container: &ContainerName) -> impl Future<Output = Result<UnixListener, EngineError>> + Send;
 
     /// Supervised, P18: extends the [`CommandLease`] of the running command. `Ok` means that the supervisor will be told.
@@ -41,13 +43,15 @@ pub trait Commands {
         dead_by: BootTime,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Ends a running command: TERM, then KILL after `grace`. When this returns nothing of it runs any more, and
-    /// [`Running::exit`] follows. `Ok` also if nothing ran, or the container does not exist.
+    /// Stops a running command with TERM, followed by KILL after `grace`. When this returns, all of the command's
+    /// processes have ended, and [`Running::exit`] follows. Also returns `Ok` if nothing was running or the container
+    /// does not exist.
     fn stop(&self, container: &ContainerName, grace: Duration) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// Writes files of a container to `tar`, in constant memory, after a command has ended and before the container is
-    /// cleaned. Without a `workdir`, relative patterns begin in the image's. Only with [`Extracted::Packed`] is the tar
-    /// whole. It may be called again, also after adoption, and before a command has started.
+    /// cleaned. Without a `workdir`, relative patterns start at the image's working directory. The tar is complete only
+    /// if the result is [`Extracted::Packed`]. This may be called repeatedly, even after adoption, and also before a
+    /// command has started.
     fn extract(
         &self,
         container: &ContainerName,
@@ -55,8 +59,8 @@ pub trait Commands {
         tar: &mut (impl AsyncWrite + Send + Unpin),
     ) -> impl Future<Output = Result<Extracted, EngineError>> + Send;
 
-    /// Reads one of a command's [`Provided::files`], when [`extract`](Self::extract) may be called. It is empty if the
-    /// command has removed it. `None`: it has more than `bytes_max` bytes.
+    /// Reads one of a command's [`Provided::files`]. This is allowed whenever [`extract`](Self::extract) is. The result
+    /// is empty if the command removed the file, and `None` if the file is larger than `bytes_max`.
     fn read_file(
         &self,
         container: &ContainerName,

@@ -16,29 +16,32 @@ use crate::clock::BootTime;
 /// The containers of steps, from their creation to their removal.
 pub trait Containers {
     /// Creates a container, ready to start a command. After an error there is no container of that name, except with
-    /// [`EngineError::Exists`]: then there was one already, so the fence was used twice. An image that has lost a layer is
-    /// [`EngineError::NoImage`].
+    /// [`EngineError::Exists`]: then there was one already, so the fence was used twice. If the image has lost a layer,
+    /// the error is [`EngineError::NoImage`].
     fn create(&self, spec: &ContainerSpec) -> impl Future<Output = Result<Created, EngineError>> + Send;
 
-    /// Supervised, P10: takes over a container of an earlier incarnation of the worker. `have` is how much of the output
-    /// is on the worker's disk; the rest is sent (again). After an error the container is of no use.
-    /// [`EngineError::Gone`]: it does not exist, or does not run any more.
+    /// Supervised, P10: takes over a container of an earlier incarnation of the worker. `have` is how much of the
+    /// output is on the worker's disk; the rest is sent (again). After an error the container is unusable.
+    /// [`EngineError::Gone`] means that the container does not exist or is no longer running.
     fn adopt(
         &self,
         container: &ContainerName,
         have: Offsets,
     ) -> impl Future<Output = Result<Adopted, EngineError>> + Send;
 
-    /// Removes a container with its services and its anonymous volumes, running or not. `Ok` also if it is not here.
+    /// Removes a container with its services and its anonymous volumes, running or not. Also returns `Ok` if the
+    /// container does not exist.
     fn destroy(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// All containers that were created for attempts, of every worker; [`ContainerName::owner`] says whose they are.
-    /// What [`begin`](crate::Host::begin) keeps for a worker is not among them. One of which only services are left is.
+    /// Lists all containers that any worker has created for attempts. [`ContainerName::owner`] identifies the worker.
+    /// The list omits the containers that [`begin`](crate::Host::begin) keeps for a worker. It includes a removed
+    /// container whose services still exist.
     fn containers(&self) -> impl Future<Output = Result<Vec<ContainerName>, EngineError>> + Send;
 }
 
-/// A fence as a container's name: `longshore.<owner>.<execution>.<attempt>`. The name carries the identity, because an
-/// image that is committed from the container would inherit its labels.
+/// A container's name, derived from an attempt's fence: `longshore.<owner>.<execution>.<attempt>`. The identity is
+/// stored in the name rather than in labels, because an image that is committed from the container would inherit its
+/// labels.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ContainerName(String);
 
@@ -48,7 +51,8 @@ impl ContainerName {
         Self(format!("longshore.{}.{}.{}", fence.owner, fence.execution.to_hex(), fence.attempt))
     }
 
-    /// Reads a name that an Engine listed, with or without the leading `/`. `None`: the container is of somebody else.
+    /// Reads a name that an Engine listed, with or without the leading `/`. Returns `None` if the container is not one
+    /// of Longshore's.
     pub fn parse(name: &str) -> Option<Self> {
         let name = name.strip_prefix('/').unwrap_or(name);
         let mut parts = name.strip_prefix("longshore.")?.split('.');
@@ -63,7 +67,7 @@ impl ContainerName {
         is_fence.then(|| Self(name.to_owned()))
     }
 
-    /// The name of one of its services.
+    /// The container name of one of this container's services.
     pub fn service(&self, service: &str) -> String {
         format!("{self}.{service}")
     }
@@ -74,7 +78,7 @@ impl ContainerName {
         Self::parse(&name[..end])
     }
 
-    /// The worker that created it.
+    /// The worker that created the container.
     pub fn owner(&self) -> WorkerId {
         let owner = self.0.split('.').nth(1).unwrap_or_default();
         owner.parse().expect("INVARIANT: both constructors check the owner")
@@ -95,42 +99,45 @@ impl fmt::Display for ContainerName {
 /// A container to be created.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ContainerSpec {
-    /// Names the first attempt that runs in it. Later ones do not change the name.
+    /// The container is named after the first attempt that runs in it. Later attempts do not change the name.
     pub name: ContainerName,
-    /// An image's id, or a snapshot's reference. It must be here.
+    /// An image's id or a snapshot's reference. The Engine must already have the image.
     pub image: String,
     /// The first command.
     pub command: CommandSpec,
     /// Limits; `None` is no limit.
     pub resources: Resources,
-    /// What it can reach.
+    /// The container's network access.
     pub network: Network,
     /// The tenant of the run: tenants never share a network namespace, not even one after the other.
     pub tenant: String,
-    /// Its caches, which are those of the tenant, and its other settings that cannot be changed later.
+    /// The container's caches, which belong to the tenant, and its other settings that cannot be changed after
+    /// creation.
     pub shape: Shape,
-    /// The names of its services, which resolve to `127.0.0.1`. A container that has some has a network of its own.
+    /// The names of the container's services, which resolve to `127.0.0.1`. A container with services has its own
+    /// network.
     pub hosts: Vec<String>,
 }
 
 /// A command to be started.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CommandSpec {
-    /// Its attempt, which [`Adopted::Command`] reports again.
+    /// The attempt that the command belongs to. [`Adopted::Command`] reports this value after adoption.
     pub attempt: String,
     /// The program and its arguments. They replace the image's ENTRYPOINT and CMD.
     pub argv: Vec<String>,
     /// Added to the image's environment.
     pub env: Vec<(String, String)>,
-    /// `None`: the image's.
+    /// `None` means the image's working directory.
     pub workdir: Option<String>,
-    /// `None`: the image's.
+    /// `None` means the image's user.
     pub user: Option<String>,
-    /// P17: the longest that it may run, whatever happens to the worker.
+    /// P17: the command's maximum run time, which applies whatever happens to the worker.
     pub limit: Duration,
-    /// P18: set for exclusive steps. It needs a supervisor: nobody else could end the command in time.
+    /// P18: set for exclusive steps. A lease requires a supervisor, because nothing else could stop the command in
+    /// time.
     pub lease: Option<CommandLease>,
-    /// Its secrets, the files that it appends to, and its locks.
+    /// The command's secrets, the files that it appends to, and its locks.
     pub provided: Provided,
 }
 
@@ -138,29 +145,30 @@ pub struct CommandSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent parts")]
 pub struct Provided {
-    /// Supervised: variables and files. They are masked in its output, and neither the Engine nor a snapshot has them.
+    /// Supervised: secrets, as environment variables and files. They are masked in the command's output, and never
+    /// reach the Engine or a snapshot.
     pub secrets: Vec<Secret>,
-    /// Whether it finds [`StepFile::Values`] empty. Everybody may write it.
+    /// Whether the command gets an empty, world-writable [`StepFile::Values`].
     pub values: bool,
-    /// Likewise [`StepFile::Summary`].
+    /// Whether the command gets an empty, world-writable [`StepFile::Summary`].
     pub summary: bool,
-    /// What it finds at [`row_path`](Self::row_path). Everybody may read it.
+    /// The content of the world-readable file at [`row_path`](Self::row_path).
     pub row: Option<String>,
-    /// The container's caches, which are locked meanwhile. An exclusive one needs a supervisor.
+    /// The container's caches, which are locked while the command runs. An exclusive cache requires a supervisor.
     pub caches: Vec<CacheMount>,
-    /// Supervised: mount points of its parent, which the Engine made for root. Each goes to the owner of the directory
-    /// above it.
+    /// Supervised: the parent step's mount points, which the Engine created with root as their owner. Each is given to
+    /// the owner of the directory that contains it.
     pub unmounted: Vec<String>,
-    /// Names that [`parse_devices`](crate::parse_devices) has accepted. Only a container's first command can have any,
-    /// and the container keeps them.
+    /// Device names that [`parse_devices`](crate::parse_devices) has accepted. Only a container's first command can ask
+    /// for devices, and the container keeps them.
     pub devices: Vec<String>,
-    /// Supervised: it is killed when it has written more, caches included.
+    /// Supervised: the command is killed when it has written more than this many bytes, including writes to caches.
     pub disk_bytes: Option<u64>,
-    /// Supervised: whether it finds a proxy at [`PROXY_PORT`](crate::PROXY_PORT) of its loopback, whose connections
-    /// [arrive](super::Commands::connections) at the worker.
+    /// Supervised: whether the command gets a proxy at [`PROXY_PORT`](crate::PROXY_PORT) on its loopback interface.
+    /// Connections to the proxy are [forwarded](super::Commands::connections) to the worker.
     pub proxy: bool,
-    /// Supervised: whether no program is started, and the supervisor takes [calls](super::Sandboxes::calls) instead. Its
-    /// container has a network of its own.
+    /// Supervised: if set, the supervisor starts no program and serves [calls](super::Sandboxes::calls) instead. A
+    /// sandbox's container has its own network.
     pub sandbox: bool,
 }
 
@@ -174,7 +182,8 @@ pub enum StepFile {
 }
 
 impl StepFile {
-    /// The Engine cannot reach a container's `/dev`, so without a supervisor it is among the container's files.
+    /// The file's path in the container. The Engine cannot access a container's `/dev`, so without a supervisor the
+    /// file is in the container's own file system.
     pub fn path(self, is_supervised: bool) -> &'static str {
         match (self, is_supervised) {
             (Self::Values, true) => VALUES_PATH,
@@ -186,7 +195,8 @@ impl StepFile {
 }
 
 impl Provided {
-    /// `$LONGSHORE_ROW`. Without a supervisor it is among the container's files, like a [`StepFile`].
+    /// The value of `$LONGSHORE_ROW`. Without a supervisor, the file is in the container's own file system, like a
+    /// [`StepFile`].
     pub fn row_path(is_supervised: bool) -> &'static str {
         if is_supervised { ROW_PATH } else { "/.longshore-row" }
     }
@@ -196,7 +206,7 @@ impl Provided {
         [self.values.then_some(StepFile::Values), self.summary.then_some(StepFile::Summary)].into_iter().flatten()
     }
 
-    /// Refuses what only a supervisor can provide.
+    /// Returns an error if the command needs something that only a supervisor can provide.
     pub fn check_direct(&self) -> Result<(), EngineError> {
         let has_guards = self.proxy || self.disk_bytes.is_some() || self.sandbox;
         if self.secrets.is_empty() && self.caches.iter().all(|cache| !cache.exclusive) && !has_guards {
@@ -210,13 +220,13 @@ impl Provided {
     }
 }
 
-/// Until when an exclusive command may run unless that is [extended](super::Commands::extend), whatever happens to the
-/// worker. After [`term_at`](Self::term_at) it does not start.
+/// The deadline of an exclusive command. It applies whatever happens to the worker, unless the lease is
+/// [extended](super::Commands::extend). The command is not started after [`term_at`](Self::term_at).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandLease {
     /// When KILL is sent.
     pub dead_by: BootTime,
-    /// How long before that TERM is sent.
+    /// How long before KILL the command gets TERM.
     pub grace: Duration,
 }
 
@@ -237,15 +247,16 @@ pub struct Created {
 /// What an adopted container was doing.
 #[derive(Debug)]
 pub enum Adopted {
-    /// No command was started in it since it was created or cleaned.
+    /// No command has been started since the container was created or cleaned.
     Idle,
-    /// A command runs, or has ended and the worker has not noted it.
+    /// A command is running, or it has ended and the worker has not recorded that yet.
     Command {
-        /// Its [`CommandSpec::attempt`].
+        /// The command's [`CommandSpec::attempt`].
         attempt: String,
-        /// How long ago it started.
+        /// How long ago the command started.
         ran: Duration,
-        /// As if it had just been started, but its output begins where the caller asked.
+        /// Behaves like a command that was just started, except that the output begins at the offsets that the caller
+        /// asked for.
         running: Running,
     },
 }

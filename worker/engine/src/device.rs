@@ -1,6 +1,6 @@
 //! The devices that a worker gives to its steps.
 
-/// One device, as its operator names it to the Engine.
+/// The way in which the operator identifies a device to the Engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeviceKind {
     /// A name of the Container Device Interface: `nvidia.com/gpu=0`.
@@ -16,7 +16,8 @@ impl DeviceKind {
     }
 }
 
-/// Reads names that are separated by commas. Each must stand for one device, or two steps would share one.
+/// Parses a comma-separated list of device names. Each name must identify a single device, or two steps could share a
+/// device.
 pub fn parse_devices(list: &str) -> Result<Vec<String>, String> {
     let mut devices: Vec<String> = Vec::new();
     for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {

@@ -9,24 +9,24 @@ use longshore_supervisor::injection::InjectError;
 pub enum ErrorClass {
     /// The same call may work in a moment.
     Retry,
-    /// It may work on another host, or after somebody has repaired this one.
+    /// The call may work on another host, or after somebody has repaired this host.
     Host,
-    /// It will never work: the request is wrong.
+    /// The call will never work, because the request is invalid.
     Request,
 }
 
 /// Why an Engine did not do what it was asked for.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EngineError {
-    /// The Engine does not answer, or its answer broke off.
+    /// The Engine is not responding, or its response was cut off.
     #[error("no container Engine answers at {address}: {reason}")]
     Unreachable {
-        /// Its address.
+        /// The Engine's address.
         address: String,
-        /// In the client's words.
+        /// The client's error message.
         reason: String,
     },
-    /// There is no Engine that can be used, and another try changes nothing.
+    /// There is no usable Engine, and a retry will not help.
     #[error("{reason}")]
     Unusable {
         /// What was found, and why it cannot be used.
@@ -35,32 +35,32 @@ pub enum EngineError {
     /// The image or snapshot does not exist, here or in its registry, or may not be read.
     #[error("image {reference}: {reason}")]
     NoImage {
-        /// As it was asked for.
+        /// The reference that was requested.
         reference: String,
-        /// In the Engine's or registry's words.
+        /// The error message from the Engine or the registry.
         reason: String,
     },
     /// The registry has refused a pull with status 429. The coordinator decides when a worker asks it again.
     #[error("image {reference}: its registry limits the rate of pulls (429): {reason}")]
     RateLimited {
-        /// As it was asked for.
+        /// The reference that was requested.
         reference: String,
-        /// In the Engine's or registry's words.
+        /// The error message from the Engine or the registry.
         reason: String,
     },
     /// A container of that name exists already.
     #[error("container {name} exists already")]
     Exists {
-        /// Its name.
+        /// The container's name.
         name: String,
     },
     /// The container does not exist.
     #[error("container {name} does not exist")]
     Gone {
-        /// Its name.
+        /// The container's name.
         name: String,
     },
-    /// Under another runtime the kernel has killed a whole container for lack of memory.
+    /// The kernel killed a whole container because it ran out of memory. This happens under a non-default runtime.
     #[error("container {name} was killed for lack of memory")]
     OutOfMemory {
         /// The container.
@@ -69,39 +69,40 @@ pub enum EngineError {
     /// A layer was deleted behind the Engine's back.
     #[error("the Engine lost its layer {layer}")]
     LayerLost {
-        /// Its directory.
+        /// The layer's directory.
         layer: String,
     },
     /// The disk is full.
     #[error("no space left on the Engine's disk: {reason}")]
     DiskFull {
-        /// In the Engine's words.
+        /// The Engine's error message.
         reason: String,
     },
     /// The command cannot be started: no such program, not executable, no such user or directory.
     #[error("the command cannot be started: {reason}")]
     CannotStart {
-        /// In the Engine's words.
+        /// The Engine's error message.
         reason: String,
-        /// 127 where the program does not exist, 126 where it cannot be executed: what a shell would say.
+        /// The exit code that a shell would report: 127 if the program does not exist, and 126 if it cannot be
+        /// executed.
         exit: Option<u8>,
     },
-    /// Another command has a cache that this one needs. Nothing was started, and the same start may be tried again.
+    /// Another command has locked a cache that this command needs. Nothing was started, and the call may be retried.
     #[error("another step is using the cache {path}")]
     Busy {
-        /// Where the container sees it.
+        /// The cache's path in the container.
         path: String,
     },
     /// An image's Dockerfile is wrong, or one of its instructions failed.
     #[error("the image cannot be built: {reason}")]
     BuildFailed {
-        /// In the Engine's words.
+        /// The Engine's error message.
         reason: String,
     },
     /// The files that were extracted could not be written.
     #[error("the extracted files cannot be kept: {reason}")]
     Output {
-        /// In the writer's words.
+        /// The writer's error message.
         reason: String,
     },
     /// The container has files whose names mark deletions in an image. A commit would lose them, and the files that
@@ -111,37 +112,37 @@ pub enum EngineError {
          archive them at the end of the step"
     )]
     ReservedNames {
-        /// The first few.
+        /// The names of the first few such files.
         files: String,
     },
-    /// The call took longer than it may.
+    /// The call timed out.
     #[error("{operation} took longer than {} s", limit.as_secs())]
     Slow {
-        /// Which call.
+        /// The name of the call.
         operation: &'static str,
-        /// Its limit.
+        /// The call's timeout.
         limit: Duration,
     },
-    /// Any other refusal.
+    /// The Engine rejected the call for any other reason.
     #[error("{operation} failed with status {status}: {reason}")]
     Refused {
-        /// Which call.
+        /// The name of the call.
         operation: &'static str,
         /// The HTTP status.
         status: u16,
-        /// In the Engine's words.
+        /// The Engine's error message.
         reason: String,
     },
     /// The files to be injected could not be read: a blob that ended early, say.
     #[error("the tar to be injected broke off: {reason}")]
     Input {
-        /// In the reader's words.
+        /// The reader's error message.
         reason: String,
     },
 }
 
 impl EngineError {
-    /// [`Output`](Self::Output), for a writer's error.
+    /// Wraps a writer's error in [`Output`](Self::Output).
     pub fn output(error: &std::io::Error) -> Self {
         Self::Output { reason: error.to_string() }
     }

@@ -1,4 +1,4 @@
-//! The Engine itself, and the worker's place on it.
+//! Describes the Engine, and sets it up for a worker.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,31 +8,31 @@ use longshore_protocol::{EngineId, WorkerId};
 use crate::EngineError;
 use crate::layers::DiskUsage;
 
-/// The Engine itself, and the worker's place on it.
+/// Describes the Engine, and sets it up for a worker.
 pub trait Host {
-    /// Describes the Engine. The cheapest call, so it also tells whether the Engine answers.
+    /// Describes the Engine. This is the cheapest call, so it also serves as a health check.
     fn info(&self) -> impl Future<Output = Result<EngineInfo, EngineError>> + Send;
 
-    /// Prepares the Engine for a worker: once, before anything is created. Unpacks the supervisor, and takes over the
-    /// network namespaces of the worker's last incarnation. New ones are made in the background. Fails if steps
-    /// could not run under the [runtime](WorkerSetup::runtime).
+    /// Prepares the Engine for a worker. Call this once, before anything is created. Unpacks the supervisor, and takes
+    /// over the network namespaces of the worker's last incarnation. New namespaces are created in the background.
+    /// Fails if steps could not run under the [runtime](WorkerSetup::runtime).
     fn begin(&self, duty: WorkerSetup) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// How commands run here. A test container finds it out once; until then this waits.
+    /// How commands run on this Engine. A test container determines the mode once, and this call waits for the result.
     fn exec_mode(&self) -> impl Future<Output = Result<ExecMode, EngineError>> + Send;
 
-    /// The variables by which the Engine's operator has named proxies for containers, such as `HTTPS_PROXY`.
+    /// The proxy variables, such as `HTTPS_PROXY`, that the Engine's operator has configured for containers.
     fn proxies(&self) -> Vec<(String, String)>;
 
-    /// Removes what the Engine kept for the worker. It is the last call of a worker that leaves.
+    /// Removes what the Engine kept for the worker. This is the last call that a worker makes before it exits.
     fn end(&self) -> impl Future<Output = ()> + Send;
 
-    /// P10: marks the Engine for a worker that keeps its id. [`holds`](Self::holds) finds the mark when nothing else of
-    /// the worker is here.
+    /// P10: marks the Engine for a worker that keeps its id. [`holds`](Self::holds) finds the mark even when the Engine
+    /// has nothing else that belongs to the worker.
     fn mark(&self, worker: &WorkerId) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// P10: whether a mark, a container or a snapshot of this worker is here. So a worker knows its Engine again: an
-    /// upgrade may change the Engine's id, but not what it holds.
+    /// P10: whether the Engine has a mark, a container or a snapshot of this worker. This is how a worker recognizes
+    /// its Engine after an upgrade, which may change the Engine's id but not its contents.
     fn holds(&self, worker: &WorkerId) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
     /// How full the disk with the Engine's images is; `None` if this process cannot see it.
@@ -42,31 +42,33 @@ pub trait Host {
 /// What an Engine must know of the worker that uses it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerSetup {
-    /// Its id is part of the names of all that is made for it.
+    /// The worker's id, which is part of the name of everything that is created for the worker.
     pub worker: WorkerId,
-    /// A directory of this worker alone, which the Engine sees at the same path. It gets the supervisor's binary, and a
-    /// directory with a socket for each container.
+    /// A directory that only this worker uses, and that the Engine sees at the same path. It holds the supervisor's
+    /// binary, and a directory with a socket for each container.
     pub dir: PathBuf,
     /// How many network namespaces are pooled: one for each slot and each parked container.
     pub namespaces: usize,
     /// Whether to do without supervisors even where they work.
     pub direct: bool,
-    /// P17: a supervisor that hears nothing of its worker for so long ends its container: 10 min.
+    /// P17: a supervisor stops its container when it has not heard from its worker for this long (10 minutes).
     pub orphan: Duration,
     /// The operator's CA certificates in DER, which every supervised command trusts.
     pub ca_certificates: Vec<Vec<u8>>,
-    /// For a new worker that lives for one run: a file in which such workers share what they found out about the Engine.
-    /// With that it starts no test container, and pools namespaces only once containers follow each other.
+    /// A file in which workers that live for a single run share what they have detected about the Engine. A new worker
+    /// with these findings starts no test container, and only begins to pool namespaces when it runs one container
+    /// after another.
     pub findings: Option<PathBuf>,
-    /// Whether a container may read the Engine's layers for it, so that it can [reset](crate::Reuse::reset) others.
+    /// Whether a helper container (the viewer) may read the Engine's layers for the worker, so that the worker can
+    /// [reset](crate::Reuse::reset) other containers.
     pub uses_viewer: bool,
-    /// The Engine's name of the runtime for the containers of steps, if that is not its default. They then always have a
-    /// supervisor, share no network namespace, and are never reset.
+    /// The name of the runtime for step containers, if it is not the Engine's default. Containers under such a runtime
+    /// always have a supervisor, share no network namespace, and are never reset.
     pub runtime: Option<String>,
 }
 
 impl WorkerSetup {
-    /// With supervisors, one namespace, no shared findings and no viewer.
+    /// Creates a setup with supervisors, one namespace, no shared findings and no viewer.
     pub fn new(worker: WorkerId, dir: PathBuf, orphan: Duration) -> Self {
         Self {
             worker,
@@ -81,7 +83,8 @@ impl WorkerSetup {
         }
     }
 
-    /// Whether this process needs a viewer. Root gets none: if it cannot read the layers, its operator has chosen that.
+    /// Whether this process needs a viewer container to read layers. Root never gets a viewer: if root cannot read the
+    /// layers, the operator has chosen that restriction.
     pub fn is_unprivileged() -> bool {
         !rustix::process::geteuid().is_root()
     }
@@ -94,7 +97,7 @@ pub enum ExecMode {
     Supervised,
     /// The command is the first process of its container.
     Direct {
-        /// Why there is no supervisor, for people.
+        /// A human-readable reason why there is no supervisor.
         because: String,
     },
 }
@@ -102,20 +105,20 @@ pub enum ExecMode {
 /// What an Engine says about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineInfo {
-    /// Its own id.
+    /// The id that the Engine reports.
     pub id: EngineId,
-    /// For people: `20.10.24`.
+    /// The Engine's version, for display, such as `20.10.24`.
     pub version: String,
-    /// The version of the API that was agreed on: `1.41`.
+    /// The negotiated API version, such as `1.41`.
     pub api_version: String,
-    /// For people: `overlay2`.
+    /// The storage driver, for display, such as `overlay2`.
     pub storage_driver: String,
-    /// The directory of its data. Where the worker sees it, it shows how much disk is free.
+    /// The Engine's data directory. If the worker can see this directory, it measures the free disk space there.
     pub data_root: String,
-    /// How many processors its containers can use, if it says so.
+    /// How many CPUs containers can use, if the Engine reports it.
     pub cpus: Option<u32>,
-    /// How much memory its host has, if it says so.
+    /// How much memory the host has, if the Engine reports it.
     pub memory_bytes: Option<u64>,
-    /// The name of its default runtime, if that is gVisor.
+    /// The name of the Engine's default runtime, if that runtime is gVisor.
     pub gvisor_by_default: Option<String>,
 }

@@ -7,7 +7,7 @@ use longshore_protocol::{BlobHash, ImageHash};
 
 use super::EngineError;
 
-/// Lists and removes caches and built images. A cache is made with the first container that has it.
+/// Lists and removes caches and built images. A cache is created with the first container that mounts it.
 pub trait HostCaches {
     /// All caches and built images, of every worker. An Engine does not know when they were used.
     fn host_caches(&self) -> impl Future<Output = Result<Vec<HostCache>, EngineError>> + Send;
@@ -16,8 +16,8 @@ pub trait HostCaches {
     /// the caller must remember them.
     fn take_pulled(&self) -> Vec<HostCache>;
 
-    /// Removes one, unless a container uses it. Returns whether it is gone, also if it was not here. A pulled image
-    /// counts as gone, and stays, if its reference names other content by now.
+    /// Removes a cache or an image, unless a container is using it. Returns `true` if it was removed or did not exist.
+    /// If a pulled image's reference now points to other content, the image is left in place but reported as removed.
     fn remove_host_cache(&self, cache: &HostCache) -> impl Future<Output = Result<bool, EngineError>> + Send;
 }
 
@@ -33,7 +33,7 @@ pub enum HostCache {
 }
 
 impl HostCache {
-    /// How the names of the caches' volumes begin.
+    /// The prefix of the names of cache volumes.
     pub const CACHE_PREFIX: &str = "longshore-cache-";
 
     /// The cache of a tenant that has this key.
@@ -41,23 +41,23 @@ impl HostCache {
         Self::Volume(format!("{}{}", Self::CACHE_PREFIX, BlobHash::of(format!("{tenant}\0{key}").as_bytes())))
     }
 
-    /// The key by which a worker knows a cache, if its caches are those of one Unix user. Root's keep the plain key.
+    /// The cache key for a worker whose caches belong to a single Unix user. Root's caches keep the plain key.
     pub fn key_of_user(key: &str, uid: u32) -> String {
         if uid == 0 { key.to_owned() } else { format!("{key}\0{uid}") }
     }
 
-    /// The image that a pull of this reference has brought.
+    /// The image that was pulled for this reference.
     pub fn pulled(reference: &str, hash: ImageHash) -> Self {
         Self::Pulled(format!("{hash} {reference}"))
     }
 
-    /// Reads the [`name`](Self::name) of a pulled image: its reference and its hash. `None`: it is something else.
+    /// Reads the [`name`](Self::name) of a pulled image: its reference and its hash. Returns `None` for any other name.
     pub fn parse_pulled(name: &str) -> Option<(&str, ImageHash)> {
         let (hash, reference) = name.split_once(' ')?;
         Some((reference, ImageHash::from_hex(hash)?))
     }
 
-    /// Reads the name of a volume or an image. `None`: it is something else, or somebody else's.
+    /// Parses the name of a volume or an image. Returns `None` if it is not one of Longshore's caches or built images.
     pub fn parse(name: &str) -> Option<Self> {
         let is_hash = |text: &str, digits| text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         if name.strip_prefix(Self::CACHE_PREFIX).is_some_and(|hash| is_hash(hash, 64)) {
@@ -67,7 +67,8 @@ impl HostCache {
         tag.splitn(2, '-').all(|hash| is_hash(hash, 32)).then(|| Self::Image(name.to_owned()))
     }
 
-    /// How a pipeline names it: an image by its [`Build::reference`], whatever its bases were.
+    /// The cache or image as a pipeline refers to it. An image is named by its [`Build::reference`], regardless of its
+    /// base images.
     #[must_use]
     pub fn as_planned(&self) -> Self {
         match self {
@@ -76,7 +77,7 @@ impl HostCache {
         }
     }
 
-    /// Its name on the Engine; of a pulled image, with its hash.
+    /// The name on the Engine. For a pulled image, the name includes the hash.
     pub fn name(&self) -> &str {
         let (Self::Volume(name) | Self::Image(name) | Self::Pulled(name)) = self;
         name

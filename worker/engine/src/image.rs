@@ -3,24 +3,24 @@
 use longshore_protocol::{ImageHash, SnapshotId};
 use tokio::sync::mpsc;
 
-/// How many changes of snapshots may wait for the worker, which only notes them: as many as a chain has that is removed
-/// at once.
+/// How many snapshot changes can be queued for the worker, which only records them. This is enough for a whole chain of
+/// snapshots that is removed at once.
 pub const SNAPSHOT_CHANGES_MAX: usize = 128;
 
 /// An image's own id, `sha256:…`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ImageId(pub String);
 
-/// An image that is here.
+/// An image that the Engine has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
     /// Its id on this Engine.
     pub id: ImageId,
-    /// A hash of what it holds, which is the same on every Engine.
+    /// A hash of the image's content, which is the same on every Engine.
     pub hash: ImageHash,
 }
 
-/// What an image runs by itself.
+/// The command that an image runs by default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entrypoint {
     /// Its ENTRYPOINT.
@@ -30,7 +30,7 @@ pub struct Entrypoint {
 }
 
 impl Entrypoint {
-    /// What `docker run IMAGE ARGUMENTS` would start. It is empty if there is nothing.
+    /// The command that `docker run IMAGE ARGUMENTS` would start, or an empty list if there is none.
     pub fn argv(&self, arguments: &[String]) -> Vec<String> {
         [&self.program[..], if arguments.is_empty() { &self.default_arguments } else { arguments }].concat()
     }
@@ -39,27 +39,28 @@ impl Entrypoint {
 /// A snapshot that was committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// How much larger it is than its parent, if that is known. Compressed only on the containerd store without a
-    /// supervisor.
+    /// How much larger the snapshot is than its parent, if known. This is the uncompressed size, except on the
+    /// containerd store without a supervisor.
     pub bytes: Option<u64>,
-    /// For the step's log: what made it larger than it looked.
+    /// A note for the step's log that explains why the snapshot is larger than expected.
     pub note: Option<String>,
 }
 
 /// The snapshots of an Engine, and their changes.
 #[derive(Debug)]
 pub struct SnapshotWatch {
-    /// The snapshots that were here at the start, newest first.
+    /// The snapshots that existed when the watch began, newest first.
     pub here: Vec<SnapshotId>,
-    /// All changes since then. It closes when some may have been missed: then a new watch is needed.
+    /// All changes since the watch began. The channel closes if changes may have been missed, and the caller must then
+    /// start a new watch.
     pub changes: mpsc::Receiver<SnapshotChange>,
 }
 
 /// A change of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotChange {
-    /// It was committed or loaded, or another image took its name.
+    /// The snapshot was committed or loaded, or another image took its name.
     Made(SnapshotId),
-    /// It is not here any more.
+    /// The snapshot no longer exists.
     Removed(SnapshotId),
 }

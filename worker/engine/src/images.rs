@@ -11,28 +11,30 @@ use crate::{EngineError, Entrypoint, Image};
 
 /// The images that steps start from: pulled or built.
 pub trait Images {
-    /// Pulls an image unless it is here. Concurrent calls for one reference share one pull, of one tag. An image that
-    /// workers [build](Self::build_image) is never pulled: [`EngineError::NoImage`].
+    /// Pulls an image unless the Engine already has it. Concurrent calls for one reference share a single pull, which
+    /// fetches only one tag. An image that workers [build](Self::build_image) is never pulled. If it is missing, the
+    /// error is [`EngineError::NoImage`].
     fn ensure_image(&self, reference: &str) -> impl Future<Output = Result<Image, EngineError>> + Send;
 
-    /// Like [`ensure_image`](Self::ensure_image), but also pulls a tag that is here. If the tag has moved, the earlier
-    /// content stays as the snapshot [`of_image`](longshore_protocol::SnapshotId::of_image).
+    /// Like [`ensure_image`](Self::ensure_image), but also pulls a tag that the Engine already has. If the tag has
+    /// moved, the earlier content stays as the snapshot [`of_image`](longshore_protocol::SnapshotId::of_image).
     fn refresh_image(&self, reference: &str) -> impl Future<Output = Result<Image, EngineError>> + Send;
 
-    /// Whether an image that is here came from its registry, and was not built or loaded on this host. This may ask the
+    /// Whether a local image came from its registry, and was not built or loaded on this host. This may ask the
     /// registry.
     fn is_from_registry(&self, reference: &str) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
-    /// What an image that is here runs by itself. A snapshot has that of its image.
+    /// The default command of a local image. A snapshot has the same default command as its image.
     fn entrypoint(&self, image: &str) -> impl Future<Output = Result<Entrypoint, EngineError>> + Send;
 
-    /// Describes an image or a snapshot, if it is here. Pulls nothing.
+    /// Describes an image or a snapshot, if the Engine has it. Pulls nothing.
     fn find_image(&self, reference: &str) -> impl Future<Output = Result<Option<Layered>, EngineError>> + Send;
 
-    /// Builds an image from a tar (uncompressed) of its directory, unless it is here and may be cached. Calls for one
-    /// reference run one after the other. `progress` gets lines without their ends, and may be closed. Dropping the
-    /// future ends the build. [`EngineError::BuildFailed`] and [`EngineError::NoImage`] are for the step's author.
-    /// `parents` has the references of the builds that it begins with, by the names in its Dockerfile.
+    /// Builds an image from a tar (uncompressed) of its directory, unless the Engine already has the image and caching
+    /// is allowed. Calls for one reference run one after the other. `progress` gets lines without line endings, and may
+    /// be closed. Dropping the future ends the build. [`EngineError::BuildFailed`] and [`EngineError::NoImage`] are
+    /// meant for the step's author. `parents` maps names in the Dockerfile to the references of the builds that this
+    /// build is based on.
     fn build_image(
         &self,
         reference: &str,

@@ -59,12 +59,13 @@ pub use self::snapshots::Snapshots;
 /// | [`HostCaches`] | the cleanup of the disk |
 /// | [`Shells`] | debug sessions; their shells only without supervisors |
 ///
-/// Every method may run at the same time as any other. For one container the order is
-/// create → (inject* → start → stop*)+ → commit* → destroy, with a [`clean`](Reuse::clean) between two commands and
-/// commits only while no command runs. After an error, only what a method's text says has changed.
+/// Every method may run at the same time as any other. For one container the order is create → (inject* → start →
+/// stop*)+ → commit* → destroy, with a [`clean`](Reuse::clean) between two commands and commits only while no command
+/// runs. After an error, nothing has changed except what the method's documentation says.
 ///
-/// Where supervisors work ([`ExecMode::Supervised`]), a container runs several commands, and they survive the worker (P16,
-/// P17). Elsewhere ([`ExecMode::Direct`]) it runs one command and cannot be adopted. "Supervised" marks what needs them.
+/// Where supervisors work ([`ExecMode::Supervised`]), a container runs several commands, and they survive the worker
+/// (P16, P17). Elsewhere ([`ExecMode::Direct`]) it runs one command and cannot be adopted. "Supervised" marks the
+/// methods that require a supervisor.
 pub trait Engine:
     Host
     + Containers
@@ -104,7 +105,7 @@ impl<
 {
 }
 
-/// The parts of an [`Engine`], for calls on a concrete one.
+/// The traits that make up an [`Engine`]. Import them to call methods on a concrete Engine type.
 pub mod prelude {
     pub use crate::{
         Commands as _, Containers as _, Host as _, HostCaches as _, Images as _, Layers as _, Reuse as _,

@@ -1,4 +1,4 @@
-//! Locks by name, so that work on one layer, blob or snapshot happens once at a time.
+//! Named locks, so that only one task at a time works on a layer, blob or snapshot.
 
 use std::collections::BTreeSet;
 

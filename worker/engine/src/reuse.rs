@@ -5,51 +5,54 @@ use longshore_protocol::reuse::ContainerUse;
 
 use crate::{ContainerName, EngineError};
 
-/// Makes a container fit for another command. Only supervised containers run more than one.
+/// Prepares a container for another command. Only supervised containers run more than one command.
 pub trait Reuse {
-    /// Supervised: removes all that a command left behind, except its files (`docs/containers.md`), so that another one
-    /// may run in the container. After an error, or [`Cleaned::Unfit`], none may.
+    /// Supervised: removes all that a command left behind, except its files (`docs/containers.md`), so that another
+    /// command may run in the container. After an error, or [`Cleaned::Unfit`], no further command may run in it.
     fn clean(&self, container: &ContainerName) -> impl Future<Output = Result<Cleaned, EngineError>> + Send;
 
-    /// Supervised: notes the files of a new or clean container, before anything is injected. Says why, if
-    /// [`reset`](Self::reset) cannot return to them. A command may start in either case. Adoption loses the baseline.
+    /// Supervised: records the files of a new or clean container as its baseline, before anything is injected. Returns
+    /// a reason if [`reset`](Self::reset) will not be able to restore these files. A command may start in either case.
+    /// The baseline is lost on adoption.
     fn set_baseline(
         &self,
         container: &ContainerName,
     ) -> impl Future<Output = Result<Result<(), ContainerUse>, EngineError>> + Send;
 
-    /// A sibling has missed the container of an earlier one. An Engine that must start something for
-    /// [`set_baseline`](Self::set_baseline) may refuse until this is called, so that short runs do not pay for it.
+    /// Tells the Engine that a step could have reused the container of an earlier sibling. An Engine that must start
+    /// something for [`set_baseline`](Self::set_baseline) may refuse until this is called, so that short runs do not
+    /// pay for it.
     fn expect_resets(&self);
 
     /// Supervised: [`clean`](Self::clean)s a container, and undoes what was done to its files since its baseline. After
     /// an error, or [`Reset::Unfit`], it may only be destroyed.
     fn reset(&self, container: &ContainerName) -> impl Future<Output = Result<Reset, EngineError>> + Send;
 
-    /// Supervised: checks that a container still runs. Only for one that was not used since its reset.
+    /// Supervised: checks that a container is still running. Call this only for a container that has not been used
+    /// since its reset.
     fn ping(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Supervised: changes the limits of a clean container, if they differ. Every reuse begins with this, so it also
-    /// refuses a container that is seen to have lost a layer.
+    /// Supervised: changes the limits of a clean container, if they differ. Every reuse begins with this call, so the
+    /// call also rejects a container that is found to have lost a layer.
     fn set_limits(
         &self,
         container: &ContainerName,
         resources: &Resources,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Says which layer of a container was deleted behind the Engine's back: its commands run on without those files.
-    /// `None` also if this process cannot see the layers. Does not call the Engine.
+    /// Says which layer of a container was deleted behind the Engine's back. The container's commands keep running
+    /// without that layer's files. Also returns `None` if this process cannot see the layers. Does not call the Engine.
     fn lost_layer(&self, container: &ContainerName) -> impl Future<Output = Option<String>> + Send;
 }
 
 /// The state of a container after [`Reuse::clean`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cleaned {
-    /// Another command may run in it.
+    /// Another command may run in the container.
     Ready,
-    /// It may still be committed, but no other command may run in it.
+    /// The container may still be committed, but no other command may run in it.
     Unfit {
-        /// For people.
+        /// A human-readable reason.
         because: String,
     },
 }
@@ -57,19 +60,20 @@ pub enum Cleaned {
 /// The state of a container after [`Reuse::reset`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reset {
-    /// It has exactly the baseline's files.
+    /// The container has exactly the baseline's files.
     Ready {
-        /// Whether its snapshots are those of a new container. A commit writes the files that were put back, and keeps
-        /// neither fractions of seconds nor most extended attributes.
+        /// Whether a snapshot of this container would be identical to a snapshot of a new container. They can differ
+        /// because a commit writes the restored files, and drops fractions of seconds and most extended attributes.
         commits_exactly: bool,
-        /// Whether a directory of the image was put back. Unlike in a new container, such a directory can be renamed.
+        /// Whether a directory of the image had to be recreated. Unlike in a new container, such a directory can be
+        /// renamed.
         recreated_directory: bool,
     },
-    /// It has other files.
+    /// The container's files differ from the baseline.
     Unfit {
-        /// What the next sibling reports.
+        /// The reason that the next sibling reports for needing a new container.
         why: ContainerUse,
-        /// For people.
+        /// A human-readable reason.
         because: String,
     },
 }

@@ -12,12 +12,12 @@ use tokio::sync::{mpsc, oneshot};
 use super::error::EngineError;
 
 /// How many pieces of output wait between the Engine's stream and the spool. A piece has at most 64 KiB, so one step
-/// holds 1 MiB. Behind that the command blocks on its pipe.
+/// holds 1 MiB. When the queue is full, the command blocks on its pipe.
 pub const OUTPUT_PIECES_MAX: usize = 16;
 
 /// A started command. Dropping this does not end the command, and its output stays with the supervisor (P16).
 ///
-/// Dropping `output` while `exit` is kept throws the output away, so that the command can end. Whoever lets go of both
+/// Dropping `output` while `exit` is kept throws the output away, so that the command can end. Code that drops both
 /// must therefore drop `exit` first, which is why it is the first field.
 #[derive(Debug)]
 pub struct Running {
@@ -27,19 +27,19 @@ pub struct Running {
     /// The command's output. It closes when both streams have ended, and also when the connection broke:
     /// [`exit`](Self::exit) tells the difference.
     pub output: mpsc::Receiver<Piece>,
-    /// How much of the output is on the worker's disk. The spool updates it. A supervisor keeps the rest, which is
-    /// bounded: behind it the command blocks (P16).
+    /// How much of the output is on the worker's disk. The spool updates it. A supervisor keeps the rest, in a bounded
+    /// buffer. When that buffer is full, the command blocks (P16).
     pub spooled: watch::Sender<Offsets>,
 }
 
-/// Some output of one stream, cut anywhere; at most 64 KiB.
+/// A chunk of one output stream, at most 64 KiB long. It may begin and end anywhere in a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     /// Which stream.
     pub stream: Stream,
     /// When it was read from the command's pipe, ms since the Unix epoch.
     pub at_ms: u64,
-    /// As the command wrote it.
+    /// The bytes exactly as the command wrote them.
     pub bytes: Bytes,
 }
 
@@ -50,15 +50,15 @@ pub struct Exit {
     pub status: ExitStatus,
     /// Whether the kernel's OOM killer ended one of its processes.
     pub oom_killed: bool,
-    /// How long its first process ran, however late its output was read; if that is known.
+    /// How long the command's first process ran, if known. This does not depend on when the output was read.
     pub ran: Option<Duration>,
-    /// What it used, if that is known.
+    /// The command's resource usage, if known.
     pub usage: Option<Usage>,
-    /// P18: it was ended because its lease was about to end.
+    /// P18: the command was stopped because its lease was about to expire.
     pub out_of_lease: bool,
     /// Supervised: [`StepFile::Summary`](super::StepFile::Summary) has content.
     pub wrote_summary: bool,
-    /// The limits that it hit. Without a supervisor only a lack of memory is known.
+    /// The limits that the command hit. Without a supervisor, only running out of memory can be detected.
     pub hit: Hit,
 }
 
@@ -79,7 +79,7 @@ mod tests {
 
     use super::*;
 
-    /// The other end, on another thread, at the moment when the output is closed.
+    /// Stands in for the sending side, as another thread would see it at the moment when the output is closed.
     struct OtherEnd {
         exit: oneshot::Sender<Result<Exit, EngineError>>,
         saw_exit_closed: OnceLock<bool>,

@@ -15,10 +15,12 @@ pub type Calls = BoxStream<'static, io::Result<Box<dyn Socket>>>;
 
 /// Supervised: containers whose command is a [sandbox](super::Provided::sandbox).
 pub trait Sandboxes {
-    /// Listens for the supervisor, in place of an earlier listener. No other process of the container gets through.
+    /// Listens for connections from the supervisor, replacing any earlier listener. Connections from the container's
+    /// other processes are rejected.
     fn calls(&self, container: &ContainerName) -> impl Future<Output = Result<Calls, EngineError>> + Send;
 
-    /// As [`commit`](super::Snapshots::commit), while the sandbox goes on. The caller holds its processes meanwhile.
+    /// Like [`commit`](super::Snapshots::commit), but the sandbox stays alive. The caller keeps the sandbox's processes
+    /// paused during the commit.
     fn commit_held(
         &self,
         container: &ContainerName,
@@ -26,7 +28,7 @@ pub trait Sandboxes {
     ) -> impl Future<Output = Result<Committed, EngineError>> + Send;
 }
 
-/// The next frame of a call. If this is dropped half-way, the connection is of no more use.
+/// Reads the next frame of a call. If the future is dropped halfway, the connection becomes unusable.
 pub async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Kind, Vec<u8>)> {
     let mut header = [0; 5];
     from.read_exact(&mut header).await?;

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use longshore_protocol::process::blocking;
 
-/// Stays free for the records and the output of running steps, which share the disk.
+/// This much disk space is kept free for the records and the output of running steps, which share the disk.
 const RESERVE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// One read. Large enough that the hop to a blocking thread does not count.
+/// The size of one read. It is large enough to make the cost of switching to a blocking thread negligible.
 pub const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// A range of an open file. Clones read independently.
@@ -25,12 +25,12 @@ pub struct Section {
 }
 
 impl Section {
-    /// An empty temporary file. Blocks.
+    /// Creates an empty temporary file. This call blocks.
     pub fn temporary(dir: &Path) -> io::Result<Self> {
         Self::of(tempfile::tempfile_in(dir)?)
     }
 
-    /// A whole file. Blocks.
+    /// Creates a section that covers a whole file. This call blocks.
     pub fn of(file: File) -> io::Result<Self> {
         Ok(Self { start: 0, end: file.metadata()?.len(), file: Arc::new(file) })
     }
@@ -63,12 +63,12 @@ impl Section {
         self.end - self.start
     }
 
-    /// Whether all is read.
+    /// Whether all bytes have been read.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Reads it without blocking the caller.
+    /// Streams the section without blocking the caller.
     pub fn chunks(self) -> BoxStream<'static, io::Result<Bytes>> {
         let next = |mut rest: Self| async move {
             if rest.is_empty() {

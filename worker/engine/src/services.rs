@@ -7,17 +7,20 @@ use longshore_protocol::features::{Probe, Service};
 use super::{ContainerName, EngineError};
 
 /// Supervised: the services of a step's container, each known by its name. They are in that container's network, and
-/// [`destroy`](super::Containers::destroy) removes them with it, also those of a worker that has died.
+/// [`destroy`](super::Containers::destroy) removes them with the container, even if the worker that started them has
+/// died.
 pub trait Services {
-    /// Starts a service from `service.image`, which must be here. `Ok` also if it was started before. The caller decides
-    /// whether it may be privileged. [`EngineError::CannotStart`]: its command or its settings are wrong.
+    /// Starts a service from `service.image`, which the Engine must already have. Also returns `Ok` if the service was
+    /// started before. The caller decides whether it may be privileged. [`EngineError::CannotStart`] means that the
+    /// service's command or its settings are wrong.
     fn start_service(
         &self,
         step: &ContainerName,
         service: &Service,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Asks once whether a service is ready. That takes some seconds at most. Only before the step's command starts.
+    /// Checks once whether a service is ready, which takes a few seconds at most. Call this only before the step's
+    /// command starts.
     fn probe_service(
         &self,
         step: &ContainerName,
@@ -25,7 +28,8 @@ pub trait Services {
         probe: &Probe,
     ) -> impl Future<Output = Result<Probed, EngineError>> + Send;
 
-    /// How a service has ended; `None` while it runs. [`EngineError::Gone`]: there is none of that name.
+    /// How a service ended, or `None` while it is running. Fails with [`EngineError::Gone`] if there is no service with
+    /// that name.
     fn service_exit(
         &self,
         step: &ContainerName,
@@ -50,7 +54,7 @@ pub trait Services {
 pub enum Probed {
     /// The service is ready.
     Ready,
-    /// It is not, or it has ended. The text is for people.
+    /// The service is not ready, or has ended. The text is a human-readable reason.
     NotReady(String),
 }
 

@@ -11,14 +11,15 @@ use tokio::io::AsyncWrite;
 
 use super::{CommandSpec, ContainerName, EngineError};
 
-/// Containers that are kept for a later look, and interactive commands.
+/// Keeps containers for later inspection, and runs interactive commands.
 pub trait Shells {
-    /// As [`destroy`](super::Containers::destroy), but the container's files stay. Afterwards it may only be committed or
-    /// destroyed; after an error only destroyed.
+    /// Like [`destroy`](super::Containers::destroy), but the container's files stay. Afterwards the container may only
+    /// be committed or destroyed. After an error it may only be destroyed.
     fn retire(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Starts one more process beside the running command of a container that has `/bin/sh` and no supervisor. Only the `argv`, `env`,
-    /// `workdir` and `user` of `command` count. It ends with that container's command at the latest.
+    /// Starts one more process beside the running command of a container that has `/bin/sh` and no supervisor. Only the
+    /// `argv`, `env`, `workdir` and `user` of `command` are used. The process ends no later than the container's own
+    /// command.
     fn open_shell(
         &self,
         container: &ContainerName,
@@ -38,10 +39,10 @@ pub trait Shells {
 
 /// An interactive command that runs.
 pub struct Shell {
-    /// The Engine's name for it.
+    /// The Engine's id for the command.
     pub id: String,
-    /// Shutting it down ends the input of a command without a terminal.
+    /// Shutting down this writer sends end-of-file to a command that has no terminal.
     pub stdin: Pin<Box<dyn AsyncWrite + Send>>,
-    /// It ends with the command.
+    /// The stream ends when the command ends.
     pub output: BoxStream<'static, Result<(Stream, Bytes), EngineError>>,
 }

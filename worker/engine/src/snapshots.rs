@@ -5,37 +5,38 @@ use longshore_protocol::SnapshotId;
 use crate::layers::SnapshotInfo;
 use crate::{Committed, ContainerName, EngineError, SnapshotWatch};
 
-/// The files of steps as images.
+/// Stores the files of steps as images.
 pub trait Snapshots {
     /// Commits a container in which no command runs. The snapshot has the CMD, ENTRYPOINT, User, `WorkingDir` and
-    /// environment of the container's image, and is flattened before it has too many layers. This tries once; the caller
-    /// retries by [`EngineError::class`]. After an error there is no new snapshot; an older one of this name may be
-    /// there. Files that no image can hold ([`EngineError::ReservedNames`]), and a disk that is seen to have too little
-    /// room ([`EngineError::DiskFull`]), are found before anything is written. The snapshot has its name only once
-    /// its files are on the disk.
+    /// environment of the container's image, and is flattened before it has too many layers. This tries once; the
+    /// caller retries according to [`EngineError::class`]. After an error there is no new snapshot; an older one of
+    /// this name may be there. Files that no image can hold ([`EngineError::ReservedNames`]), and a disk that clearly
+    /// has too little space ([`EngineError::DiskFull`]), are found before anything is written. The snapshot gets its
+    /// name only once its files are on the disk.
     fn commit(
         &self,
         container: &ContainerName,
         snapshot: &SnapshotId,
     ) -> impl Future<Output = Result<Committed, EngineError>> + Send;
 
-    /// Whether a snapshot is here, even a damaged one.
+    /// Whether the Engine has a snapshot, even a damaged one.
     fn snapshot_exists(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
-    /// All snapshots that are here, of every worker, newest first.
+    /// Lists the snapshots of all workers on this Engine, newest first.
     fn snapshots(&self) -> impl Future<Output = Result<Vec<SnapshotId>, EngineError>> + Send;
 
     /// Lists the snapshots and follows their changes, whoever makes them. A change during this call may be reported
     /// although [`SnapshotWatch::here`] already has it.
     fn watch_snapshots(&self) -> impl Future<Output = Result<SnapshotWatch, EngineError>> + Send;
 
-    /// Notes on the Engine that a snapshot is used now. `Ok` also if it is not here. Docker's containerd store
-    /// ignores it.
+    /// Records on the Engine that a snapshot was just used. Also returns `Ok` if the snapshot does not exist. This has
+    /// no effect on Docker's containerd store.
     fn touch_snapshot(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// All snapshots, least recently used first. Costs a call to the Engine for each.
     fn describe_snapshots(&self) -> impl Future<Output = Result<Vec<SnapshotInfo>, EngineError>> + Send;
 
-    /// Removes a snapshot. `Ok` also if it is not here. If a container still uses it, its files go with that container.
+    /// Removes a snapshot. Also returns `Ok` if the snapshot does not exist. If a container is still using the
+    /// snapshot, its files are deleted when that container is removed.
     fn remove_snapshot(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<(), EngineError>> + Send;
 }

@@ -18,7 +18,7 @@ use crate::metrics::{SOURCE_BYTES, SOURCES};
 use crate::remote::store::{BlobStore, open_intact};
 use crate::remote::{Download, RemoteError};
 
-/// Each download lists the directory, which takes some milliseconds with so many files.
+/// Each download lists the directory, which takes a few milliseconds with this many files.
 const FILES_MAX: usize = 4096;
 
 pub(super) struct Cache {
@@ -32,7 +32,8 @@ impl Cache {
         Self { dir, bytes_max, downloading: Locks::default() }
     }
 
-    /// Removes the half downloads of a killed worker, and what exceeds the limit. Call before the first download.
+    /// Removes the partial downloads that a killed worker left behind, and any blobs over the limit. Call before the
+    /// first download.
     pub(super) async fn clean(&self) {
         let dir = self.dir.clone();
         let bytes_max = self.bytes_max;
@@ -45,14 +46,14 @@ impl Cache {
         .await;
     }
 
-    /// A source's file, downloaded unless it is here. `None` if it cannot be kept.
+    /// Opens a source's file, downloading it first if it is not cached. Returns `None` if the file cannot be cached.
     pub(super) async fn open(&self, store: &BlobStore, source: &Source) -> Result<Option<Section>, RemoteError> {
         let count = |result| metrics::counter!(SOURCES, "result" => result).increment(1);
         let _blob = self.downloading.lock(vec![source.blob.clone()]).await;
         let path = self.dir.join(source.blob.as_str());
         let hash = source.blob.clone();
         let now = now();
-        // Checked before its first byte goes into a container, which could not take it back.
+        // Check the file before any of it is written to a container, because that write cannot be undone.
         let kept =
             blocking(move || open_intact(&path, &hash).inspect(|kept| drop(kept.file().set_modified(now)))).await;
         if kept.is_some() {
@@ -67,7 +68,7 @@ impl Cache {
         Ok(saved.inspect_err(|error| tracing::debug!(blob = %source.blob, %error, "cannot keep a source")).ok())
     }
 
-    /// An empty file for so many bytes. The cache gives way before it leaves the disk nearly full.
+    /// Creates an empty file for a blob of this size. The cache gives up space rather than leave the disk nearly full.
     async fn create(&self, bytes: u64) -> io::Result<(Section, tempfile::TempPath)> {
         if bytes > self.bytes_max {
             return Err(io::ErrorKind::FileTooLarge.into());
@@ -86,7 +87,7 @@ impl Cache {
         .await
     }
 
-    /// Whoever reads the file checks its hash.
+    /// Does not check the hash: the code that reads the file does that.
     async fn save(
         &self,
         (mut file, path): (Section, tempfile::TempPath),
@@ -113,7 +114,8 @@ impl Cache {
     }
 }
 
-/// Removes the least recently used blobs beyond the limits. Those who have one open read on.
+/// Removes the least recently used blobs beyond the limits. A reader that already has such a blob open can keep
+/// reading.
 fn trim(dir: &Path, bytes_max: u64) {
     let describe = |entry: fs::DirEntry| {
         let metadata = entry.metadata().ok()?;

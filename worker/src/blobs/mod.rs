@@ -14,7 +14,7 @@ use crate::error::WorkerError;
 use crate::remote::store::BlobStore;
 use crate::remote::{Download, RemoteError};
 
-/// The buffer between a blob and the Engine: one read.
+/// The size of the buffer between a blob and the Engine. It holds one read.
 pub(crate) const PIPE_BYTES: usize = 64 * 1024;
 
 /// Reads blobs from their store.
@@ -74,7 +74,7 @@ impl Blobs {
         Err(failed(reason))
     }
 
-    /// Reads a manifest or a survey into memory. The error is for people.
+    /// Reads a manifest or a survey into memory. The error is a human-readable message.
     pub(crate) async fn read(&self, blob: Blob) -> Result<Vec<u8>, String> {
         let source = Source::whole(blob, "");
         if source.bytes > MANIFEST_BYTES_MAX {

@@ -1,4 +1,5 @@
-//! The user's command in a container without a supervisor: the Engine runs it beside the container's own.
+//! Runs the user's command in a container without a supervisor. The Engine runs it alongside the container's own
+//! command.
 
 use std::pin::Pin;
 
@@ -34,7 +35,8 @@ pub(super) async fn run<E: Engine>(
     }
 }
 
-/// Never returns. An input fails when the command has ended or has closed its input, and the output shows that.
+/// Forwards the user's input, and never returns. Writing input fails when the command has ended or closed its input,
+/// which the user can tell from the output.
 async fn forward<E: Engine, Never>(
     engine: &E,
     container: &ContainerName,

@@ -1,7 +1,8 @@
-//! Debug sessions (P31): a shell among the files of a past step. Nothing of one is recorded, reported or kept.
+//! Debug sessions (P31), which open a shell on the files of a past step. Nothing about a session is recorded, reported
+//! or kept.
 //!
-//! [`restore`] gets the files together in a [`scratch`] container, and [`shell`] runs the command of the [`user`] there: in a
-//! [`sandbox`], or by [`exec`]. On a fleet, [`relay`] connects that user through the coordinator.
+//! [`restore`] assembles the files in a [`scratch`] container, and [`shell`] runs the command of the [`user`] there: in
+//! a [`sandbox`], or by [`exec`]. On a fleet, [`relay`] connects that user through the coordinator.
 
 mod exec;
 pub(crate) mod relay;
@@ -60,7 +61,7 @@ pub(crate) async fn run<E: Engine>(
     user.send(last).await;
 }
 
-/// A session may do no more than its steps could now.
+/// Checks that the session's steps would be allowed to run now. A session may do no more than they could.
 async fn check_allowed<E: Engine>(context: &Context<E>, lineage: &Lineage) -> Result<(), Failed> {
     let mut image = Some(lineage.image.as_str());
     for step in lineage.ancestors.iter().chain([&lineage.step]) {

@@ -37,7 +37,7 @@ async fn serve<E: Engine>(context: &Context<E>, relay: Relay, session: Execution
     let (received, inputs) = mpsc::channel(1);
     let (outputs, to_send) = mpsc::channel(BATCH_MAX);
     let carry = async {
-        // For the last output, which says why.
+        // Allow time to send the last output, which tells the user why the session ended.
         let too_late = async {
             stopping.cancelled().await;
             tokio::time::sleep(KEEP_ALIVE).await;
@@ -73,7 +73,8 @@ impl Link {
         Ok(Self { client: relay.client()?, session, relay })
     }
 
-    /// Returns when all is sent, or the session is gone. Empty requests keep it alive, and find that out.
+    /// Returns when all output has been sent or the session is gone. Empty requests keep the session alive, and detect
+    /// when it is gone.
     async fn send_all(&self, mut outputs: mpsc::Receiver<DebugOutput>) {
         let mut batch = Vec::new();
         while !batch.is_empty() || timeout(KEEP_ALIVE, outputs.recv_many(&mut batch, BATCH_MAX)).await != Ok(0) {

@@ -1,5 +1,5 @@
-//! Gets the files of a session: the step's own, else its parent's. Ancestors whose files are gone run again, as in a
-//! rebuild (P20), from the nearest snapshot or the image on.
+//! Restores the files for a session: the step's own files if they exist, and otherwise its parent's. Ancestors whose
+//! files are gone are run again, as in a rebuild (P20), starting from the nearest snapshot or from the image.
 
 use longshore_engine::{Engine, Entrypoint, ExitStatus, Running};
 use longshore_protocol::debug::{DebugOrder, Lineage, PastStep};
@@ -56,7 +56,8 @@ pub(super) async fn restore<'a, E: Engine>(
             break;
         }
     }
-    // A hit whose snapshot is gone gets this run's sources as its own ancestor, and so needs no update.
+    // If a cache hit's snapshot is gone, that step is restored as an ancestor with this run's sources, so the sources
+    // need no update.
     let is_covered = lineage.ancestors[kept..].last().is_some_and(|parent| parent.name == *name);
     Ok(gone.iter().chain((!is_covered).then_some(step)).collect())
 }
@@ -80,7 +81,7 @@ async fn start_from<E: Engine>(scratch: &mut Scratch<'_, E>, step: &PastStep, us
     Ok(true)
 }
 
-/// Pulls or builds it, unless the Engine has it.
+/// Pulls or builds the image, unless the Engine already has it.
 async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &User) -> Result<String, Failed> {
     let root = lineage.ancestors.first().unwrap_or(&lineage.step);
     // A session looks at a past run, so it has no use for a newer image.
@@ -103,7 +104,7 @@ async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &U
     Ok(tokio::join!(builds::run(&images, &lineage.tenant, &present.reference, build, progress), shown).0?.id.0)
 }
 
-/// Why a step does not run again.
+/// The reason why a step cannot be run again, if there is one.
 fn obstacle(step: &PastStep, no_rebuild: bool) -> Option<&'static str> {
     let obstacles = [
         (no_rebuild, "you asked for no rebuild"),
@@ -128,12 +129,12 @@ async fn rebuild<E: Engine>(scratch: &mut Scratch<'_, E>, step: &PastStep, user:
     user.waits_for(async { ended.await.map_err(|_| Failed(format!("`{}` has timed out this time", step.name)))? }).await
 }
 
-/// Whether the command has passed.
+/// Shows the command's output to the user, and returns whether the command passed.
 async fn show(running: Running, user: &User) -> Result<bool, Failed> {
     let Running { exit, mut output, spooled } = running;
     while let Some(piece) = output.recv().await {
         user.print(Stream::Stderr, &piece.bytes).await;
-        // P16: otherwise the supervisor's buffer fills, and the command blocks.
+        // P16: acknowledge the output. Otherwise the supervisor's buffer would fill up, and the command would block.
         spooled.send_modify(|offsets| *offsets.of_mut(piece.stream) += piece.bytes.len() as u64);
     }
     let exit = exit.await.map_err(|_| Failed("no exit code came".to_owned()))??;

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 use super::user::{Failed, User};
 
-/// Of the only process that a session starts.
+/// The key of the only process that a session starts.
 const KEY: u64 = 1;
 
 const SIGINT: u8 = 2;
@@ -33,7 +33,7 @@ pub(super) async fn run<E: Engine>(
     let Running { exit, output: _output, spooled: _spooled } = engine.start(container, &own).await?;
     let env = terminal.iter().map(|terminal| ("TERM".to_owned(), terminal.name.clone())).collect();
     let terminal = terminal.map(|terminal| size(terminal.size));
-    // As a step's script would start it: with `PWD`, and also without `#!`.
+    // Start the command as a step's script would, so that `PWD` is set and scripts without `#!` work.
     let argv = ["/bin/sh", "-c", "exec \"$@\"", "sh"].map(str::to_owned).into_iter().chain(argv).collect();
     let start = Start { key: KEY, argv, env, input: true, terminal, as_step: true, ..Start::default() };
     let for_ms = u64::try_from(own.limit.as_millis()).unwrap_or(u64::MAX);
@@ -62,7 +62,7 @@ pub(super) async fn run<E: Engine>(
     .await
 }
 
-/// With the first reply.
+/// Sends a call, and returns the first reply together with the connection.
 async fn ask(calls: &mut Calls, call: &Call) -> io::Result<(Reply, Box<dyn Socket>)> {
     let mut socket = calls.next().await.ok_or(io::ErrorKind::NotConnected)??;
     let mut frame = Vec::new();
@@ -84,7 +84,8 @@ async fn show(mut following: Box<dyn Socket>, user: &User) -> io::Result<u8> {
     }
 }
 
-/// Never returns. An input fails when the command has ended or has closed its input, and the output shows that.
+/// Forwards the user's input, and never returns. Writing input fails when the command has ended or closed its input,
+/// which the user can tell from the output.
 async fn forward<Never>(calls: &mut Calls, mut inputs: mpsc::Receiver<DebugInput>) -> Never {
     while let Some(input) = inputs.recv().await {
         let process = Which::Key(KEY);

@@ -15,17 +15,17 @@ use crate::workspace::{commit, container};
 
 const EMPTY_TAR: [u8; 1024] = [0; 1024];
 
-/// No real attempt has this number, so the snapshots of sessions are known by it.
+/// No real attempt has this number, so it identifies the snapshots of debug sessions.
 const NO_ATTEMPT: Attempt = Attempt(0);
 
 pub(super) struct Scratch<'a, E> {
     pub(super) context: &'a Context<E>,
     lineage: &'a Lineage,
-    /// Names the last container or command: the session is its execution.
+    /// Identifies the most recent container or command. The session's id serves as the execution id.
     fence: Fence,
-    /// What the next container is created from, unless there is one.
+    /// The image from which the next container is created, unless a container already exists.
     pub(super) image: String,
-    /// Set if that image was committed for this session.
+    /// Set if `image` was committed for this session.
     own_snapshot: Option<SnapshotId>,
     container: Option<ContainerSpec>,
 }
@@ -36,11 +36,12 @@ impl<'a, E: Engine> Scratch<'a, E> {
         Self { context, lineage, fence, image: String::new(), own_snapshot: None, container: None }
     }
 
-    /// A step's command, with its row and without its secrets. Each is new to a supervisor.
+    /// A step's command, with its row and without its secrets. Every call uses a new attempt, so that a supervisor
+    /// treats the command as new.
     pub(super) async fn command(&mut self, step: &PastStep, entrypoint: &Entrypoint) -> CommandSpec {
         let PastStep { name, spec, attempt, .. } = step;
         let mut env = command::environment(self.lineage.run, name, attempt.attempt, spec, Paths::default());
-        // P18: others trust it to mean that this is the one running attempt.
+        // P18: remove the fence variable, because other systems take it as proof that this is the only running attempt.
         env.retain(|(name, _)| name != command::FENCE_VARIABLE);
         let is_supervised = self.context.supervised().await;
         let mut command = command::of(self.next_fence(), spec, entrypoint, env);
@@ -58,8 +59,8 @@ impl<'a, E: Engine> Scratch<'a, E> {
         context.engine.commit(container, &id).await.map(drop)
     }
 
-    /// A container with the files so far and the settings of `step`, in which `command` can start. Its caches are plain
-    /// directories: what is written to the real ones would outlive the session.
+    /// Returns a container with the session's current files and the settings of `step`, in which `command` can start.
+    /// Its caches are plain directories: what is written to the real caches would outlive the session.
     pub(super) async fn container_for(
         &mut self,
         step: &PastStep,
@@ -96,12 +97,12 @@ impl<'a, E: Engine> Scratch<'a, E> {
         };
         self.container = Some(spec.clone());
         container::create(self.context, &spec).await?;
-        // Its files stay with the container.
+        // The snapshot's files remain for as long as the container exists.
         self.remove_own_snapshot().await;
         Ok(spec.name)
     }
 
-    /// What the image of the files so far runs by itself.
+    /// The default command of the image that the session's current files are based on.
     pub(super) async fn entrypoint(&mut self) -> Result<Entrypoint, EngineError> {
         // The image of a container may have lost its name.
         if let Some(name) = self.container.as_ref().map(|container| container.name.clone()) {
@@ -112,7 +113,7 @@ impl<'a, E: Engine> Scratch<'a, E> {
         self.context.engine.entrypoint(&self.image).await
     }
 
-    /// Removes all that was made.
+    /// Removes everything that the session has created.
     pub(super) async fn clear(&mut self) {
         if let Some(container) = self.container.take() {
             container::remove(self.context, &container.name).await;
@@ -136,7 +137,7 @@ fn new_snapshot(owner: &WorkerId) -> SnapshotId {
     SnapshotId::ephemeral(&Fence { execution: super::new_id(), attempt: NO_ATTEMPT, owner: owner.clone() })
 }
 
-/// Removes the snapshots of the sessions of a killed incarnation. Call before any session begins.
+/// Removes the snapshots that debug sessions left behind when the worker was killed. Call before any session begins.
 pub(crate) async fn sweep<E: Engine>(context: &Context<E>) {
     let is_own = |id: &SnapshotId| id.owner().is_some_and(|owner| owner.eq_ignore_ascii_case(context.id.as_str()));
     for id in context.snapshots.all() {

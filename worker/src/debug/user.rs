@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::step::task::End;
 
-/// Why a session ends without an exit code, for people.
+/// A human-readable reason why a session ended without an exit code.
 pub(super) struct Failed(pub(super) String);
 
 impl From<EngineError> for Failed {
@@ -29,7 +29,7 @@ impl From<End> for Failed {
 
 pub(super) struct User {
     pub(super) outputs: mpsc::Sender<DebugOutput>,
-    /// The worker's.
+    /// Cancelled when the worker is stopping.
     pub(super) stopping: CancellationToken,
 }
 

@@ -16,27 +16,28 @@ use super::files::replace_file;
 use super::records::{Entry, Records};
 use crate::error::WorkerError;
 
-/// Below the state directory.
+/// The file's name in the state directory.
 pub(super) const NAME: &str = "records.log";
 
 /// `length u32, checksum u32`, little-endian, then the entry.
 const HEADER_BYTES: usize = 8;
 
-/// More than the broker accepts for a job, the largest entry. A greater length is garbage.
+/// This exceeds the broker's size limit for a job, which is the largest kind of entry. A greater length means that the
+/// frame is corrupt.
 const ENTRY_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// The file is rewritten when it is this many times larger than its live records, and not below this size. A rewrite
-/// takes some ms and so happens once in thousands of attempts.
+/// The file is rewritten when it is this many times larger than its live records, but only above a minimum size. A
+/// rewrite takes a few milliseconds, and with these values happens once in thousands of attempts.
 const REWRITE_FACTOR: u64 = 4;
 const REWRITE_BYTES_MIN: u64 = 1024 * 1024;
 
 /// What an entry must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durable {
-    /// A crash of the worker: the kernel has the entry. Enough for what a crash of the host ends anyway: no container
-    /// survives that.
+    /// The entry survives a crash of the worker, because the kernel has it. This is enough for entries about
+    /// containers, since no container survives a crash of the host.
     Process,
-    /// A crash of the host: the entry is on the disk.
+    /// The entry survives a crash of the host, because it is on the disk.
     Host,
 }
 
@@ -64,12 +65,14 @@ struct LogFile {
     bytes: u64,
     /// The size at which the file is rewritten.
     bytes_max: u64,
-    /// A write failed, perhaps half-way. Nothing may follow it, so the next write replaces the file.
+    /// A write failed, perhaps half-way. Nothing may be appended after a failed write, so the next write replaces the
+    /// file.
     broken: bool,
 }
 
 impl RecordLog {
-    /// Reads the records, cuts off an end that a crash has torn, and writes a new file with just these records.
+    /// Reads the records, discards a last frame that a crash left incomplete, and writes a new file with just these
+    /// records.
     pub(super) fn open(dir: &Path) -> Result<Self, WorkerError> {
         let path = dir.join(NAME);
         let failed = |source| WorkerError::State { path: path.clone(), source };
@@ -116,7 +119,7 @@ impl RecordLog {
             queue.waiting.push(answer);
         }
         let mut file = Arc::clone(&self.file).lock_owned().await;
-        // The caller that had the file may have written this entry too.
+        // The caller that held the file's lock before may have written this entry too.
         if let Ok(answer) = answered.try_recv() {
             return answer;
         }
@@ -137,7 +140,8 @@ impl LogFile {
             let mut queue = queue.lock();
             let appended = std::mem::take(&mut queue.frames);
             let whole = self.broken || self.bytes + appended.len() as u64 > self.bytes_max;
-            // The whole records include the queued entries: both are read under the same lock.
+            // A full rewrite includes the queued entries, because the records and the queue are read under the same
+            // lock.
             let bytes = if whole { frames(&queue.records) } else { appended };
             (bytes, std::mem::take(&mut queue.sync), std::mem::take(&mut queue.waiting), whole)
         };
@@ -278,7 +282,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let log = RecordLog::open(dir.path()).unwrap();
         log.append(claimed("a"), Durable::Host).await.unwrap();
-        // A full disk that has space again afterwards.
+        // Simulate a disk that is full, and later has space again.
         log.file.lock().await.file = File::options().write(true).open("/dev/full").unwrap();
         log.append(claimed("b"), Durable::Host).await.unwrap_err();
         log.append(Entry::Forgotten { claim: claimed("b").claim() }, Durable::Host).await.unwrap();

@@ -16,7 +16,7 @@
 //! ```
 //!
 //! A small file is written under another name, synced and renamed, so that a crash leaves the old file or the new one.
-//! Records and spools are appended to; the next start cuts off a torn end.
+//! Records and spools are appended to; the next start truncates an incomplete last frame.
 
 mod files;
 pub(crate) mod log;
@@ -49,8 +49,8 @@ pub(crate) struct Disk {
 }
 
 impl Drop for Disk {
-    /// Explicit, because closing the file may not unlock it: a child process that is just being started also holds the
-    /// file.
+    /// Unlocks the file explicitly, because closing the file may not unlock it: a child process that is just being
+    /// started also holds the file.
     fn drop(&mut self) {
         let _ = self.lock.unlock();
     }
@@ -62,7 +62,7 @@ pub(crate) struct Identity {
     pub(crate) worker: WorkerId,
     /// The Engine's id as the fleet knows it. Never changes: the coordinator knows snapshots by it.
     pub(crate) engine: EngineId,
-    /// The id that the Engine reports since an upgrade, if it is another one.
+    /// The id that the Engine has reported since an upgrade, if it differs from `engine`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     renamed: Option<EngineId>,
 }
@@ -114,7 +114,8 @@ impl Disk {
             if given.is_none_or(|given| *given == known.worker) {
                 return Ok(known);
             }
-            // Before the new id is written: a crash between the two leaves the old id without records.
+            // Remove the records before writing the new id, so that a crash in between leaves the old id without
+            // records.
             self.remove_records()?;
         }
         let new_id = || format!("w{:016x}", random()).parse().expect("hex digits after a letter are a name");
@@ -135,7 +136,8 @@ impl Disk {
         self.write("identity.json", &Identity { renamed, ..identity })
     }
 
-    /// P10: counts this start, on disk before anybody hears of it. `before`: the starts known from another directory.
+    /// P10: counts this start, and writes the count to disk before it is reported. `before` is the number of starts
+    /// known from another state directory.
     pub(crate) fn next_incarnation(&self, before: u64) -> Result<Incarnation, WorkerError> {
         let last: Option<Starts> = self.read("start.json")?;
         let start = last.map_or(0, |starts| starts.start).max(before) + 1;
@@ -178,7 +180,8 @@ impl Disk {
         self.write("draining.json", &draining)
     }
 
-    /// When caches and built images were last used. Without the file they only stay longer.
+    /// When caches and built images were last used. If the file is missing, the only effect is that they are kept
+    /// longer.
     pub(crate) fn host_cache_uses(&self) -> BTreeMap<String, u64> {
         self.read("kept.json").ok().flatten().unwrap_or_default()
     }
@@ -229,7 +232,7 @@ impl Disk {
         std::path::absolute(self.dir.join(ENGINE))
     }
 
-    /// For a directory that gets a new worker id.
+    /// Called when the directory gets a new worker id.
     fn remove_records(&self) -> Result<(), WorkerError> {
         let path = self.dir.join(log::NAME);
         remove_if_exists(&path).map_err(|source| WorkerError::State { path, source })
@@ -254,10 +257,10 @@ impl Disk {
     }
 }
 
-/// Below the state directory.
+/// A subdirectory of the state directory.
 const ENGINE: &str = "engine";
 
-/// The kernel chooses it at random for each boot.
+/// An id that the kernel chooses at random on each boot.
 fn boot_id() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
 }

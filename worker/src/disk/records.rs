@@ -1,4 +1,4 @@
-//! What the worker's disk knows about its attempts and parked containers (P9, P10, P19): the entries of the log, and
+//! What the worker stores on disk about its attempts and parked containers (P9, P10, P19): the entries of the log, and
 //! the state that they add up to.
 
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ impl AttemptKey {
     }
 }
 
-/// The claim that a job stands for.
+/// The id of the attempt that a job describes.
 pub(crate) fn attempt_id_of(job: &Job) -> AttemptId {
     AttemptId { run: job.run, execution: job.execution, attempt: job.attempt }
 }
@@ -90,7 +90,7 @@ pub(crate) struct CommandResult {
     pub(crate) outcome: Outcome,
     pub(crate) exec_ms: u64,
     pub(crate) usage: Option<Usage>,
-    /// What it handed out. Its files are in the blob store.
+    /// The command's outputs. The output files are in the blob store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) outputs: Option<Box<Outputs>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -100,18 +100,18 @@ pub(crate) struct CommandResult {
 /// A container that is kept so that a child can continue in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ParkedContainer {
-    /// The attempt whose files it holds.
+    /// The attempt whose files the container holds.
     pub(crate) claim: AttemptId,
-    /// Named after the attempt that it was created for, for its whole life.
+    /// A container keeps the name of the attempt that it was created for.
     #[serde(with = "container_name")]
     pub(crate) container: ContainerName,
     #[serde(flatten)]
     pub(crate) made_with: MadeWith,
-    /// The work in it that no commit holds.
+    /// The work in the container that has not been committed.
     pub(crate) chain: Chain,
     /// The snapshot with the same files, if it was committed.
     pub(crate) committed: Option<SnapshotId>,
-    /// A commit was begun and may still be running: no child may continue in it.
+    /// A commit was begun and may still be running, so no child may continue in the container.
     #[serde(default)]
     pub(crate) committing: bool,
     /// When it was parked, ms since the Unix epoch.
@@ -122,13 +122,13 @@ pub(crate) struct ParkedContainer {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Unfinished {
     pub(crate) job: Job,
-    /// P19: its parent's container or a spare one, if it took that.
+    /// P19: the parent's container or a spare container, if the attempt took one.
     pub(crate) taken: Option<ParkedContainer>,
     pub(crate) devices: Vec<String>,
     pub(crate) reports: Option<Inherited>,
     /// Its command was started. If this is false, the command may have been started all the same.
     pub(crate) running: bool,
-    /// The image that its files come from, if that was written.
+    /// The image that the attempt's files come from, if it was recorded.
     pub(crate) image: Option<ImageHash>,
     pub(crate) cancelled: Option<CancelledBy>,
     pub(crate) handed_back: bool,

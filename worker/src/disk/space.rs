@@ -13,21 +13,22 @@ use tokio::sync::Semaphore;
 /// The unit in which space is counted: one piece of output, as it is read.
 const UNIT_BYTES: u64 = 64 * 1024;
 
-/// What every step may hold, whatever the others do: as much as may be on its way to the coordinator (P15). So a step
-/// that waits always has output on its way that frees space when it arrives.
+/// The space that every step may use, regardless of other steps. It equals the amount of output that may be in flight
+/// to the coordinator (P15). A waiting step therefore always has output in flight, which frees space when it arrives.
 pub(crate) const OWN_BYTES: u64 = 8 * 1024 * 1024;
 
-/// By default the spools get one part in this many of the space that is free when the worker starts. The rest is for
-/// the Engine and everything else on the host.
+/// By default the spools get the space that is free when the worker starts, divided by this number. The rest is for the
+/// Engine and everything else on the host.
 const SHARE_OF_FREE: u64 = 4;
 
-/// A step must at least find this much, or it would wait for each of its lines.
+/// The minimum shared space. With less, a step would have to wait for every line.
 const SHARED_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
 /// The space that all steps share.
 #[derive(Debug)]
 pub(crate) struct SpoolSpace {
-    /// In units, and fair: the first in line is served first, however much it wants.
+    /// The free space, in units. The semaphore is fair: the first step in line is served first, however much it asks
+    /// for.
     free: Semaphore,
     units: u32,
     /// How many steps wait in line.
@@ -35,7 +36,7 @@ pub(crate) struct SpoolSpace {
 }
 
 impl SpoolSpace {
-    /// `bytes_max`, or a share of the free space in the state directory.
+    /// The space is `bytes_max` if that is given, and otherwise a share of the free space in the state directory.
     pub(crate) fn new(dir: &Path, bytes_max: Option<u64>) -> Arc<Self> {
         let free = || rustix::fs::statvfs(dir).map_or(u64::MAX, |stat| stat.f_bavail.saturating_mul(stat.f_frsize));
         Self::of(bytes_max.unwrap_or_else(|| (free() / SHARE_OF_FREE).max(SHARED_BYTES_MIN)))
@@ -63,7 +64,7 @@ impl SpoolSpace {
 #[derive(Debug)]
 pub(crate) struct Share {
     of: Arc<SpoolSpace>,
-    /// Beyond the step's own space.
+    /// The units that the step holds in addition to its own space.
     units: Mutex<u32>,
 }
 
@@ -88,8 +89,8 @@ impl Share {
         let _waiting = Waiting::begin(&self.of.waiting);
         let wanted = units_for(bytes);
         if wanted > self.of.units {
-            // More than there is at all: in line it would block everybody for nothing. Only space that the step frees
-            // itself can help.
+            // The step needs more than the total shared space, so joining the queue would block all other steps for
+            // nothing. Only space that the step frees itself can help.
             return std::future::pending().await;
         }
         let more = wanted.saturating_sub(*self.units.lock());
@@ -174,7 +175,7 @@ mod tests {
         let mut small = Box::pin(shares[2].reserve(OWN_BYTES + 1));
         assert!(small.as_mut().now_or_never().is_none());
         assert_eq!(*space.waiting().borrow(), 2);
-        // There is enough for the small one only, but it does not overtake.
+        // There is only enough space for the small request, but that request does not jump the queue.
         shares[0].shrink(OWN_BYTES + MIB);
         assert!(!shares[0].try_reserve(OWN_BYTES + 2 * MIB) && small.as_mut().now_or_never().is_none());
         shares[0].shrink(0);

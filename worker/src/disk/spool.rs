@@ -14,14 +14,15 @@ use std::path::Path;
 use longshore_protocol::output::{Ending, Offsets, SEGMENT_BYTES_MAX, Segment, Stream};
 use rustix::fs::FallocateFlags;
 
-/// Below the state directory.
+/// A subdirectory of the state directory.
 pub(crate) const DIR: &str = "spool";
 
 const HEADER_BYTES: usize = 8;
 const META_BYTES: usize = 18;
 pub(crate) const FRAME_BYTES_MAX: usize = HEADER_BYTES + META_BYTES + SEGMENT_BYTES_MAX;
 
-/// How much is read at once: some messages, and more than the largest frame, so that every read advances.
+/// How many bytes are read at once. This is enough for several messages and more than the largest frame, so every read
+/// makes progress.
 pub(crate) const READ_BYTES: usize = 512 * 1024;
 const _: () = assert!(READ_BYTES > FRAME_BYTES_MAX);
 
@@ -35,21 +36,21 @@ const STDERR_MISSING: u8 = 5;
 const START: u8 = 6;
 const START_BYTES: usize = HEADER_BYTES + META_BYTES + 40;
 
-/// No spool grows by this much while [`free`] tries out the file system.
+/// No spool grows by this much while [`free`] tests whether the file system can punch holes.
 const FAR_BYTES: u64 = 1024 * 1024 * 1024;
 
-/// Who wrote a run.
+/// Who wrote a run of lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Author {
     Command,
-    /// Only on standard error.
+    /// The worker writes only to standard error.
     Worker,
 }
 
 /// A position between two frames of a spool, and totals of everything before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
-    /// In the file.
+    /// The byte offset in the file.
     pub(crate) byte: u64,
     /// The end of each stream of the log.
     pub(crate) offsets: Offsets,
@@ -60,7 +61,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// Moves behind a run, except for the length of its frame.
+    /// Advances the totals past a run of lines. The byte offset in the file is not changed.
     pub(crate) fn pass(&mut self, run: &Segment, author: Author) {
         *self.offsets.of_mut(run.stream) = run.end();
         self.notes += if author == Author::Worker { run.bytes.len() as u64 } else { 0 };
@@ -116,9 +117,9 @@ fn frame(kind: u8, ending: u8, offset: u64, at_ms: u64, data: &[u8], out: &mut V
 pub(crate) struct Chunk {
     /// In the order of the file.
     pub(crate) runs: Vec<Segment>,
-    /// Behind the last whole frame.
+    /// The position after the last complete frame.
     pub(crate) next: Position,
-    /// Whether garbage follows there, not just the end of what was read.
+    /// Whether corrupt data follows at `next`, rather than just the end of what was read.
     pub(crate) torn: bool,
 }
 
@@ -146,7 +147,7 @@ pub(crate) fn read(file: &File, from: Position, to: u64) -> io::Result<Chunk> {
                 chunk.runs.push(run);
             }
             Frame::Missing(stream, bytes) => *chunk.next.missing.of_mut(stream) = bytes,
-            // Only the first frame can be one. The next frame is at the position that it names.
+            // Only the first frame can be a start frame. It gives the position of the next frame.
             Frame::Start(position) => {
                 chunk.next = position;
                 return Ok(chunk);
@@ -174,13 +175,15 @@ fn read_at(file: &File, bytes: &mut [u8], from: u64) -> io::Result<usize> {
 pub(crate) fn free(path: &Path, position: Position) -> io::Result<bool> {
     debug_assert!(position.byte >= START_BYTES as u64);
     let file = File::options().write(true).open(path)?;
-    // Tried far behind the end, where there is no data: once the first frame says that the space is free, it must be.
+    // First test hole punching far past the end of the file, where there is no data. Once the first frame says that the
+    // space is free, freeing it must work.
     match punch(&file, file.metadata()?.len() + FAR_BYTES, 1) {
         Err(rustix::io::Errno::OPNOTSUPP) => return Ok(false),
         tried => tried?,
     }
     file.write_all_at(&encode_start(position), 0)?;
-    // Before anything is freed: the rest of a finished attempt's output must be found even after a power loss.
+    // Sync before anything is freed, because the rest of a finished attempt's output must be found even after a power
+    // loss.
     file.sync_data()?;
     punch(&file, START_BYTES as u64, position.byte - START_BYTES as u64)?;
     Ok(true)
@@ -201,11 +204,11 @@ fn punch(file: &File, from: u64, bytes: u64) -> rustix::io::Result<()> {
     rustix::fs::fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, from, bytes)
 }
 
-/// Detects torn frames, not attackers, so it is no cryptographic hash: that was the largest part of a worker's work on
-/// output. Each word of eight bytes is mixed in by a reversible step, so two payloads of one length that differ in one
-/// word never have the same 64 bits.
+/// The checksum only has to detect torn frames, not tampering. A cryptographic hash would be the most expensive part of
+/// handling output. Each word of eight bytes is mixed in by a reversible step, so two payloads of one length that
+/// differ in one word never have the same 64 bits.
 fn checksum(payload: &[u8]) -> [u8; 4] {
-    // Odd, with its bits well spread: the golden ratio's.
+    // An odd number with well-distributed bits, derived from the golden ratio.
     const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
     let mix = |sum: u64, word: u64| (sum ^ word).wrapping_mul(SPREAD).rotate_left(29);
     let (words, rest) = payload.as_chunks::<8>();
@@ -218,7 +221,7 @@ fn checksum(payload: &[u8]) -> [u8; 4] {
 }
 
 enum Decoded {
-    /// With its length in the file.
+    /// A complete frame, and its length in the file.
     Whole(Frame, usize),
     Short,
     Torn,
@@ -280,7 +283,7 @@ fn decode_payload(payload: &[u8]) -> Option<Frame> {
     Some(Frame::Segment(Segment { stream, offset: number(2), at_ms: number(10), ending, bytes }, author))
 }
 
-/// Cuts off the end that a crash has torn. Returns the first position that was not freed, and the end.
+/// Truncates a last frame that a crash left incomplete. Returns the first position that was not freed, and the end.
 pub(crate) fn recover(path: &Path) -> io::Result<[Position; 2]> {
     let file = match File::options().read(true).write(true).open(path) {
         // The file is created with the first line.

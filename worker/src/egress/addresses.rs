@@ -1,4 +1,4 @@
-//! Which addresses a step may reach. Pure.
+//! Decides which addresses a step may reach. This module does no I/O.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -15,7 +15,8 @@ const fn v6(first: u16, second: u16, bits: u8) -> Ipv6Net {
     Ipv6Net::new_assert(Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0), bits)
 }
 
-/// What IANA has set aside, and the one address of a cloud's own services that is not in such a range.
+/// The ranges that IANA has reserved, and the one address of a cloud provider's internal services that lies outside
+/// those ranges.
 const NOT_PUBLIC: [(Ipv4Net, &str); 15] = [
     (v4([0, 0, 0, 0], 8), "an address of this host"),
     (v4([10, 0, 0, 0], 8), PRIVATE),
@@ -36,23 +37,24 @@ const NOT_PUBLIC: [(Ipv4Net, &str); 15] = [
 const PRIVATE: &str = "a private address";
 const RESERVED: &str = "a reserved address";
 
-/// Of IPv6 only this is public, without Teredo and its like, documentation, and 6to4.
+/// The only public IPv6 range. Within it, the ranges for Teredo and similar protocols, documentation, and 6to4 are not
+/// public.
 const GLOBAL: Ipv6Net = v6(0x2000, 0, 3);
 const NOT_GLOBAL: [Ipv6Net; 4] = [v6(0x2001, 0, 23), v6(0x2001, 0xdb8, 32), v6(0x2002, 0, 16), v6(0x3fff, 0, 20)];
 
-/// A gateway takes these to the IPv4 address in their last bits.
+/// A NAT64 gateway translates these addresses to the IPv4 address in their last bits.
 const NAT64: Ipv6Net = v6(0x64, 0xff9b, 96);
 
-/// What the operator says about the connections of steps.
+/// The operator's rules for the outgoing connections of steps.
 #[derive(Clone, Default)]
 pub struct EgressConfig {
-    /// Reached although it is not public, such as a package mirror.
+    /// Destinations that steps may reach although they are not public, such as a package mirror.
     pub allow: Vec<Destination>,
-    /// Never reached.
+    /// Destinations that steps may never reach.
     pub deny: Vec<Destination>,
     /// The hosts of broker and coordinator, which may have public addresses.
     pub fleet: Vec<String>,
-    /// Variables such as `HTTPS_PROXY`. They come before those of the Engine.
+    /// Variables such as `HTTPS_PROXY`. They take precedence over the Engine's proxy settings.
     pub proxies: Vec<(String, String)>,
 }
 
@@ -61,12 +63,13 @@ pub struct EgressConfig {
 pub enum Destination {
     /// A name stands for whatever it resolves to.
     Host(HostPattern),
-    /// With all ports.
+    /// An address range, on all ports.
     Range(IpNet),
 }
 
 impl EgressConfig {
-    /// Why a step may not reach an address that a name has resolved to. `is_ours`: it is of this host or of the fleet.
+    /// Why a step may not reach an address that a name has resolved to. `is_ours` says that the address belongs to this
+    /// host or to the fleet.
     pub(super) fn refusal(&self, host: &str, port: u16, address: IpAddr, is_ours: bool) -> Option<&'static str> {
         let address = reached_by(address);
         let is_among = |list: &[Destination]| list.iter().any(|it| it.has(host, port, Some(address)));
@@ -79,7 +82,7 @@ impl EgressConfig {
         }
     }
 
-    /// Whether the name alone is refused.
+    /// Whether the host is denied by its name, whatever it resolves to.
     pub(super) fn denies(&self, host: &str, port: u16) -> bool {
         self.deny.iter().any(|it| it.has(host, port, None))
     }
@@ -96,7 +99,7 @@ impl Destination {
     }
 }
 
-/// The IPv4 address behind one of IPv6 that only stands for it.
+/// If an IPv6 address only wraps an IPv4 address, returns that IPv4 address.
 pub(super) fn reached_by(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V6(address) if NAT64.contains(&address) => {
@@ -129,7 +132,7 @@ impl FromStr for Destination {
 }
 
 impl fmt::Debug for EgressConfig {
-    /// Without the proxies, which may have passwords (promise 8).
+    /// Omits the proxies, which may contain passwords (promise 8).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EgressConfig").field("allow", &self.allow).field("deny", &self.deny).finish_non_exhaustive()
     }

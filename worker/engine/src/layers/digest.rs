@@ -1,4 +1,4 @@
-//! OCI's names for content.
+//! OCI content digests.
 
 use std::fmt;
 
@@ -7,7 +7,8 @@ use sha2::{Digest as _, Sha256};
 
 const PREFIX: &str = "sha256:";
 
-/// `sha256:` and 64 hex digits, so it is safe in a path or a URL. That of a layer's uncompressed tar is its *diff id*.
+/// `sha256:` and 64 hex digits, so it is safe in a path or a URL. The digest of a layer's uncompressed tar is its *diff
+/// id*.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Digest(String);
@@ -25,12 +26,13 @@ impl Digest {
         Self(PREFIX.chars().chain(digits.filter_map(|digit| char::from_digit(digit.into(), 16))).collect())
     }
 
-    /// Without the name of the algorithm.
+    /// The hex digits, without the algorithm's name.
     pub fn hex(&self) -> &str {
         &self.0[PREFIX.len()..]
     }
 
-    /// The *chain id* of each layer, which names it together with all below it. Engines store layers under these.
+    /// The *chain id* of each layer, which identifies the layer together with all layers below it. Engines store layers
+    /// under their chain ids.
     pub fn chain(layers: &[Self]) -> Vec<Self> {
         let mut chain: Vec<Self> = Vec::with_capacity(layers.len());
         for layer in layers {

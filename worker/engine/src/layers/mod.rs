@@ -25,8 +25,9 @@ pub trait Layers {
         scratch: &Path,
     ) -> impl Future<Output = Result<Vec<LayerReader>, EngineError>> + Send;
 
-    /// How many of these layers are here, counted from the lowest. An Engine that cannot look up a layer by itself
-    /// looks only at the images that `hints` name. [`EngineError::LayerLost`] if one is here without its files.
+    /// How many of these layers the Engine has, counted from the lowest. An Engine that cannot look up a layer by
+    /// itself looks only at the images that `hints` name. Fails with [`EngineError::LayerLost`] if the Engine knows a
+    /// layer but its files are missing.
     fn layers_present(
         &self,
         layers: &[Digest],
@@ -42,7 +43,8 @@ pub trait Layers {
         pieces: mpsc::Receiver<LayerPiece>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// What the Engine's own tools would use to reach the registry at `host[:port]`. Read anew at each call.
+    /// The credentials and certificates that the Engine's own tools would use for the registry at `host[:port]`. They
+    /// are read again on every call.
     fn registry_access(&self, host: &str) -> impl Future<Output = RegistryAccess> + Send;
 }
 
@@ -62,30 +64,31 @@ pub struct Layered {
 /// A layer's uncompressed tar. Reading blocks on the disk, never on another task.
 pub type LayerReader = Box<dyn Read + Send>;
 
-/// How layers leave and enter an Engine.
+/// How layers are exported from an Engine and imported into it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// By every shortcut that seems to work on this Engine.
+    /// Use every shortcut that seems to work on this Engine.
     Quick,
-    /// Only by whole archives, as its API documents them. For a second try.
+    /// Use only whole image archives, as the Engine's API documents them. This is the fallback for a retry.
     Slow,
 }
 
 /// The lowest layers of an image that an Engine has already.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Present {
-    /// How many.
+    /// The number of layers.
     pub count: usize,
-    /// The image from which [`Layers::load`] copies them, if the Engine needs a whole archive.
+    /// The image from which [`Layers::load`] copies these layers, if the Engine needs a whole archive.
     pub copy_from: Option<String>,
-    /// Whether a pull skips the layers that a load has brought, and so makes an image that cannot be saved or pushed.
+    /// Whether a pull skips layers that were imported by a load, which results in an image that cannot be saved or
+    /// pushed.
     pub spoils_pulls: bool,
 }
 
-/// What [`Layers::load`] makes.
+/// Describes the snapshot that [`Layers::load`] creates.
 #[derive(Clone, Copy, Debug)]
 pub struct Load<'a> {
-    /// Its name.
+    /// The snapshot's name.
     pub snapshot: &'a SnapshotId,
     /// [`Layered::config`]
     pub config: &'a Bytes,
@@ -100,9 +103,9 @@ pub struct Load<'a> {
 /// A piece of the layers that an Engine lacks. They come lowest first.
 #[derive(Clone, Debug)]
 pub enum LayerPiece {
-    /// The next layer begins. Its uncompressed tar has so many bytes.
+    /// The next layer begins. Its uncompressed tar has this many bytes.
     Begin(u64),
-    /// Some of those bytes.
+    /// The next bytes of the current layer's tar.
     Data(Bytes),
     /// All layers were sent, and the sender found them intact.
     End,
@@ -111,7 +114,7 @@ pub enum LayerPiece {
 /// A snapshot's last use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotInfo {
-    /// Its name.
+    /// The snapshot's name.
     pub id: SnapshotId,
     /// When it was last committed, loaded or used, ms since the Unix epoch.
     pub used_at_ms: u64,
@@ -131,7 +134,7 @@ pub struct DiskUsage {
 }
 
 impl DiskUsage {
-    /// Of the disk that holds this path, if it can be seen. Blocks.
+    /// Measures the disk that holds this path, if this process can see it. This call blocks.
     pub fn of(path: &Path) -> Option<Self> {
         let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
@@ -143,14 +146,15 @@ impl DiskUsage {
         })
     }
 
-    /// Whether at least so many percent of the bytes, or of the inodes, are used.
+    /// Whether at least this percentage of the bytes or of the inodes is in use.
     pub fn reaches(self, percent: u8) -> bool {
         let reaches = |used, total| total > 0 && !is_below(used, percent, total);
         reaches(self.used, self.bytes()) || reaches(self.inodes_used, self.inodes())
     }
 
-    /// Whether less than 1 GiB and less than 3% are free: the first alone is normal on a small disk, the second on a
-    /// large one. The same holds for inodes, of which ext4 has 65,536 for each GiB by default.
+    /// Whether less than 1 GiB and less than 3% are free. Both must hold, because less than 1 GiB is normal on a small
+    /// disk, and less than 3% is normal on a large disk. The same rule applies to inodes, of which ext4 has 65,536 for
+    /// each GiB by default.
     pub fn is_nearly_full(self) -> bool {
         (self.available < 1 << 30 && is_below(self.available, 3, self.bytes()))
             || (self.inodes_available < 1 << 16 && is_below(self.inodes_available, 3, self.inodes()))
@@ -174,12 +178,12 @@ fn is_below(part: u64, percent: u8, total: u64) -> bool {
     u128::from(part) * 100 < u128::from(total) * u128::from(percent)
 }
 
-/// What it takes to reach a registry.
+/// The credentials and certificates for a registry.
 #[derive(Clone, Debug, Default)]
 pub struct RegistryAccess {
-    /// `None`: anonymous.
+    /// `None` means anonymous access.
     pub login: Option<Login>,
-    /// Certificate authorities beside the system's, in PEM.
+    /// Certificate authorities to trust in addition to the system's, in PEM format.
     pub authorities: Vec<u8>,
 }
 
@@ -193,7 +197,7 @@ pub enum Login {
 }
 
 impl std::fmt::Debug for Login {
-    /// Without the secret (promise 8).
+    /// Omits the secret (promise 8).
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Login").finish_non_exhaustive()
     }

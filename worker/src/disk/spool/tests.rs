@@ -103,7 +103,7 @@ fn p15_freed_output_takes_no_disk_space_and_the_rest_is_found() {
         assert!(blocks(&file) < before);
         before = blocks(&file);
         assert_eq!(recover(&path).unwrap(), [position, whole[1]]);
-        // A reader that starts at byte 0 is sent there.
+        // A reader that starts at byte 0 is redirected to the first position that was not freed.
         assert_eq!(read(&file, Position::default(), bytes.len() as u64).unwrap().next, position);
     }
     let rest = read(&file, position, bytes.len() as u64).unwrap().runs;
