@@ -83,7 +83,7 @@ async fn remove_orphans(parts: &Parts, since_ms: u64, scratch: &Path) -> Result<
 async fn remove_image_of(parts: &Parts, note: &Note) -> Result<(), EngineError> {
     Box::pin(parts.snapshots.remove_unfinished(&note.worker)).await?;
     if let Topic::Pull { reference, id_before } = &note.topic
-        && has_moved(&parts.api, reference, id_before.as_deref()).await
+        && has_moved(&parts.api, reference, id_before.as_deref()).await?
     {
         discard(&parts.api, reference).await?;
         tracing::info!(reference, "removed the image of an interrupted pull");
@@ -91,7 +91,10 @@ async fn remove_image_of(parts: &Parts, note: &Note) -> Result<(), EngineError> 
     Ok(())
 }
 
-async fn has_moved(api: &Api, reference: &str, id_before: Option<&str>) -> bool {
-    // The Engine may fail to inspect a damaged image.
-    !api.inspect_image(reference).await.is_ok_and(|found| found.is_none_or(|image| image.id.as_deref() == id_before))
+async fn has_moved(api: &Api, reference: &str, id_before: Option<&str>) -> Result<bool, EngineError> {
+    match api.inspect_image(reference).await {
+        // The Engine may fail to inspect a damaged image.
+        Err(EngineError::Refused { .. }) => Ok(true),
+        found => Ok(found?.is_some_and(|image| image.id.as_deref() != id_before)),
+    }
 }
