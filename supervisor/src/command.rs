@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use longshore_supervisor::mask::Masker;
 use longshore_supervisor::wire::{
-    CannotStart, Ended, EndedBy, Exit, Fault, Lease, Offsets, PROXY_PORT, PROXY_SOCKET, Progress, StartCommand, State,
-    Status, Stop, Stream, Usage,
+    CannotStart, CommandState, Ended, EndedBy, Exit, Fault, Lease, Offsets, PROXY_PORT, PROXY_SOCKET, Progress,
+    StartCommand, Status, Stop, Stream, Usage,
 };
 use rustix::io::Errno;
 
@@ -183,7 +183,7 @@ impl Command {
     }
 
     /// Its state, for a hello.
-    pub(crate) fn state(&self) -> State {
+    pub(crate) fn state(&self) -> CommandState {
         let of = |f: fn(&Ring) -> u64| Offsets { stdout: f(&self.sources[0].ring), stderr: f(&self.sources[1].ring) };
         let progress = Progress {
             id: self.id.clone(),
@@ -193,8 +193,8 @@ impl Command {
             have: of(Ring::have),
         };
         match self.exit {
-            None => State::Running(progress),
-            Some(exit) => State::Ended(Ended { progress, exit }),
+            None => CommandState::Running(progress),
+            Some(exit) => CommandState::Ended(Ended { progress, exit }),
         }
     }
 

@@ -5,8 +5,8 @@ use std::io;
 use std::path::PathBuf;
 
 use longshore_supervisor::wire::{
-    CannotStart, Exited, FromSupervisor, OUTPUT_BYTES_MAX, Started, State, SupervisorHello, ToSupervisor, VERSION,
-    encode_output,
+    CannotStart, CommandState, Exited, FromSupervisor, OUTPUT_BYTES_MAX, Started, SupervisorHello, ToSupervisor,
+    VERSION, encode_output,
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
@@ -205,9 +205,9 @@ impl Supervisor {
 
     fn hello(&self) -> SupervisorHello {
         let state = match (&self.command, &self.refused) {
-            (_, Some(refused)) => State::CannotStart(refused.clone()),
+            (_, Some(refused)) => CommandState::CannotStart(refused.clone()),
             (Some(command), None) => command.state(),
-            (None, None) => State::Idle,
+            (None, None) => CommandState::Idle,
         };
         SupervisorHello {
             version: VERSION,

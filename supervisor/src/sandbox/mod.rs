@@ -134,7 +134,7 @@ impl Sandbox {
         let now_ms = clock::boot_ms();
         self.life.advance(now_ms);
         self.usage.advance(groups, now_ms);
-        self.processes.advance(ready, |key| slowest(&self.callers, key), (groups, now_ms), scratch);
+        self.processes.advance(ready, |key| slowest(&self.callers, key), groups, now_ms, scratch);
         self.watchers.values_mut().filter(|watcher| ready.has(watcher)).for_each(Watcher::read);
         self.ports.retain_mut(|relay| !ready.has_any(relay.interest()) || relay.advance(scratch));
 

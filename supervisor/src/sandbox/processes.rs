@@ -102,7 +102,8 @@ impl Processes {
         &mut self,
         ready: &Ready,
         slowest: impl Fn(u64) -> Option<u64>,
-        (groups, now_ms): (&Groups, u64),
+        groups: &Groups,
+        now_ms: u64,
         scratch: &mut [u8],
     ) {
         self.unread.retain(|pipe| {

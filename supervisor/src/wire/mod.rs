@@ -261,7 +261,7 @@ pub struct SupervisorHello {
     /// Its own process id as it sees it. It is 1, or this is no container.
     pub pid: u32,
     /// The command that runs here, or ran last.
-    pub state: State,
+    pub state: CommandState,
     /// Whether a `Start` is allowed: no command has run since the container's start, or since the last `Clean` that
     /// worked.
     pub clean: bool,
@@ -279,7 +279,7 @@ pub struct SupervisorHello {
 /// [`SupervisorHello::state`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
-pub enum State {
+pub enum CommandState {
     /// No command since the container's start, or since it was cleaned.
     Idle,
     /// A command runs, or the end of its output is not read yet.

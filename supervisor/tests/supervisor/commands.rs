@@ -1,6 +1,6 @@
 //! What a command finds, and how it ends.
 
-use longshore_supervisor::wire::{EndedBy, StartCommand, State, Status, ToSupervisor};
+use longshore_supervisor::wire::{CommandState, EndedBy, StartCommand, Status, ToSupervisor};
 
 use crate::sandbox::{Sandbox, command, progress, sh};
 
@@ -8,7 +8,7 @@ use crate::sandbox::{Sandbox, command, progress, sh};
 fn a_command_writes_and_ends() {
     let sandbox = Sandbox::start();
     let (mut worker, hello) = sandbox.accept();
-    assert_eq!((hello.pid, hello.state, hello.clean), (1, State::Idle, true));
+    assert_eq!((hello.pid, hello.state, hello.clean), (1, CommandState::Idle, true));
     let result = worker.run(&sh("1", "echo out; echo err >&2; exit 3"));
     assert_eq!((result.stdout.as_slice(), result.stderr.as_slice()), (&b"out\n"[..], &b"err\n"[..]));
     assert_eq!((result.exit.status, result.exit.by, result.exit.oom_killed), (Status::Code(3), EndedBy::Itself, false));
@@ -150,7 +150,7 @@ fn a_command_that_closes_its_streams_ends_with_its_exit() {
     // A new connection hears that it runs; no more output follows.
     drop(worker);
     let (mut worker, hello) = sandbox.accept();
-    assert!(matches!(hello.state, State::Running(_)), "{hello:?}");
+    assert!(matches!(hello.state, CommandState::Running(_)), "{hello:?}");
     sandbox.tell("/tmp/go");
     assert_eq!(worker.finish().exit.status, Status::Code(5));
 }
@@ -164,7 +164,7 @@ fn an_exit_is_repeated_until_the_container_is_cleaned() {
         drop(worker);
         let (again, hello) = sandbox.accept();
         worker = again;
-        let State::Ended(ended) = &hello.state else { panic!("{hello:?}") };
+        let CommandState::Ended(ended) = &hello.state else { panic!("{hello:?}") };
         assert_eq!((ended.exit, ended.progress.id.as_str(), hello.clean), (first, "1", false));
         // What was acknowledged is not sent again.
         assert_eq!((progress(&hello.state).from, progress(&hello.state).have), (first.offsets, first.offsets));
@@ -176,7 +176,7 @@ fn an_exit_is_repeated_until_the_container_is_cleaned() {
     assert_eq!(worker.clean(), None);
     drop(worker);
     let (mut worker, hello) = sandbox.accept();
-    assert_eq!((hello.state, hello.clean), (State::Idle, true));
+    assert_eq!((hello.state, hello.clean), (CommandState::Idle, true));
     worker.send(&ToSupervisor::End);
     assert!(worker.try_next().is_none());
 }

@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use longshore_supervisor::wire::{
-    Acked, Clean, Cleaned, Decoder, Exit, FromSupervisor, Offsets, StartCommand, State, Stream, SupervisorHello,
+    Acked, Clean, Cleaned, CommandState, Decoder, Exit, FromSupervisor, Offsets, StartCommand, Stream, SupervisorHello,
     ToSupervisor, VERSION, WorkerHello, encode,
 };
 use tempfile::TempDir;
@@ -276,10 +276,10 @@ pub(crate) fn command(id: &str, argv: &[&str]) -> StartCommand {
 }
 
 /// The progress that a hello reports.
-pub(crate) fn progress(state: &State) -> &longshore_supervisor::wire::Progress {
+pub(crate) fn progress(state: &CommandState) -> &longshore_supervisor::wire::Progress {
     match state {
-        State::Running(progress) => progress,
-        State::Ended(ended) => &ended.progress,
+        CommandState::Running(progress) => progress,
+        CommandState::Ended(ended) => &ended.progress,
         other => panic!("{other:?}"),
     }
 }

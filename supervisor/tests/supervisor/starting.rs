@@ -3,7 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
-use longshore_supervisor::wire::{CannotStart, Fault, FromSupervisor, StartCommand, State, ToSupervisor};
+use longshore_supervisor::wire::{CannotStart, CommandState, Fault, FromSupervisor, StartCommand, ToSupervisor};
 
 use crate::sandbox::{Sandbox, Worker, command, sh};
 
@@ -77,7 +77,7 @@ fn a_bad_user_or_directory_has_no_exit_code() {
     refused(&mut worker, &StartCommand { user: Some("nosuch".to_owned()), ..sh("2", "true") });
     drop(worker);
     let (mut worker, hello) = sandbox.accept();
-    assert!(matches!(&hello.state, State::CannotStart(cannot) if cannot.id == "2"), "{hello:?}");
+    assert!(matches!(&hello.state, CommandState::CannotStart(cannot) if cannot.id == "2"), "{hello:?}");
     assert!(hello.clean);
     assert_eq!(worker.script("echo fine"), "fine\n");
 }

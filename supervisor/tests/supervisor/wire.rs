@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use longshore_supervisor::wire::{
-    Decoder, FRAME_BYTES_MAX, FromSupervisor, Inject, Output, Started, State, Status, Stop, Stream, SupervisorHello,
-    ToSupervisor, VERSION, WireError, WorkerHello, encode, encode_inject_data,
+    CommandState, Decoder, FRAME_BYTES_MAX, FromSupervisor, Inject, Output, Started, Status, Stop, Stream,
+    SupervisorHello, ToSupervisor, VERSION, WireError, WorkerHello, encode, encode_inject_data,
 };
 
 use crate::sandbox::{Sandbox, sh};
@@ -33,7 +33,7 @@ fn garbage_ends_the_connection_and_nothing_else() {
         again,
     ] {
         let (mut worker, hello) = sandbox.accept();
-        assert!(matches!(hello.state, State::Running(_)));
+        assert!(matches!(hello.state, CommandState::Running(_)));
         worker.stream.write_all(&garbage).unwrap();
         assert!(worker.try_next().is_none(), "{garbage:?}");
     }
@@ -77,7 +77,7 @@ fn frames_are_decoded_however_they_are_cut() {
         FromSupervisor::Hello(SupervisorHello {
             version: 1,
             pid: 1,
-            state: State::Idle,
+            state: CommandState::Idle,
             clean: true,
             provides: true,
             guards: false,

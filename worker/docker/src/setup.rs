@@ -35,7 +35,8 @@ pub(super) async fn begin(parts: &Arc<Parts>, duty: WorkerSetup) {
         Err(because) => Some(because),
     };
     parts.supervisors.set_way(None);
-    let (parts, life) = (Arc::clone(parts), parts.api.life().clone());
+    let life = parts.api.life().clone();
+    let parts = Arc::clone(parts);
     tokio::spawn(async move { Box::pin(life.run_until_cancelled(run(&parts, worker, refused))).await });
 }
 

@@ -12,6 +12,6 @@ impl Sandboxes for DockerEngine {
 
     async fn commit_held(&self, container: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
         let inspected = self.parts.api.inspect(container.as_str()).await?;
-        self.parts.snapshots.commit_files(&self.parts.supervisors, (container, inspected), snapshot).await
+        self.parts.snapshots.commit_files(&self.parts.supervisors, container, inspected, snapshot).await
     }
 }

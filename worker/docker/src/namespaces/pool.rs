@@ -21,7 +21,7 @@ use crate::supervised::Supervisors;
 pub(crate) struct Namespaces {
     pub(super) containers: Holders,
     pub(super) supervisors: Arc<Supervisors>,
-    state: Mutex<State>,
+    state: Mutex<PoolState>,
     /// Notified when one must be made or removed.
     pub(super) changed: Notify,
     /// Locked while one is made or removed, so that [`end`](Self::end) comes between two of those.
@@ -31,7 +31,7 @@ pub(crate) struct Namespaces {
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct PoolState {
     /// By their numbers.
     pub(super) holders: BTreeMap<u32, Holder>,
     /// The directory of the records. `None` before the worker has begun, and after its end.
@@ -182,7 +182,7 @@ impl Namespaces {
         metrics::gauge!(POOLED, "state" => "used").set(used as f64);
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, PoolState> {
         self.state.lock()
     }
 }

@@ -24,14 +24,15 @@ impl Snapshots {
         if is_running(supervisors, container, &inspected).await? {
             return Err(refused(format!("{container} still runs")));
         }
-        Box::pin(self.commit_files(supervisors, (container, inspected), snapshot)).await
+        Box::pin(self.commit_files(supervisors, container, inspected, snapshot)).await
     }
 
     /// The caller knows that nothing changes them meanwhile.
     pub(crate) async fn commit_files(
         &self,
         supervisors: &Supervisors,
-        (container, inspected): (&ContainerName, ContainerInspectResponse),
+        container: &ContainerName,
+        inspected: ContainerInspectResponse,
         snapshot: &SnapshotId,
     ) -> Result<Committed, EngineError> {
         let parent_id = inspected.image.clone().unwrap_or_default();
@@ -41,17 +42,17 @@ impl Snapshots {
         })?;
         let checked = check::check(&self.api, supervisors, container, &inspected).await?;
         let draft = self.draft();
-        let name = draft.repository_and_tag();
+        let (repository, tag) = draft.repository_and_tag();
 
         let is_flat = flatten::is_needed(&parent);
         let began = Instant::now();
         let (made, files) = if is_flat {
-            self.commit_flat(container, &parent, name, checked.free).await?
+            self.commit_flat(container, &parent, repository, tag, checked.free).await?
         } else {
             let own = inspected.config.unwrap_or_default();
             let image = parent.config.clone().unwrap_or_default();
             let limit = self.time_limit.of(checked.bytes);
-            let made = config::commit(&self.api, container.as_str(), &own, image, name, limit).await;
+            let made = config::commit(&self.api, container.as_str(), &own, image, repository, tag, limit).await;
             (made.map_err(|error| errors::gone(error, container.as_str()))?, checked.bytes)
         };
         self.time_limit.record(files, began.elapsed());

@@ -19,7 +19,8 @@ pub(super) async fn commit(
     name: &str,
     container: &ContainerConfig,
     image: ImageConfig,
-    (repository, tag): (&str, &str),
+    repository: &str,
+    tag: &str,
     limit: Duration,
 ) -> Result<String, EngineError> {
     let options = CommitContainerOptionsBuilder::new().container(name).repo(repository).tag(tag);

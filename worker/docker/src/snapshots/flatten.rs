@@ -47,7 +47,8 @@ impl Snapshots {
         &self,
         container: &ContainerName,
         image: &ImageInspect,
-        (repository, tag): (&str, &str),
+        repository: &str,
+        tag: &str,
         free: Option<u64>,
     ) -> Result<(String, Option<u64>), EngineError> {
         let names = Names::of(container);
@@ -61,7 +62,7 @@ impl Snapshots {
             names.create(&self.api).await?;
             let own = self.api.inspect(&names.container).await?.config.unwrap_or_default();
             let image = image.config.clone().unwrap_or_default();
-            Ok((config::commit(&self.api, &names.container, &own, image, (repository, tag), limit).await?, bytes))
+            Ok((config::commit(&self.api, &names.container, &own, image, repository, tag, limit).await?, bytes))
         };
         let made = made.await;
         if let Err(error) = self.remove_names(&names).await {

@@ -44,11 +44,11 @@ const END: Duration = Duration::from_secs(2);
 pub(super) struct Viewer {
     /// A start takes as long as a step's container, so none is made for a run in which no sibling follows another.
     is_wanted: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<ViewerState>,
 }
 
 #[derive(Default)]
-enum State {
+enum ViewerState {
     #[default]
     Unstarted,
     Running(Running),
@@ -76,20 +76,22 @@ impl Viewer {
         }
         let mut state = self.state.lock().await;
         match &*state {
-            State::Running(running) => match running.claim().await {
+            ViewerState::Running(running) => match running.claim().await {
                 Ok(viewed) => return Ok(viewed),
                 // With the Engine's restart, for example.
                 Err(error) => tracing::debug!(%error, "the viewer of the layers has ended"),
             },
-            State::Unstarted => {}
-            State::Failed(at) if at.elapsed() > RETRY => {}
-            State::Failed(_) | State::Ended => return Err(io::Error::other("there is no viewer of the layers")),
+            ViewerState::Unstarted => {}
+            ViewerState::Failed(at) if at.elapsed() > RETRY => {}
+            ViewerState::Failed(_) | ViewerState::Ended => {
+                return Err(io::Error::other("there is no viewer of the layers"));
+            }
         }
-        *state = State::Failed(Instant::now());
+        *state = ViewerState::Failed(Instant::now());
         let started = async {
             let running = start(api, begun, layers).await.map_err(io::Error::other)?;
             let viewed = running.claim().await?;
-            *state = State::Running(running);
+            *state = ViewerState::Running(running);
             Ok(viewed)
         };
         started.await.inspect_err(|error: &io::Error| {
@@ -102,7 +104,7 @@ impl Viewer {
         let name = name(begun);
         let mut state = self.state.lock().await;
         // This closes its socket.
-        if matches!(std::mem::replace(&mut *state, State::Ended), State::Unstarted | State::Ended) {
+        if matches!(std::mem::replace(&mut *state, ViewerState::Ended), ViewerState::Unstarted | ViewerState::Ended) {
             return;
         }
         // Docker 20.10 fails to kill a container that is just ending.

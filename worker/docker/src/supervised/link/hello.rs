@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use longshore_engine::{Adopted, EngineError};
 use longshore_protocol::output::Offsets;
-use longshore_supervisor::wire::{self, State, ToSupervisor, VERSION, WorkerHello};
+use longshore_supervisor::wire::{self, CommandState, ToSupervisor, VERSION, WorkerHello};
 
 use super::command::Command;
 use super::handle::Opening;
@@ -37,12 +37,14 @@ impl Task {
         Ok(())
     }
 
-    fn adopt(&mut self, state: State, clean: bool, have: Offsets) -> Result<Adopted, EngineError> {
+    fn adopt(&mut self, state: CommandState, clean: bool, have: Offsets) -> Result<Adopted, EngineError> {
         let (progress, exit) = match state {
-            State::Idle | State::CannotStart(_) if clean => return Ok(Adopted::Idle),
-            State::Idle | State::CannotStart(_) => return Err(self.broken("it was not cleaned to the end")),
-            State::Running(progress) => (progress, None),
-            State::Ended(ended) => (ended.progress, Some(ended.exit)),
+            CommandState::Idle | CommandState::CannotStart(_) if clean => return Ok(Adopted::Idle),
+            CommandState::Idle | CommandState::CannotStart(_) => {
+                return Err(self.broken("it was not cleaned to the end"));
+            }
+            CommandState::Running(progress) => (progress, None),
+            CommandState::Ended(ended) => (ended.progress, Some(ended.exit)),
         };
         if progress.from.stdout > have.stdout || progress.from.stderr > have.stderr {
             return Err(self.broken("a part of its output was acknowledged, but is not on the worker's disk"));
@@ -56,18 +58,18 @@ impl Task {
     }
 
     /// After a reconnect: repeats what the supervisor has missed.
-    fn resume(&mut self, state: State) {
+    fn resume(&mut self, state: CommandState) {
         let id_of_command = self.command.as_ref().map(|command| Arc::clone(&command.id));
         let is_of_command = |id: &str| id_of_command.as_deref() == Some(id);
         match state {
-            State::Running(progress) if is_of_command(&progress.id) => self.started(&progress.id),
-            State::Ended(ended) if is_of_command(&ended.progress.id) => {
+            CommandState::Running(progress) if is_of_command(&progress.id) => self.started(&progress.id),
+            CommandState::Ended(ended) if is_of_command(&ended.progress.id) => {
                 self.started(&ended.progress.id);
                 if let Some(command) = &mut self.command {
                     command.will_end(ended.exit);
                 }
             }
-            State::CannotStart(cannot) if is_of_command(&cannot.id) => self.cannot_start(cannot),
+            CommandState::CannotStart(cannot) if is_of_command(&cannot.id) => self.cannot_start(cannot),
             _ => match self.command.as_ref().map(|command| command.starting.as_ref().map(|new| new.run.clone())) {
                 Some(Some(run)) => self.send(&ToSupervisor::Start(run)),
                 Some(None) => self.output_lost("its supervisor does not know the command any more"),

@@ -6,8 +6,8 @@ use bollard::{API_DEFAULT_VERSION, Docker};
 use longshore_engine::{Adopted, EngineError, ErrorClass, ExitStatus, Extract, Running};
 use longshore_protocol::output::Offsets;
 use longshore_supervisor::wire::{
-    self, CannotStart, Decoder, Ended, Exited, Fault, FromSupervisor, Inject, Progress, StartCommand, Started, State,
-    SupervisorHello, ToSupervisor, VERSION,
+    self, CannotStart, CommandState, Decoder, Ended, Exited, Fault, FromSupervisor, Inject, Progress, StartCommand,
+    Started, SupervisorHello, ToSupervisor, VERSION,
 };
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -48,12 +48,12 @@ impl Rig {
     async fn opened() -> (Self, FakeSupervisor) {
         let (answer, opened) = oneshot::channel();
         let rig = Self::new(Opening::New(answer));
-        let supervisor = rig.connect(State::Idle).await;
+        let supervisor = rig.connect(CommandState::Idle).await;
         opened.await.unwrap().unwrap();
         (rig, supervisor)
     }
 
-    async fn connect(&self, state: State) -> FakeSupervisor {
+    async fn connect(&self, state: CommandState) -> FakeSupervisor {
         let mut supervisor = self.connect_silently().await;
         supervisor
             .send(FromSupervisor::Hello(SupervisorHello {
@@ -181,13 +181,13 @@ async fn p16_a_lost_connection_neither_loses_nor_repeats_output() {
     assert_eq!(acked.upto.stdout, upto);
     drop(supervisor);
 
-    let mut supervisor = rig.connect(State::Running(progress(upto, upto + 5))).await;
+    let mut supervisor = rig.connect(CommandState::Running(progress(upto, upto + 5))).await;
     // The supervisor may have missed the first one, so it comes again.
     assert_eq!(supervisor.receive().await, ToSupervisor::Acked(acked));
     supervisor.write(upto, "defgh").await;
     drop(supervisor);
     let ended = Ended { progress: progress(upto, upto + 7), exit: exit(upto + 7) };
-    let mut supervisor = rig.connect(State::Ended(ended)).await;
+    let mut supervisor = rig.connect(CommandState::Ended(ended)).await;
     supervisor.write(upto, "defghij").await;
     supervisor.exit(upto + 7).await;
     let (text, status) = read(running).await;
@@ -200,14 +200,14 @@ async fn requests_are_repeated_after_a_reconnect() {
     let running = rig.run().await;
     assert!(matches!(supervisor.receive().await, ToSupervisor::Start(_)));
     drop(supervisor);
-    let mut supervisor = rig.connect(State::Idle).await;
+    let mut supervisor = rig.connect(CommandState::Idle).await;
     supervisor.start().await;
     let running = running.await.unwrap().unwrap();
 
     let stopped = rig.stop(Duration::ZERO).await;
     assert!(matches!(supervisor.receive().await, ToSupervisor::Stop(stop) if stop.grace_ms == 0 && stop.id == "a"));
     drop(supervisor);
-    let mut supervisor = rig.connect(State::Running(progress(0, 0))).await;
+    let mut supervisor = rig.connect(CommandState::Running(progress(0, 0))).await;
     assert!(matches!(supervisor.receive().await, ToSupervisor::Stop(_)));
     supervisor.exit(0).await;
     stopped.await.unwrap().unwrap();
@@ -276,7 +276,7 @@ async fn a_supervisor_of_another_version_is_an_error() {
     let hello = SupervisorHello {
         version: VERSION + 1,
         pid: 1,
-        state: State::Idle,
+        state: CommandState::Idle,
         clean: true,
         provides: true,
         guards: true,
@@ -298,7 +298,7 @@ async fn garbage_ends_the_connection_and_nothing_else() {
     let running = running.await.unwrap().unwrap();
     supervisor.stream.write_all(&[0xff; 64]).await.unwrap();
     supervisor.until_left().await;
-    let mut supervisor = rig.connect(State::Running(progress(0, 0))).await;
+    let mut supervisor = rig.connect(CommandState::Running(progress(0, 0))).await;
     supervisor.exit(0).await;
     assert_eq!(read(running).await.1.unwrap(), ExitStatus::Code(4));
 }
@@ -307,12 +307,12 @@ async fn garbage_ends_the_connection_and_nothing_else() {
 async fn p10_a_command_with_lost_output_cannot_be_adopted() {
     let (answer, adopted) = oneshot::channel();
     let rig = Rig::new(Opening::Adopt(Offsets { stdout: 4, stderr: 0 }, answer));
-    let _supervisor = rig.connect(State::Running(progress(5, 9))).await;
+    let _supervisor = rig.connect(CommandState::Running(progress(5, 9))).await;
     assert!(adopted.await.unwrap().unwrap_err().to_string().contains("not on the worker's disk"));
 
     let (answer, adopted) = oneshot::channel();
     let rig = Rig::new(Opening::Adopt(Offsets { stdout: 4, stderr: 0 }, answer));
-    let mut supervisor = rig.connect(State::Ended(Ended { progress: progress(2, 6), exit: exit(6) })).await;
+    let mut supervisor = rig.connect(CommandState::Ended(Ended { progress: progress(2, 6), exit: exit(6) })).await;
     let Adopted::Command { attempt, ran, running } = adopted.await.unwrap().unwrap() else { panic!("it has run") };
     assert_eq!((attempt.as_str(), ran), ("a", Duration::from_millis(5)));
     supervisor.write(2, "cdef").await;
