@@ -9,7 +9,7 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::*;
 
-/// What `GET /version` of Podman 4.3.1 says, without what nobody reads.
+/// Podman 4.3.1's response to `GET /version`, without the fields that Longshore ignores.
 const PODMAN_SAYS: &str = r#"{"Platform": {"Name": "linux/amd64/debian-12"}, "Version": "4.3.1", "ApiVersion": "1.41",
     "Components": [{"Name": "Podman Engine", "Version": "4.3.1", "Details": {"APIVersion": "4.3.1"}},
                    {"Name": "OCI Runtime (crun)", "Version": "crun version 1.8.1"}]}"#;
@@ -24,7 +24,8 @@ fn docker_says(api: &str) -> String {
 /// The first line of each request, and whether it has credentials.
 type Heard = Arc<Mutex<Vec<(String, bool)>>>;
 
-/// Says who it is, has nothing, and refuses everything else. Ends with the test's runtime.
+/// Starts a fake Engine that reports its version, has no objects, and refuses all other requests. It ends with the
+/// test's runtime.
 fn server(socket: &Path, version: String) -> Heard {
     let heard = Heard::default();
     let listener = UnixListener::bind(socket).unwrap();
@@ -71,10 +72,10 @@ async fn engine(dir: &Path) -> Result<DockerEngine, EngineError> {
 
 #[tokio::test]
 async fn every_request_names_the_version_that_was_agreed_on() {
-    // An older Engine's newest, and the client's own where the Engine is ahead of it.
+    // The agreed version is an older Engine's newest one, or the client's newest one if the Engine is newer.
     for (speaks, agreed) in [("1.43", "1.43".to_owned()), ("1.999", bollard::API_DEFAULT_VERSION.to_string())] {
         let dir = tempfile::tempdir().unwrap();
-        // Credentials change the request of a pull, which must not cost it its version.
+        // Adding credentials modifies the request that pulls an image. The API version must stay in its path.
         std::fs::write(dir.path().join("config.json"), r#"{"auths": {"r.example": {"auth": "bWU6cHc="}}}"#).unwrap();
         let heard = server(&dir.path().join("sock"), docker_says(speaks));
         let engine = engine(dir.path()).await.unwrap();
@@ -92,7 +93,7 @@ async fn every_request_names_the_version_that_was_agreed_on() {
     }
 }
 
-/// A worker does both before it is ready.
+/// A worker calls `info` and measures the disk before it is ready.
 #[tokio::test]
 async fn measuring_the_disk_does_not_repeat_the_slow_info_call() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! What a worker found out about an Engine by starting a container. The next worker of one run need not do that again.
+//! What a worker found out about an Engine by starting a container. The worker of the next local run need not repeat
+//! the test.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::notes::BOOT_ID;
 
-/// Only written where supervisors work: elsewhere the user may fix the cause at any time.
+/// Findings are saved only if supervisors work. If they do not, the user may fix the cause at any time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Findings {
     pub(super) subject: Subject,
@@ -17,10 +18,11 @@ pub(super) struct Findings {
     pub(super) lowers_oom_score: bool,
 }
 
-/// What findings depend on. After a change that this misses, the first container fails, and they are made again.
+/// The facts that the findings depend on. If something else changes, the first container fails and the test is
+/// repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subject {
-    /// Its id and version.
+    /// The Engine's id and version.
     engine: String,
     /// The kernel's id of this boot.
     boot: String,
@@ -34,13 +36,13 @@ impl Subject {
 }
 
 impl Findings {
-    /// `None` if the file is missing or damaged, or about something else.
+    /// `None` if the file is missing or damaged, or describes another [`Subject`].
     pub(super) async fn read(file: &Path, subject: &Subject) -> Option<Self> {
         let json = tokio::fs::read(file).await.ok()?;
         serde_json::from_slice(&json).ok().filter(|findings: &Self| findings.subject == *subject)
     }
 
-    /// Readers see the old file or the new one. After an error the next worker finds out again.
+    /// Replaces the file atomically. If that fails, the next worker repeats the test.
     pub(super) async fn write(self, file: PathBuf) {
         let write = move || {
             let mut draft = tempfile::Builder::new().prefix(".engine-").tempfile_in(file.parent().unwrap_or(&file))?;

@@ -47,7 +47,8 @@ use self::api::{Api, Endpoint, Environment, Settings, config_dir};
 pub use self::containers::sees_layers;
 use self::parts::Parts;
 
-/// A Docker Engine. Clones share all connections, which close with the last one. The containers go on, and can be adopted.
+/// A Docker Engine. Clones share all connections, which close with the last one. The containers keep running, and can
+/// be adopted.
 #[derive(Clone)]
 pub struct DockerEngine {
     parts: Arc<Parts>,
@@ -81,7 +82,7 @@ impl DockerEngine {
         traces::remove_dead(&self.parts, is_dead).await
     }
 
-    /// Those of these workers that have a container or a snapshot here.
+    /// Returns the given workers that still have a container or a snapshot on this Engine.
     pub async fn have_left(&self, workers: Vec<WorkerId>) -> Result<BTreeSet<WorkerId>, EngineError> {
         traces::have_left(&self.parts.api, workers).await
     }

@@ -50,7 +50,8 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
 
 async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
     let is_plain = spec.network == Network::None && spec.hosts.is_empty() && parts.supervisors.runtime().is_none();
-    // A sandbox would keep a namespace from steps for hours. It gets one that the Engine does not set up, which is as quick.
+    // A sandbox would occupy a pooled namespace for hours. So it gets a namespace that the Engine does not set up,
+    // which is just as quick.
     let is_bare = is_plain && spec.command.provided.sandbox;
     let joined = if is_plain && !is_bare { parts.namespaces.take(&spec.tenant, &spec.name).await } else { None };
     let config = image.config.as_ref();
@@ -63,7 +64,7 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
     }
     created.map_err(|error| containers::create_error(error, spec))?;
     let Some(user) = containers::unprivileged_user(spec, config) else { return Ok(()) };
-    // Boxed: it is large, and few containers need it.
+    // The future is boxed because it is large, and few containers need it.
     let given = Box::pin(give_parents_of_mounts(parts, spec, user)).await;
     if given.is_err()
         && let Err(error) = Box::pin(destroy(parts, &spec.name)).await
@@ -73,8 +74,8 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
     given
 }
 
-/// The Engine makes the missing directories above a mount for root. A user with a cache at `~/.cache/pip` could not
-/// write to `~/.cache` then.
+/// The Engine makes the missing directories above a mount with root as their owner. A user with a cache at
+/// `~/.cache/pip` could not write to `~/.cache` then.
 async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
     if containers::mount_points(&spec.shape).next().is_none() {
         return Ok(());
@@ -106,13 +107,14 @@ pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<
     Ok(())
 }
 
-/// Frees all that a container has beside its files. After `finish` it must not run any more.
+/// Frees all of a container's resources except its files. The container must no longer be running after `finish`.
 async fn shut_down(
     parts: &Parts,
     container: &ContainerName,
     finish: impl Future<Output = Result<(), EngineError>>,
 ) -> Result<(), EngineError> {
-    // A pooled namespace is cleaned, so its services go first. But the command must end even if the Engine does not answer.
+    // The services are removed first, because a pooled namespace must be left clean. But the command must end even if
+    // the Engine does not respond.
     let services = parts.services.remove(container).await;
     let in_order = end(parts, container).await;
     services?;
@@ -129,7 +131,8 @@ async fn end(parts: &Parts, container: &ContainerName) -> bool {
     let supervisors = &parts.supervisors;
     let shares = parts.namespaces.is_used_by(container);
     if shares && matches!(supervisors.is_running(container).await, Some(Ok(true))) {
-        // Whoever waits for the command gets its real end, and not the error of a cleaned container.
+        // Stop the command first, so that a caller who waits for it gets its real exit instead of an error about a
+        // cleaned container.
         if let Err(error) = supervisors.stop(container, Duration::ZERO).await {
             tracing::debug!(%container, %error, "the command of a container that will be removed could not be ended");
         }

@@ -1,5 +1,5 @@
-//! Notes of writes that may not be on the Engine's disk yet. A note that outlives its boot of the host says what a power cut
-//! may have damaged.
+//! Notes of writes that may not be on the Engine's disk yet. A note from an earlier boot of the host says what a power
+//! cut may have damaged.
 //!
 //! Each note is an empty volume with a label. So it is on the Engine, where every worker and every local run finds it,
 //! whichever state directory they have.
@@ -19,7 +19,7 @@ use crate::api::{Api, QUESTION};
 const PREFIX: &str = "longshore-note-";
 const LABEL: &str = "longshore.note";
 
-/// The kernel chooses it at random for each boot.
+/// The random id that the kernel generates at each boot.
 pub(crate) static BOOT_ID: LazyLock<String> =
     LazyLock::new(|| std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned());
 
@@ -41,7 +41,7 @@ pub(crate) enum Topic {
     Load,
     /// Containers may write to a cache.
     Cache { volume: String },
-    /// A cut has interrupted a pull or load that began at `since_ms`, and its layers may still be here.
+    /// A power cut has interrupted a pull or load that began at `since_ms`, and its layers may still be here.
     Orphans { since_ms: u64 },
 }
 
@@ -62,14 +62,16 @@ impl Note {
         Ok(volumes.iter().filter_map(|volume| serde_json::from_str(volume.labels.get(LABEL)?).ok()).collect())
     }
 
-    /// The writes are on the disk, or were removed. A note that stays only causes a needless recovery.
+    /// Removes the note, after its writes were synced or deleted. A note that cannot be removed only causes a needless
+    /// recovery.
     pub(crate) async fn close(&self, api: &Api) {
         if let Err(error) = api.remove_volume(&self.name()).await {
             tracing::warn!(volume = self.name(), %error, "cannot remove a note");
         }
     }
 
-    /// An Engine that reports the failure of a pull or load has dropped its layers. One that is silent may still have them.
+    /// Closes the note if the Engine itself reported that the pull or load failed, because it has then dropped the
+    /// layers. An Engine that did not respond may still have them.
     pub(crate) async fn close_after(&self, api: &Api, failure: &EngineError) {
         if !matches!(failure, EngineError::Unreachable { .. } | EngineError::Slow { .. }) {
             self.close(api).await;

@@ -1,4 +1,4 @@
-//! What both ways of running commands need to read what a step hands out.
+//! Helpers for reading a step's outputs, shared by direct and supervised containers.
 
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use longshore_engine::{Commands, ContainerName, EngineError, Extract, Extracted};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
-/// As for files that go the other way.
+/// The timeout for extracting files. It equals the timeout for injecting them.
 const EXTRACT: Duration = Duration::from_mins(30);
 
 /// More than a tar adds to one file: its header and its padding.
@@ -49,7 +49,7 @@ pub(super) async fn read_file(
     }
 }
 
-/// Empty if the tar has no such file.
+/// Returns the content of a file in a tar, or no bytes if the tar has no such file.
 fn content(tar: &[u8], path: &str) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
     for entry in tar::Archive::new(tar).entries()? {

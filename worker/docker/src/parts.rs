@@ -16,7 +16,7 @@ use super::supervised::Supervisors;
 
 pub(super) struct Parts {
     pub(super) api: Api,
-    /// Given to every command.
+    /// The proxy variables that every command gets.
     pub(super) proxies: Arc<ProxyEnvironment>,
     pub(super) ipv6: Arc<Ipv6>,
     pub(super) images: Images,
@@ -28,7 +28,7 @@ pub(super) struct Parts {
     pub(super) snapshots: Snapshots,
     pub(super) storage: Storage,
     pub(super) next_load: NextLoad,
-    /// The Engine's id and version, once it has said them.
+    /// The Engine's id and version, once it has reported them.
     pub(super) identity: OnceLock<String>,
 }
 

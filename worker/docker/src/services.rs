@@ -1,4 +1,5 @@
-//! The containers beside a step. Each joins the network of the step's container, and has that one's name before its own.
+//! The service containers of a step. Each joins the network of the step's container, and its name starts with that
+//! container's name.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::pin::pin;
@@ -21,7 +22,8 @@ use super::api::{Api, ProxyEnvironment, QUESTION, errors};
 use super::containers::{self, names_of};
 use super::supervised::{MOUNTED_AT, TrustWrapper};
 
-/// A probe that takes longer has failed. The Engine cannot end it: it goes with its container.
+/// A probe that takes longer has failed. The Engine cannot kill a probe, so the probe runs until its container is
+/// removed.
 const PROBE: Duration = Duration::from_secs(10);
 
 /// How much of a probe's output explains its failure.
@@ -36,7 +38,7 @@ const LOG_FILE_SIZE: &str = "16m";
 pub(super) struct ServiceContainers {
     api: Api,
     proxies: Arc<ProxyEnvironment>,
-    /// The containers that are known to have no services: nobody needs to ask when they are removed.
+    /// The containers that are known to have no services. Removing them needs no query for services.
     without: Mutex<HashSet<ContainerName>>,
 }
 
@@ -69,7 +71,7 @@ impl ServiceContainers {
         }
         match containers::create(&self.api, &name, body).await {
             Err(EngineError::Refused { status: 409, reason, .. }) if reason.contains("is already in use") => {
-                // The Engine would start one that has ended once more.
+                // The Engine would restart a container that has already ended.
                 if self.api.inspect(&name).await?.state.and_then(|state| state.status) != Some(Status::CREATED) {
                     return Ok(());
                 }
@@ -111,7 +113,7 @@ impl ServiceContainers {
             Ok((0, _)) => Ok(Probed::Ready),
             Ok((code, output)) if output.is_empty() => Ok(Probed::NotReady(format!("exit code {code}"))),
             Ok((_, output)) => Ok(Probed::NotReady(output)),
-            // The service may end at any moment, and Engines have many words for that.
+            // The service may end at any moment, and Engines report that with many different errors.
             Err(error @ (EngineError::Slow { .. } | EngineError::Refused { .. })) => {
                 Ok(Probed::NotReady(error.to_string()))
             }
@@ -182,7 +184,7 @@ fn body(step: &ContainerName, service: &Service, proxies: &ProxyEnvironment) -> 
             config: Some(HashMap::from(rotation)),
         }),
         oom_score_adj: Some(containers::OOM_SCORE_OF_STEPS),
-        // It has no caches, which alone belong to a tenant.
+        // A service needs no tenant: only caches belong to a tenant, and a service has none.
         ..containers::with_shape(containers::host_config(&service.resources), &service.shape, "")
     };
     if service.privileged {
@@ -204,7 +206,7 @@ fn body(step: &ContainerName, service: &Service, proxies: &ProxyEnvironment) -> 
 fn wrap(body: &mut ContainerCreateBody, image: ImageConfig, wrapper: &TrustWrapper) {
     let entrypoint = image.entrypoint.filter(|words| words != &[""]).unwrap_or_default();
     let argv = [entrypoint, body.cmd.clone().or(image.cmd).unwrap_or_default()].concat();
-    // The Engine explains a service without a command.
+    // If the service has no command, leave it unwrapped, so that the Engine reports the error.
     if !argv.is_empty() {
         body.entrypoint = Some(TrustWrapper::service_prefix());
         body.cmd = Some(argv);
@@ -212,7 +214,8 @@ fn wrap(body: &mut ContainerCreateBody, image: ImageConfig, wrapper: &TrustWrapp
     }
 }
 
-/// The end of some output. It begins with a whole line if it has one: the rest of a secret could not be masked.
+/// Returns the end of some output, starting at a line boundary if there is one. A secret that was cut in two could not
+/// be masked.
 async fn tail<T: AsRef<[u8]>, E>(output: impl Stream<Item = Result<T, E>>, bytes_max: usize) -> Result<Vec<u8>, E> {
     let mut output = pin!(output);
     let mut kept = VecDeque::<u8>::new();

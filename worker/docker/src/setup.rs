@@ -1,6 +1,6 @@
-//! Prepares the Engine for a worker, and finds out whether supervisors work here: whether the Engine's containers see the
-//! worker's files, may execute them, and have process ids that the worker can tell apart. The first container that holds a
-//! network namespace tries all of it, unless an earlier worker has left its [`Findings`].
+//! Prepares the Engine for a worker, and finds out whether supervisors work here: whether the Engine's containers see
+//! the worker's files, may execute them, and have process ids that the worker can tell apart. The first container that
+//! holds a network namespace tests all of these conditions, unless an earlier worker has left its [`Findings`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use super::images::{EMPTY_IMAGE, ensure_empty_image};
 use super::lifecycle;
 use super::parts::Parts;
 
-/// An Engine that does not answer is asked again after this, which doubles up to the maximum, as everywhere.
+/// The delay before the first retry when the Engine does not respond. It doubles up to the maximum.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(3);
 
 /// A start may fail because of something else on the host, but not three times in a row.
 const TRIES: u32 = 3;
 
-/// A failure of the worker's disk is no error here: then there are no supervisors.
+/// A failure of the worker's disk is not an error here: the worker then runs without supervisors.
 pub(super) async fn begin(parts: &Arc<Parts>, duty: WorkerSetup) {
     let worker = duty.worker.clone();
     let refused = match parts.supervisors.begin(duty).await {
@@ -40,8 +40,8 @@ pub(super) async fn begin(parts: &Arc<Parts>, duty: WorkerSetup) {
     tokio::spawn(async move { Box::pin(life.run_until_cancelled(run(&parts, worker, refused))).await });
 }
 
-/// Under another runtime there is no direct mode, and no pooled namespace. A container that tries it all ends the worker
-/// now, or else every step would fail.
+/// Under another runtime there is no direct mode, and no pooled namespace. If a test container fails, the worker exits
+/// now, because otherwise every step would fail.
 pub(super) async fn begin_under_runtime(parts: &Parts, duty: WorkerSetup) -> Result<(), EngineError> {
     let worker = duty.worker.clone();
     let runtime = duty.runtime.clone().unwrap_or_default();
@@ -50,7 +50,7 @@ pub(super) async fn begin_under_runtime(parts: &Parts, duty: WorkerSetup) -> Res
         |why: String| EngineError::Unusable { reason: format!("steps cannot run under the runtime {runtime}: {why}") };
     parts.supervisors.begin(duty).await.map_err(unusable)?;
     parts.ipv6.set(false);
-    // The name of an attempt, so that the next incarnation removes it if this one is killed.
+    // The container is named like an attempt's, so that the worker removes it after a restart if it is killed now.
     let name = ContainerName::of(&Fence {
         execution: ExecutionId(Uuid::new_v4()),
         attempt: Attempt(0),
@@ -88,7 +88,8 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
         }
         drop(tokio::fs::remove_file(file).await);
     } else if let Err(error) = parts.snapshots.remove_unfinished(&worker).await {
-        // That is before anything is created or adopted: nobody could tell a new flattening from an unfinished one.
+        // This cleanup runs before anything is created or adopted. Later, nobody could tell a new flattening from an
+        // unfinished one.
         tracing::debug!(%error, "unfinished snapshots could not be removed");
     }
     let tried = match refused {
@@ -100,7 +101,7 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
         tracing::info!(because, "there are no supervisors: each command is the first process of its container");
         return parts.supervisors.set_way(Some(ExecMode::Direct { because }));
     }
-    // Without a container, as for a worker that has left, nothing was found out.
+    // If no container was started, for example because the worker has stopped, there are no findings to save.
     if let Some((file, subject)) = shared.filter(|_| parts.namespaces.has_begun()) {
         let has_ipv6 = parts.ipv6.is_there();
         let lowers_oom_score = parts.supervisors.lowers_oom_score();
@@ -145,8 +146,8 @@ async fn use_supervisors(parts: &Parts) {
     }
 }
 
-/// Waits for an Engine that does not answer: all who need to know the way wait as well. After any other failure steps do
-/// without IPv6.
+/// Detects IPv6. Retries while the Engine does not respond, and callers that need the execution mode wait meanwhile.
+/// After any other failure, steps run without IPv6.
 async fn find_ipv6(parts: &Parts, worker: &WorkerId) {
     let mut retry = RETRY_FIRST;
     while let Err(error) = parts.ipv6.find(&parts.api, worker).await {
@@ -194,7 +195,7 @@ async fn has_selinux(parts: &Parts) -> bool {
 /// Why supervisors do not work, with a hint.
 fn explain(error: &EngineError, dir: &Path, has_selinux: bool) -> String {
     let reason = match error {
-        // Without the container's name: it is gone.
+        // Omit the container's name, because the container no longer exists.
         EngineError::Refused { operation: "supervise", reason, .. } => {
             reason.split_once(": ").map_or(reason.as_str(), |(_, why)| why).to_owned()
         }

@@ -1,4 +1,4 @@
-//! The trait [`Shells`], by the Engine's `exec`.
+//! Implements [`Shells`] with the Engine's `exec` call.
 
 use std::time::Duration;
 
@@ -76,8 +76,8 @@ impl Shells for DockerEngine {
     }
 }
 
-/// The OOM killer is to take the process first, as it does a step's. Its terminal gets its size here,
-/// because an Engine before 23 can only change that after the start.
+/// The OOM killer should kill this process first, like a step's process. Its terminal gets its size here, because an
+/// Engine before 23 can only change that after the start.
 fn wrapped(argv: &[String], terminal: Option<&Terminal>) -> Vec<String> {
     let size = terminal.map(|Terminal { size, .. }| format!("stty rows {} cols {};", size.rows, size.columns));
     let prepare = format!("echo 1000 > /proc/self/oom_score_adj; echo $$ > {PID_FILE}; {}", size.unwrap_or_default());

@@ -1,5 +1,5 @@
-//! What an Engine holds of a worker, alive or dead. By this a worker knows its Engine again, and the objects of dead workers
-//! are found and removed.
+//! Finds the objects that a live or dead worker has on an Engine. A worker uses them to recognise its Engine. The
+//! objects of dead workers are removed.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ pub(super) async fn holds(api: &Api, worker: &WorkerId) -> Result<bool, EngineEr
     Ok(is_marked(api, worker).await? || !have_left(api, vec![worker.clone()]).await?.is_empty())
 }
 
-/// Those of these workers that have a container or a snapshot here.
+/// Returns the given workers that still have a container or a snapshot on this Engine.
 pub(super) async fn have_left(api: &Api, mut workers: Vec<WorkerId>) -> Result<BTreeSet<WorkerId>, EngineError> {
     let mut found = BTreeSet::new();
     if workers.is_empty() {
@@ -64,7 +64,7 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
     let mut workers = BTreeSet::new();
     for (name, ended) in containers(&parts.api).await? {
         let Some(worker) = owner_of_own(&name).filter(|worker| is_dead(worker, ended)) else { continue };
-        // The Engine ends it: its supervisor and its directory belong to the other worker.
+        // Let the Engine kill the container, because its supervisor and its directory belong to the other worker.
         containers::remove(&parts.api, &name).await?;
         workers.insert(worker);
     }
@@ -85,7 +85,8 @@ fn owner_of_own(container: &str) -> Option<WorkerId> {
     worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "sync" | "ipv6" | "view"))
 }
 
-/// The names of containers that may be Longshore's, and whether each has ended. A new one has not.
+/// The names of containers that may be Longshore's, and whether each has ended. A container that was never started does
+/// not count as ended.
 async fn containers(api: &Api) -> Result<Vec<(String, bool)>, EngineError> {
     let found = api.list_containers(Some(("name", "longshore."))).await?;
     let named = found.iter().filter_map(|container| {

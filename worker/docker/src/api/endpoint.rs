@@ -22,7 +22,8 @@ const DEFAULT_ADDRESS: &str = "unix:///var/run/docker.sock";
 /// This name means no context: `DOCKER_HOST`, else Docker's own socket.
 const NO_CONTEXT: &str = "default";
 
-/// The client's time limit, one for all calls. [`Api::limited`](super::Api::limited) sets each call's own.
+/// The HTTP client's timeout, which applies to all calls. [`Api::limited`](super::Api::limited) sets a shorter timeout
+/// for each call.
 const CLIENT_LIMIT_SECS: u64 = 7 * 24 * 3600;
 
 /// The environment variables that name an Engine.
@@ -54,7 +55,7 @@ impl Environment {
 pub(crate) struct Endpoint {
     /// `unix://…` or `tcp://…`.
     pub(crate) address: String,
-    /// The context that names it, if one does.
+    /// The Docker context from which the address comes, if any.
     pub(crate) context: Option<String>,
     /// `None`: without TLS.
     tls: Option<Tls>,
@@ -69,7 +70,7 @@ struct Tls {
 }
 
 impl Tls {
-    /// The files in a directory, by Docker's names.
+    /// The TLS files in a directory, under the file names that Docker uses.
     fn in_dir(dir: &Path) -> Self {
         Self { ca: dir.join("ca.pem"), cert: dir.join("cert.pem"), key: dir.join("key.pem") }
     }
@@ -147,7 +148,7 @@ impl Endpoint {
         Ok(Self { address: stored.host, context: Some(name.to_owned()), tls: has_tls.then_some(tls) })
     }
 
-    /// The address and its context, for people.
+    /// The address and its context, for display.
     pub(crate) fn shown(&self) -> String {
         match &self.context {
             Some(context) => format!("{} (Docker context {context})", self.address),
@@ -268,7 +269,7 @@ mod tests {
         };
         assert_eq!(find(&named("tls"), dir.path()), Some(Tls::in_dir(&of_context)));
         assert_eq!(find(&named("tls"), context(TLS, endpoint, &[]).path()), None);
-        // An authority of its own is no must.
+        // A context does not need its own certificate authority.
         let only_client = context(TLS, endpoint, &["cert.pem", "key.pem"]);
         assert_eq!(find(&named("tls"), only_client.path()).unwrap().ca, Path::new("/dev/null"));
 

@@ -1,4 +1,4 @@
-//! Turns what the client and the Engine say into an [`EngineError`].
+//! Converts errors of the HTTP client and of the Engine into an [`EngineError`].
 
 use std::error::Error as StdError;
 use std::io;
@@ -10,7 +10,7 @@ use longshore_engine::EngineError;
 pub(crate) fn from_client(address: &str, operation: &'static str, error: ClientError) -> EngineError {
     match error {
         ClientError::DockerResponseServerError { status_code, message } => refused(operation, status_code, message),
-        // This comes in the middle of an answer that began with 200, so the real status is not known.
+        // This error arrives in the middle of a response that began with status 200, so the real status is unknown.
         ClientError::DockerStreamError { error } => refused(operation, 500, error),
         // This is not Docker's answer: another program listens there, or a proxy is in between.
         ClientError::JsonDataError { .. } | ClientError::JsonSerdeError { .. } => {
@@ -45,7 +45,8 @@ pub(crate) fn gone(error: EngineError, container: &str) -> EngineError {
     }
 }
 
-/// Nobody answered. The reason has the whole chain of causes, because the client's first words say nothing, and a hint.
+/// The error for an Engine that did not respond. The reason includes a hint and the whole chain of causes, because the
+/// client's outermost message is uninformative.
 pub(crate) fn unreachable(address: &str, error: &(dyn StdError + 'static)) -> EngineError {
     let mut reason = String::new();
     let mut kind = None;
@@ -81,8 +82,8 @@ pub(crate) fn start_refused(error: EngineError, container: &impl ToString) -> En
         return EngineError::Gone { name: container.to_string() };
     }
     let says = |words: &str| reason.contains(words);
-    // These are the runtime's words about execve: `exec: "make": executable file not found in $PATH`. They count only
-    // for the container's process: a missing runtime or shim is reported in the same words.
+    // These are the runtime's messages for a failed execve: `exec: "make": executable file not found in $PATH`. They
+    // count only for the container's process: a missing runtime or shim is reported in the same words.
     let exit = if says("container process") && (says("exec: \"") || says("exec format error")) {
         let missing = says("executable file not found") || says("no such file or directory");
         Some(if missing { 127 } else { 126 })
@@ -113,12 +114,12 @@ pub(crate) fn lacks_layer(error: &EngineError) -> bool {
         if reason.contains("overlay") && reason.contains("no such file or directory"))
 }
 
-/// Whether an image is being removed, by the answer to its inspection.
+/// Whether the error from inspecting an image means that the image is being removed.
 pub(super) fn is_being_removed(error: &EngineError) -> bool {
     match error {
-        // Engine 20.10, to one in a hundred questions right after an `untag` event.
+        // Engine 20.10 returns this error for one in a hundred inspections right after an `untag` event.
         EngineError::Refused { status: 500, reason, .. } => reason.ends_with("layer does not exist"),
-        // The containerd store describes it with `"RootFS": {}`, which the client cannot read.
+        // The containerd store describes such an image with `"RootFS": {}`, which the client cannot read.
         EngineError::Refused { status: 502, reason, .. } => reason.contains("missing field `Type`"),
         _ => false,
     }
@@ -162,10 +163,10 @@ mod tests {
         assert_eq!(says(&format!("{runc}exec: \"/x\": stat /x: no such file or directory: unknown")), Some(127));
         assert_eq!(says(&format!("{runc}exec: \"/etc\": permission denied: unknown")), Some(126));
         assert_eq!(says("unable to find user nosuch: no matching entries in passwd file"), None);
-        // The words of Docker 20.10's runc.
+        // The error message of Docker 20.10's runc.
         let older = "OCI runtime create failed: container_linux.go:380: starting container process caused: ";
         assert_eq!(says(&format!("{older}exec: \"x\": executable file not found in $PATH: unknown")), Some(127));
-        // A failure of the Engine is not the command's.
+        // A failure of the Engine is not blamed on the command.
         let shim = "failed to create shim task: exec: \"runc\": executable file not found in $PATH: unknown";
         assert_eq!(start(500, shim).class(), ErrorClass::Retry);
         assert_eq!(start(500, "failed to create endpoint on network bridge").class(), ErrorClass::Retry);

@@ -29,20 +29,20 @@ pub(crate) use self::endpoint::{Endpoint, Environment};
 pub(crate) use self::settings::{ProxyEnvironment, Settings, config_dir};
 pub(crate) use self::version::Client;
 
-/// Connecting, and one question: a user waits for this at a prompt.
+/// The timeout for connecting and making one request. It is short because a user is waiting at a prompt.
 const CONNECT: Duration = Duration::from_secs(10);
 
-/// A question about one thing, which the Engine answers from memory in milliseconds. A host that swaps, or that starts a
-/// hundred containers, took seconds, but never this long.
+/// The timeout for a query about one object, which the Engine answers from memory in milliseconds. A host that was
+/// swapping, or starting a hundred containers, took seconds, but never this long.
 pub(crate) const QUESTION: Duration = Duration::from_secs(30);
 
-/// A slow `rm -r` of many small files on the Engine's disk.
+/// The timeout for deleting files. It allows for a slow `rm -r` of many small files on the Engine's disk.
 pub(crate) const REMOVE_FILES: Duration = Duration::from_mins(10);
 
 /// An Engine's data directory on this host.
 pub(crate) struct DataRoot {
     pub(crate) path: PathBuf,
-    /// The containerd store keeps layers elsewhere. Volumes are always here.
+    /// Whether the layers are in this directory. The containerd store keeps them elsewhere. Volumes are always here.
     pub(crate) has_layers: bool,
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct Api {
     life: CancellationToken,
     /// The worker that uses this connection, once it has begun.
     worker: Arc<OnceLock<WorkerId>>,
-    /// The answer of [`Api::data_root`].
+    /// The cached result of [`Api::data_root`].
     data_root: Arc<OnceCell<Option<DataRoot>>>,
 }
 
@@ -105,12 +105,13 @@ impl Api {
         Ok(self.data_root.get_or_try_init(ask).await?.as_ref())
     }
 
-    /// Only the first call counts.
+    /// Sets the worker's id. Only the first call has an effect.
     pub(crate) fn set_worker(&self, worker: &WorkerId) {
         self.worker.get_or_init(|| worker.clone());
     }
 
-    /// The worker's id, for the names of temporary containers and images. Its next incarnation finds them by it.
+    /// The worker's id, for the names of temporary containers and images. After a restart, the worker finds them by
+    /// this id.
     pub(crate) fn worker(&self) -> &str {
         self.worker.get().map_or("nobody", WorkerId::as_str)
     }
@@ -119,7 +120,7 @@ impl Api {
         &self.life
     }
 
-    /// Makes one call, within its own time limit. The client knows only one limit for all calls, which is far away.
+    /// Makes one API call with its own timeout. The HTTP client has only a single, very long timeout for all calls.
     pub(crate) async fn limited<T>(
         &self,
         operation: &'static str,
@@ -133,12 +134,12 @@ impl Api {
         }
     }
 
-    /// What the client says about a call.
+    /// Converts the HTTP client's error for a call.
     pub(crate) fn error(&self, operation: &'static str, error: ClientError) -> EngineError {
         errors::from_client(&self.address, operation, error)
     }
 
-    /// The connection broke off.
+    /// The error for a connection that was lost.
     pub(crate) fn lost(&self, reason: impl Into<String>) -> EngineError {
         EngineError::Unreachable { address: self.address.to_string(), reason: reason.into() }
     }
@@ -173,7 +174,8 @@ impl Api {
         Ok(self.limited("list volumes", QUESTION, call).await?.volumes.unwrap_or_default())
     }
 
-    /// `Ok` also if there is none. Refused with status 409 while a container has the volume.
+    /// Removes a volume, and also succeeds if it does not exist. Fails with status 409 while a container uses the
+    /// volume.
     pub(crate) async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
         let call = Box::pin(self.client.remove_volume(name, None::<RemoveVolumeOptions>));
         match self.limited("remove", REMOVE_FILES, call).await {
@@ -182,8 +184,8 @@ impl Api {
         }
     }
 
-    /// Containers, running or not, that fit one of the Engine's filters (its name and its value). The Engine takes a name
-    /// for a pattern that may match anywhere, so the caller checks the names.
+    /// Lists the containers, running or not, that match a filter, which is given as a name and a value. The Engine
+    /// treats a container name as a pattern that may match anywhere, so the caller must check the names.
     pub(crate) async fn list_containers(
         &self,
         filter: Option<(&str, &str)>,

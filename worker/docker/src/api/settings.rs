@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 use longshore_protocol::encoding;
 use serde::Deserialize;
 
-/// The proxies of this name are for every Engine that has none of its own.
+/// The proxies under this key apply to every Engine that has no entry of its own.
 const ANY_ENGINE: &str = "default";
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Settings {
     pub(crate) current_context: Option<String>,
-    /// By the address of an Engine.
+    /// Proxy settings, keyed by the address of an Engine.
     proxies: Option<HashMap<String, Proxies>>,
 }
 
@@ -73,12 +73,12 @@ impl Settings {
     }
 }
 
-/// Names and values. Has no `Debug`: values may hold passwords.
+/// The names and values of the proxy variables. This type has no `Debug`, because values may contain passwords.
 #[derive(Default)]
 pub(crate) struct ProxyEnvironment(Vec<(String, String)>);
 
 impl ProxyEnvironment {
-    /// Without the proxies that have a password.
+    /// Returns a copy without the proxies whose address contains a password.
     pub(crate) fn without_passwords(&self) -> Self {
         let is_open = |(_, value): &&(String, String)| {
             let authority = value.split_once("://").map_or(value.as_str(), |(_, rest)| rest);
@@ -96,8 +96,8 @@ impl ProxyEnvironment {
 
 /// The directory of Docker's own settings, credentials and contexts.
 pub(crate) fn config_dir() -> PathBuf {
-    // `home_dir` asks the system if HOME is not set. Without either there are no settings: Longshore must not take
-    // those of the directory that a pipeline lies in.
+    // `home_dir` asks the system if HOME is not set. If that fails too, there are no settings: Longshore must not read
+    // settings from the pipeline's directory.
     let of_home = || env::home_dir().filter(|home| home.is_absolute()).unwrap_or_else(|| "/".into()).join(".docker");
     env::var_os("DOCKER_CONFIG").filter(|dir| !dir.is_empty()).map_or_else(of_home, PathBuf::from)
 }

@@ -22,7 +22,7 @@ const PODMAN: &str = "Podman Engine";
 pub(crate) struct Client(Docker);
 
 impl Client {
-    /// Names the version that `docker` was created with.
+    /// Wraps `docker`, so that each request names the API version that `docker` was created with.
     pub(super) fn new(docker: Docker) -> Self {
         Self(docker).with_request_modifier(|request| request)
     }

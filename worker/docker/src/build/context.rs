@@ -1,7 +1,8 @@
-//! Makes a packed directory into the tar that the Engine gets.
+//! Converts a packed directory into the tar that is sent to the Engine as the build context.
 //!
-//! Without a gRPC session an Engine takes the Dockerfile only from that tar, where `COPY .` would find it. So beside a
-//! Dockerfile that is none of the project's files, those files get second names, and it copies these.
+//! Without a gRPC session, the Engine reads the Dockerfile only from that tar, where `COPY .` would copy it too. So if
+//! the Dockerfile is not one of the project's files, the project's files are hard-linked into a subdirectory, and the
+//! Dockerfile is rewritten to copy from there.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,14 +15,14 @@ use tar::{Archive, Builder, EntryType, Header};
 
 use super::trust::Trust;
 
-/// The directory of the second names.
+/// The subdirectory that holds the hard links to the project's files.
 const SECOND: &str = ".longshore-build/context";
 
 /// What the Engine is asked to build.
 pub(super) struct Context {
     tar: File,
     build: Build,
-    /// `None` if it is missing, which the Engine reports.
+    /// `None` if the Dockerfile is missing, which the Engine reports.
     dockerfile: Option<Dockerfile>,
     /// Whether the Engine can use the Dockerfile that the tar already has.
     is_as_packed: bool,
@@ -30,7 +31,8 @@ pub(super) struct Context {
 }
 
 impl Context {
-    /// `parents` has the references of the builds that this one begins with, by their names. Blocks on the disk.
+    /// `parents` maps the names of the builds that this build uses as bases to their image references. Does blocking
+    /// I/O.
     pub(super) fn read(tar: File, build: Build, parents: &BTreeMap<String, String>) -> io::Result<Self> {
         let Some(saved) = Dockerfile::bytes_in_tar(&tar, &build.file)? else {
             return Ok(Self { tar, build, dockerfile: None, is_as_packed: true, bases: Vec::new() });
@@ -44,7 +46,7 @@ impl Context {
         Ok(Self { tar, build, dockerfile: Some(renamed), is_as_packed, bases })
     }
 
-    /// Returns the tar at its start, and the name of the Dockerfile in it. Blocks on the disk.
+    /// Returns the tar, rewound to its start, and the name of the Dockerfile in it. Does blocking I/O.
     pub(super) fn finish(self, trust: Option<&Trust>) -> io::Result<(File, String)> {
         let Self { mut tar, build, dockerfile, is_as_packed, .. } = self;
         let Some(dockerfile) = dockerfile else { return Ok((tar, build.file)) };
@@ -59,7 +61,7 @@ impl Context {
     }
 }
 
-/// Of two entries with one name, the later one counts.
+/// Appends the Dockerfile to the tar. If two entries have the same name, the later one wins.
 fn append(mut tar: &File, dockerfile: &Dockerfile, with_second_names: bool) -> io::Result<()> {
     let mut end = 0;
     let mut entries = Vec::new();

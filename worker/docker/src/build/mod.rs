@@ -31,14 +31,14 @@ use super::api::{Api, ProxyEnvironment, errors};
 use super::images::{Images, sync_image};
 use super::supervised::Supervisors;
 
-/// One read of the directory's tar.
+/// The buffer size for reading the directory's tar.
 const CHUNK_BYTES: usize = 256 * 1024;
 
 pub(super) struct Builds {
     api: Api,
     images: Images,
     proxies: Arc<ProxyEnvironment>,
-    /// By reference. Locked while it is built.
+    /// One lock for each image reference, held while that image is being built.
     turns: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
 }
 
@@ -47,7 +47,7 @@ impl Builds {
         Self { api, images, proxies, turns: Mutex::default() }
     }
 
-    /// Builds an image unless it is here.
+    /// Builds an image unless the Engine already has it.
     pub(super) async fn build(
         &self,
         reference: &str,

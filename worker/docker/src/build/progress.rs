@@ -19,7 +19,7 @@ pub(super) struct Progress(HashMap<Vec<u8>, Instruction>);
 #[derive(Default)]
 struct Instruction {
     number: usize,
-    /// Its output behind the last line end.
+    /// The instruction's output after its last newline.
     rest: Vec<u8>,
     has_ended: bool,
 }
@@ -83,7 +83,8 @@ fn field(message: &[u8], number: u64) -> Option<&[u8]> {
     fields(message).find_map(|(found, content)| (found == number).then_some(content))
 }
 
-/// The fields of a message with their numbers, as far as it can be read. Integers are there, but empty.
+/// Returns a message's fields with their numbers, as far as the message can be parsed. Integer fields have empty
+/// content.
 fn fields(mut message: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
     std::iter::from_fn(move || {
         let key = varint(&mut message)?;

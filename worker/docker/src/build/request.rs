@@ -21,7 +21,7 @@ use super::progress::Progress;
 use super::trust::as_written;
 use crate::api::{Api, errors};
 
-/// The client takes no address of 64 KiB.
+/// The HTTP client rejects URLs of 64 KiB or more.
 const PATH_BYTES_MAX: usize = 60_000;
 
 /// The path of the call, with its query.
@@ -35,13 +35,13 @@ pub(super) fn path(reference: &str, build: &Build, file: &str, args: &BTreeMap<S
     format!("{}?{}", url.path(), url.query().unwrap_or_default())
 }
 
-/// Returns when the build has ended. It has no time limit: the Engine ends it when this is dropped.
+/// Returns when the build has ended. There is no timeout: the Engine cancels the build when this future is dropped.
 pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sender<String>) -> Result<(), EngineError> {
     if path.len() > PATH_BYTES_MAX {
         return Err(EngineError::BuildFailed { reason: "its `args` are too long".to_owned() });
     }
-    // bollard reads `BuildKit`'s answer only with a feature that brings a gRPC stack along. So a call that returns bytes as
-    // they come is turned into this one.
+    // bollard parses `BuildKit`'s response only with a feature that pulls in a gRPC stack. So we use another call that
+    // streams raw bytes, and rewrite its request into a build request.
     let body = bollard::body_try_stream(ReaderStream::with_capacity(tokio::fs::File::from_std(tar), CHUNK_BYTES));
     let body = Mutex::new(Some(body));
     let client = api.client().clone().with_request_modifier(move |mut request| {

@@ -1,4 +1,4 @@
-//! What a step's container is given, and what not. `docs/containers.md` describes this file, and gives the reasons.
+//! The configuration of a step's container. `docs/containers.md` describes this file, and gives the reasons.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -22,15 +22,15 @@ const CREATE: Duration = Duration::from_mins(1);
 /// The kernel's default period for CPU quotas.
 pub(crate) const CPU_PERIOD_US: i64 = 100_000;
 
-/// As many processes as a kernel can have. Without a number, a new container gets systemd's default under its cgroup
-/// driver, and a reused one none. The Engine takes -1 for no number.
+/// The most processes that a kernel can have. Without an explicit limit, a new container would get systemd's default
+/// under the systemd cgroup driver, and a reused container would get no limit. The Engine treats -1 as not set.
 pub(crate) const NO_PIDS_LIMIT: i64 = 4 * 1024 * 1024;
 
-/// A host that is out of memory kills the processes of steps and services before its worker and its Engine. A supervisor
-/// gives its commands the same.
+/// A host that is out of memory kills the processes of steps and services before its worker and its Engine. A
+/// supervisor gives its commands the same score.
 pub(crate) const OOM_SCORE_OF_STEPS: i64 = 1000;
 
-/// The sysctl by which a container's loopback has `::1`, if it is `0`.
+/// If this sysctl is `0`, a container's loopback interface has the address `::1`.
 pub(super) const LOOPBACK_SYSCTL: &str = "net.ipv6.conf.lo.disable_ipv6";
 
 /// The capabilities that a build needs as root in its own container: to unpack files, to own them, to switch users, and
@@ -49,7 +49,7 @@ const CAPABILITIES: [&str; 11] = [
     "SYS_CHROOT",       // chroot: package managers, sshd's tests
 ];
 
-/// Every container has a limit on its processes. That this host cannot keep one is said once.
+/// Every container has a process limit. This flag ensures only one warning if the host cannot enforce that limit.
 static LACKS_PIDS: AtomicBool = AtomicBool::new(false);
 
 /// Creates a container.
@@ -105,8 +105,8 @@ pub(crate) fn direct_body(
     }
 }
 
-/// A container whose first process will be a supervisor. Nothing of the step's command is in it. `joined` is the
-/// network of another container, which also gives this one its name and its `/etc/hosts`.
+/// A container whose first process will be a supervisor. The configuration contains nothing about the step's command.
+/// `joined` is the network of another container, which also gives the new container its host name and its `/etc/hosts`.
 pub(crate) fn supervised_body(
     spec: &ContainerSpec,
     image: Option<&ImageConfig>,
@@ -135,8 +135,8 @@ pub(crate) fn unprivileged_user<'a>(spec: &'a ContainerSpec, image: Option<&'a I
 }
 
 fn bare_body(spec: &ContainerSpec, image: Option<&ImageConfig>) -> ContainerCreateBody {
-    // The image's health check would run beside the step. It is turned off only where there is one: snapshots inherit
-    // what stands here.
+    // The image's health check would run beside the step. It is turned off only if the image has one: snapshots inherit
+    // this setting.
     let watched = image.is_some_and(|config| config.healthcheck.is_some());
     ContainerCreateBody {
         image: Some(spec.image.clone()),
@@ -151,11 +151,11 @@ fn bare_body(spec: &ContainerSpec, image: Option<&ImageConfig>) -> ContainerCrea
 /// Gives a new container its own network, in which its name resolves. `::1` exists there, as `/etc/hosts` says.
 pub(crate) fn own_network(mut body: ContainerCreateBody, network: Network, has_ipv6: bool) -> ContainerCreateBody {
     let host = body.host_config.get_or_insert_default();
-    // On a bridge the Engine gives the name the bridge's address. A service that binds to its host's name must listen
-    // where its own name leads.
+    // On a bridge network, the Engine resolves the host name to the container's bridge address. A service that binds to
+    // the host name must listen on the address to which the service's own name resolves.
     if network == Network::None || host.extra_hosts.is_some() {
-        // The name must be known for that, so it is chosen, in the Engine's form: twelve hex digits. The first is a
-        // letter, because a number would be taken for an address.
+        // The entry in `/etc/hosts` needs the host name in advance, so we choose a name in the Engine's format: twelve
+        // hex digits. The first is a letter, because a number would be taken for an address.
         let name = format!("c{}", &Uuid::new_v4().simple().to_string()[..11]);
         host.extra_hosts.get_or_insert_default().push(format!("{name}:127.0.0.1"));
         body.hostname = Some(name);
@@ -172,7 +172,7 @@ pub(crate) fn own_network(mut body: ContainerCreateBody, network: Network, has_i
     body
 }
 
-/// What all of Longshore's containers have, except the network.
+/// The host configuration that all of Longshore's containers share. It does not include the network.
 pub(crate) fn host_config(resources: &Resources) -> HostConfig {
     let memory = resources.memory_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
     HostConfig {
@@ -193,8 +193,8 @@ pub(crate) fn host_config(resources: &Resources) -> HostConfig {
     }
 }
 
-/// The quota of so many cores in a period. The Engine's `NanoCpus` are not used: such a limit cannot be removed later,
-/// and the Engine refuses more of them than it has CPUs, while a step may come to any host.
+/// The CPU quota per period for this number of cores. The Engine's `NanoCpus` are not used: such a limit cannot be
+/// removed later, and the Engine refuses more of them than it has CPUs, while a step may run on any host.
 #[expect(clippy::cast_possible_truncation, reason = "a float that is too large becomes the largest integer")]
 pub(crate) fn cpu_quota(cores: f64) -> i64 {
     (cores * CPU_PERIOD_US as f64).round() as i64

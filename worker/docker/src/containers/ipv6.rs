@@ -23,9 +23,10 @@ const NO_PROGRAM: &str = "/longshore-no-program";
 /// What is known about IPv6.
 #[derive(Default)]
 pub(crate) struct Ipv6 {
-    /// False until a worker has begun: nobody knows yet.
+    /// Whether the kernel has IPv6. It is false until a worker has started and found out.
     there: AtomicBool,
-    /// Whether the worker has left: then no more test containers are created. Locked while there is one.
+    /// Whether the worker has stopped, after which no more test containers are created. Locked while a test container
+    /// exists.
     ended: tokio::sync::Mutex<bool>,
 }
 
@@ -39,20 +40,21 @@ impl Ipv6 {
         self.there.store(there, Ordering::Relaxed);
     }
 
-    /// Returns when no test container is left on the Engine. There will be no other.
+    /// Returns when no test container is left on the Engine. No more are created afterwards.
     pub(crate) async fn end(&self) {
         *self.ended.lock().await = true;
     }
 
-    /// Finds out by starting a container without a program. The runtime sets sysctls before it looks for the program, so
-    /// its error names what is missing first. Only used without supervisors: with them, the first container tells.
+    /// Detects IPv6 by starting a container without a program. The runtime sets sysctls before it looks for the
+    /// program, so its error names what is missing first. Only used without supervisors: with them, the first container
+    /// shows whether IPv6 exists.
     pub(crate) async fn find(&self, api: &Api, worker: &WorkerId) -> Result<(), EngineError> {
         let ended = self.ended.lock().await;
         if *ended {
             return Ok(());
         }
         let name = format!("longshore.{worker}.ipv6");
-        // An earlier incarnation may have been killed here.
+        // An earlier process of this worker may have been killed during this test, and left the container behind.
         stop::remove(api, &name).await?;
         ensure_empty_image(api).await?;
         let body = ContainerCreateBody {
@@ -96,7 +98,7 @@ mod tests {
 
     #[test]
     fn a_kernel_without_ipv6_differs_from_a_missing_program() {
-        // The words of Docker 20.10.
+        // The error message of Docker 20.10.
         let said = |reason: &str| {
             let runc = "failed to create shim task: OCI runtime create failed: runc create failed: unable to start \
                         container process: ";

@@ -9,7 +9,7 @@ use longshore_protocol::features::Shape;
 
 use crate::api::Api;
 
-/// The Engine compares all files of the container with those of its image.
+/// The timeout for listing a container's changes, for which the Engine compares all of its files with the image.
 const CHANGES: Duration = Duration::from_mins(2);
 
 /// Adds a shape to a container's configuration. The Engine makes the volumes that are missing.
@@ -21,7 +21,7 @@ pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostC
         typ: Some(MountType::VOLUME),
         source: Some(HostCache::volume(tenant, &cache.key).name().to_owned()),
         target: Some(cache.path.clone()),
-        // Or a cache would begin with the files of whichever image came first.
+        // Otherwise a cache would begin with the files of whichever image came first.
         volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
         ..Default::default()
     });
@@ -55,7 +55,8 @@ pub(crate) fn mount_points(shape: &Shape) -> impl Iterator<Item = &Path> {
     shape.mount_points().map(|path| Path::new(path.trim_start_matches('/')))
 }
 
-/// What a container has and its image has not, without the leading `/`; a directory before what is in it.
+/// The paths that exist in a container but not in its image, without the leading `/`. A directory precedes its
+/// contents.
 pub(crate) async fn added_paths(api: &Api, container: &ContainerName) -> Result<Vec<PathBuf>, EngineError> {
     let call = api.client().container_changes(container.as_str());
     let changes = api.limited("changes", CHANGES, call).await?.unwrap_or_default();

@@ -6,7 +6,7 @@ use longshore_engine::EngineError;
 
 use crate::api::{Api, errors};
 
-/// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
+/// A start takes 0.1 to 0.3 s, or several seconds on a host that is swapping.
 const START: Duration = Duration::from_mins(2);
 
 /// A stall takes 30 s, and is rare. A host with two in a row has another problem.

@@ -49,13 +49,13 @@ async fn signal(api: &Api, container: &str, signal: &str) -> Result<bool, Engine
     let call = api.client().kill_container(container, Some(options));
     match api.limited("kill", QUESTION, call).await {
         Ok(()) => Ok(true),
-        // 404: there is none. 409: it does not run.
+        // Status 404 means that the container does not exist, and 409 that it is not running.
         Err(EngineError::Refused { status: 404 | 409, .. }) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-/// Waits until the container does not run any more. How it ended is for [`Running::exit`](longshore_engine::Running).
+/// Waits until the container is no longer running. [`Running::exit`](longshore_engine::Running) reports how it ended.
 async fn ended(api: &Api, container: &str) -> Result<(), EngineError> {
     use bollard::errors::Error as ClientError;
     let options = WaitContainerOptionsBuilder::new().condition("not-running").build();
@@ -80,7 +80,7 @@ pub(crate) async fn remove(api: &Api, container: &str) -> Result<(), EngineError
         let call = api.client().remove_container(container, Some(options));
         match api.limited("remove", REMOVE, call).await {
             Ok(()) | Err(EngineError::Refused { status: 404, .. }) => return Ok(()),
-            // Somebody else is removing it. This must not return before it is gone.
+            // Another client is removing the container. This function must not return before the container is gone.
             Err(EngineError::Refused { status: 409, .. }) if tokio::time::Instant::now() < until => {
                 tokio::time::sleep(REMOVAL_PAUSE).await;
             }
@@ -89,7 +89,7 @@ pub(crate) async fn remove(api: &Api, container: &str) -> Result<(), EngineError
     }
 }
 
-/// The containers that were created for attempts, and those of which services are left.
+/// Lists the containers that were created for attempts, including removed ones whose services still exist.
 pub(crate) async fn list(api: &Api) -> Result<Vec<ContainerName>, EngineError> {
     let found = api.list_containers(Some(("name", "longshore."))).await?;
     let of_attempt = |name| ContainerName::parse(name).or_else(|| ContainerName::of_service(name));

@@ -1,7 +1,7 @@
 //! Creates a container whose first process will be the step's command.
 //!
-//! If its working directory does not exist, the Engine makes it, and root owns it. It must belong to the step's user, as
-//! where a supervisor makes it.
+//! If the working directory does not exist, the Engine creates it with root as the owner. The directory must belong to
+//! the step's user, as it does when a supervisor creates it.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use super::{owner, rewrite};
 use crate::api::{Api, ProxyEnvironment};
 use crate::containers::{self, Ipv6};
 
-/// Some empty directories.
+/// The timeout for uploading a few empty directories.
 const UPLOAD: Duration = Duration::from_mins(1);
 
-/// On an error there is no container.
+/// Creates the container. After an error, no container is left behind.
 pub(crate) async fn create(
     api: &Api,
     spec: &ContainerSpec,
@@ -40,7 +40,8 @@ pub(crate) async fn create(
     given
 }
 
-/// The user that must own the working directory and the caches: `None` where that is root, or there are none.
+/// The user that must own the working directory and the caches: `None` if the user is root, or if there are no such
+/// directories.
 fn user_of_directories(spec: &ContainerSpec, image: Option<&ImageConfig>) -> Option<String> {
     let workdir = spec.command.workdir.as_ref().filter(|dir| !dir.is_empty()).or_else(|| image?.working_dir.as_ref());
     let has_any = workdir.is_some_and(|dir| !matches!(dir.as_str(), "" | "/")) || !spec.shape.caches.is_empty();
@@ -49,7 +50,7 @@ fn user_of_directories(spec: &ContainerSpec, image: Option<&ImageConfig>) -> Opt
 
 /// Gives the directories that the Engine made in a new container to this user.
 async fn give_new_directories(api: &Api, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
-    // This also makes the Engine create the directories on the way to them.
+    // This also makes the Engine create the directories above the caches.
     let caches = spec.shape.caches.iter().map(|cache| PathBuf::from(cache.path.trim_start_matches('/')));
     give(api, &spec.name, &caches.collect::<Vec<_>>(), user).await?;
     // Nothing else has changed yet, so these are the working directory and missing parents.
@@ -62,7 +63,7 @@ async fn give(api: &Api, container: &ContainerName, directories: &[PathBuf], use
     }
     let owner = match owner::find(api, container, user).await {
         Ok(owner) => owner,
-        // The start will fail, and say so.
+        // The container's start will fail too, and report this error.
         Err(EngineError::CannotStart { .. }) => return Ok(()),
         Err(error) => return Err(error),
     };
@@ -72,7 +73,7 @@ async fn give(api: &Api, container: &ContainerName, directories: &[PathBuf], use
     api.limited("inject", UPLOAD, call).await
 }
 
-/// A tar of empty directories, for one who gives them their owner.
+/// A tar of empty directories that belong to root. The code that unpacks it sets the real owner.
 pub(crate) fn directories_of_root(paths: &[PathBuf]) -> Vec<u8> {
     rewrite::directories(paths, rewrite::Owner { uid: 0, gid: 0 })
 }

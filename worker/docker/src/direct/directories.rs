@@ -1,5 +1,5 @@
-//! Finds out where the directories of a tar are in a container. One that is a symbolic link there is where the link leads,
-//! so that the link stays.
+//! Resolves the directories of a tar to paths in a container. If a directory is a symbolic link in the container, it
+//! resolves to the link's target, so that the link is preserved.
 
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Write};
@@ -33,16 +33,16 @@ pub(super) trait Destination: Write {
 /// A directory in the container.
 #[derive(Clone, Debug)]
 pub(super) struct Directory {
-    /// Without links.
+    /// The directory's path, with all links resolved.
     pub(super) path: PathBuf,
-    /// Whether the tar makes it. Then the container need not be asked what is in it.
+    /// Whether the tar creates the directory. If so, there is no need to ask the container about its contents.
     pub(super) is_new: bool,
 }
 
 /// The directories of one tar in one container.
 #[derive(Default)]
 pub(super) struct Directories {
-    /// By their names in the tar; the target has the empty name.
+    /// The directories, keyed by their names in the tar. The target directory has the empty name.
     known: HashMap<PathBuf, Directory>,
     /// Symbolic links that the tar made, by their paths in the container.
     links: HashSet<PathBuf>,
@@ -53,7 +53,7 @@ pub(super) struct Directories {
 }
 
 impl Directories {
-    /// Finds the target, below which all others are.
+    /// Resolves the target directory, which contains all other directories.
     pub(super) fn enter_target(&mut self, container: &mut impl Destination, target: &Path) -> Result<(), WalkError> {
         let directory = self.enter(container, Path::new(""), target)?;
         self.known.insert(PathBuf::new(), directory);
@@ -81,8 +81,8 @@ impl Directories {
         Ok(directory)
     }
 
-    /// Takes an entry for a directory. Returns whether the container needs that entry: not where a link leads to a
-    /// directory.
+    /// Records a directory entry. Returns whether the container needs the entry, which it does not if it has a link to
+    /// a directory at that path.
     pub(super) fn add(
         &mut self,
         container: &mut impl Destination,
@@ -112,7 +112,7 @@ impl Directories {
         Ok(needed)
     }
 
-    /// Takes an entry for anything else, which replaces what had its name.
+    /// Records an entry that is not a directory. The entry replaces whatever had its name.
     pub(super) fn replaced(&mut self, name: &Path, path: &Path) {
         self.links.remove(path);
         self.made.remove(path);

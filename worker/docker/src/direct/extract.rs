@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::{Api, QUESTION};
 
-/// Large enough that handing a chunk from one thread to another does not count.
+/// Large enough that handing a chunk from one thread to another takes negligible time.
 const CHUNK_BYTES: usize = 256 * 1024;
 
 /// Enough that a short pause of one side does not stop the other.
@@ -56,7 +56,7 @@ struct Source {
     api: Api,
     container: ContainerName,
     runtime: Handle,
-    /// The Engine locks the container while it sends, so a tar that nobody wants must not be read on.
+    /// The Engine locks the container while it sends, so reading must stop as soon as nobody wants the tar.
     abandoned: CancellationToken,
 }
 
@@ -66,7 +66,7 @@ impl Source {
         let mut hard_links = Vec::new();
         for entry in self.download(&base).entries()? {
             let mut entry = entry?;
-            // The Engine's names begin with that of the directory itself.
+            // The entry names in the Engine's tar start with the name of the requested directory.
             let path = entry.path()?;
             let names = path.components().filter(|part| matches!(part, Component::Normal(_)));
             let below: PathBuf = names.skip(usize::from(base.file_name().is_some())).collect();
@@ -136,7 +136,8 @@ impl Read for Incoming<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.current.is_empty() {
             let next = self.source.runtime.block_on(self.source.abandoned.run_until_cancelled(self.chunks.next()));
-            // A whole tar has an end mark, behind which nobody reads.
+            // A complete tar has an end marker, and nobody reads past it. So reaching the end of the stream is an
+            // error.
             self.current = next.flatten().ok_or(io::ErrorKind::UnexpectedEof)?.map_err(io::Error::other)?;
         }
         let len = into.len().min(self.current.len());

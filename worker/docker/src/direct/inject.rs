@@ -20,7 +20,7 @@ use crate::api::Api;
 /// Half an hour moves some 10 GB over a slow line to a slow disk. Sources are smaller.
 const INJECT: Duration = Duration::from_mins(30);
 
-/// One read of the input.
+/// The buffer size for reading the input.
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// How many chunks wait for the thread: enough that a short pause of one side does not stop the other.
@@ -59,12 +59,14 @@ pub(crate) async fn inject(
         (Ok(()), uploaded) => uploaded,
         // The Engine's own error says more than the broken upload.
         (Err(InjectError::Container(_)), Err(error)) => Err(error),
-        // Also if the Engine was content before everything was sent: it did not unpack everything.
+        // This is an error even if the Engine reported success before everything was sent, because it did not unpack
+        // everything.
         (Err(error), _) => Err(error.into()),
     }
 }
 
-/// Reads the input into the channel until one of them ends. Read errors go the same way; an empty chunk is the end.
+/// Reads the input into the channel until one of them ends. Read errors are sent through the channel too; an empty
+/// chunk is the end.
 async fn feed(mut tar: impl AsyncRead + Unpin, chunks: mpsc::Sender<io::Result<Bytes>>) {
     loop {
         let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
@@ -88,7 +90,7 @@ struct Incoming {
     ended: bool,
 }
 
-/// The caller is gone.
+/// The error for an injection whose caller was cancelled.
 fn abandoned() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "the input was abandoned")
 }

@@ -41,7 +41,7 @@ pub(super) enum OutputEnd {
     Complete,
     /// The stream broke, or may have lost its end. Then the exit code does not count.
     Broken(String),
-    /// Nobody reads it any more.
+    /// Nobody reads the output any more.
     Unwanted,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct OutputCopy {
     frames: AttachedFrames,
     /// Pieces that the reader has not read yet. They are kept here because a run may be cancelled at any await.
     held: VecDeque<Piece>,
-    /// How many bytes were read from the Engine, in buckets of a tenth of its patience.
+    /// How many bytes were read from the Engine, in buckets of a tenth of [`ENGINE_PATIENCE`].
     read: VecDeque<(Instant, usize)>,
 }
 
@@ -115,7 +115,8 @@ impl OutputCopy {
         }
     }
 
-    /// Hands over what is held. It waits while the reader is behind; in the end the command blocks on its pipe.
+    /// Sends the buffered pieces to the reader. Waits while the reader is behind, so that the command eventually blocks
+    /// on its pipe.
     async fn hand_over(&mut self, output: &mpsc::Sender<Piece>) -> Option<OutputEnd> {
         while !self.held.is_empty() {
             match output.reserve().await {

@@ -1,4 +1,4 @@
-//! Finds the numbers of a container's user, who must own injected files.
+//! Finds the uid and gid of a container's user, who must own injected files.
 //!
 //! They come from the container's own `/etc/passwd` and `/etc/group`, as for the runtime when it starts the container.
 
@@ -25,7 +25,8 @@ pub(super) async fn find(api: &Api, container: &ContainerName, user: &str) -> Re
     resolve(user, &passwd, &group).map_err(|reason| EngineError::CannotStart { reason, exit: None })
 }
 
-/// `name`, `uid`, `name:group`, `uid:gid`. A number needs no entry; a name does.
+/// Resolves `name`, `uid`, `name:group` or `uid:gid`. A name needs an entry in the passwd or group file, but a number
+/// does not.
 fn resolve(user: &str, passwd: &str, groups: &str) -> Result<Owner, String> {
     let (name, group) = user.split_once(':').map_or((user, None), |(name, group)| (name, Some(group)));
     let numeric = name.parse::<u32>().ok();

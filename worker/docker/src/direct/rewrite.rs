@@ -1,7 +1,8 @@
 //! Rewrites a tar for the Engine, which unpacks whatever it gets: below a target, owned by one user, and by the rules of
 //! [`injection`](longshore_supervisor::injection).
 //!
-//! Memory is constant, but for the names of the tar's links and directories. It blocks, so it needs a thread of its own.
+//! Memory use is constant, except for the names of the tar's links and directories. The rewrite blocks, so it needs its
+//! own thread.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ pub(super) struct Owner {
     pub(super) gid: u64,
 }
 
-/// Copies a tar from `input` to a container. `target` has no leading `/`; what is missing of it is made.
+/// Copies a tar from `input` to a container. `target` has no leading `/`; its missing directories are created.
 pub(super) fn rewrite(
     input: impl Read,
     destination: &mut impl Destination,
@@ -83,7 +84,8 @@ impl<D: Destination> Rewriter<'_, D> {
         self.append_attributes(entry)?;
         let mut header = self.header(entry, EntryType::Regular);
         header.set_size(entry.size);
-        // If the copy fails, the builder does not say on which side. The reader does.
+        // If the copy fails, the tar builder does not say whether reading or writing failed. So the reader records its
+        // own error.
         let mut content = NoteError { reader: &mut *entry.content, error: None };
         let appended = self.builder.append_data(&mut header, path, &mut content);
         match (appended, content.error) {
@@ -113,7 +115,7 @@ impl<D: Destination> Rewriter<'_, D> {
         self.make_missing()?;
         let mut header = self.header(entry, EntryType::Link);
         self.builder.append_link(&mut header, &path, &to).map_err(InjectError::Container)?;
-        // A second name of a link is one, too.
+        // A hard link to a symbolic link is a symbolic link too.
         if self.directories.is_link(&to) {
             self.directories.add_link(path);
         }

@@ -21,23 +21,24 @@ use super::output::{AttachedFrames, OutputCopy, OutputEnd};
 use crate::api::{Api, QUESTION, errors};
 use crate::containers;
 
-/// How long to read on when the Engine is lost: what it had sent is here in less, and the stream may never close.
+/// How long to keep reading after the Engine became unreachable. Output that was already sent arrives sooner, and the
+/// stream may never close.
 const REST_OF_THE_LOST: Duration = Duration::from_secs(1);
 
-/// The Engine learns of an OOM kill and of an exit separately, in either order. On a busy machine the first came up to
-/// 0.12 s after the second.
+/// The Engine learns of an OOM kill and of an exit separately, in either order. On a busy machine the OOM notice came
+/// up to 0.12 s after the exit.
 const LATE_OOM: Duration = Duration::from_millis(2500);
 
 pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provided) -> Result<Running, EngineError> {
     provided.check_direct()?;
-    // The Engine would start a container that has ended once more.
+    // The Engine would restart a container that has already ended.
     let status = api.inspect(container.as_str()).await?.state.and_then(|state| state.status);
     if status.is_some_and(|status| status.to_string() != "created") {
         let reason = format!("{container} was started before");
         return Err(EngineError::Refused { operation: "start", status: 400, reason });
     }
     for file in provided.files() {
-        // Everybody may write it: a script may switch users.
+        // The file is world-writable, because a script may switch users.
         Box::pin(add_file(api, container, file.path(false), 0o666, "")).await?;
     }
     if let Some(row) = &provided.row {
@@ -60,7 +61,7 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
     Ok(Running { exit, output, spooled })
 }
 
-/// It replaces that of an earlier step.
+/// Adds a file to the container, replacing any that an earlier step left at that path.
 async fn add_file(api: &Api, container: &ContainerName, path: &str, mode: u32, text: &str) -> Result<(), EngineError> {
     let mut header = tar::Header::new_gnu();
     header.set_mode(mode);
@@ -90,7 +91,7 @@ async fn follow(
                 () = exit.closed() => return, // nobody waits for it any more
                 code = &mut waited => break code,
                 end = copy.run(&output), if output_end.is_none() => {
-                    // Unread, the connection would block the command sooner or later.
+                    // If the connection stayed open without being read, it would eventually block the command.
                     copy.detach();
                     if let Err(error) = check_output_end(&api, &container, &end).await {
                         break Err(error);
@@ -105,7 +106,8 @@ async fn follow(
         (Ok(code), Some(end)) => Ok((code, end)),
         (Ok(code), None) => Ok((code, copy.run_after_exit(&output).await)),
         (Err(error), _) => {
-            // Nobody knows whether the command goes on. What has come belongs to the log; no more is waited for.
+            // It is unknown whether the command is still running. Log the output that has arrived, but do not wait for
+            // more.
             let _ = tokio::time::timeout(REST_OF_THE_LOST, copy.run(&output)).await;
             Err(error)
         }
@@ -156,7 +158,7 @@ async fn wait(api: &Api, container: &ContainerName) -> Result<u8, EngineError> {
             }
             _ => answer.status_code,
         },
-        // The client makes an error of every status but 0.
+        // bollard reports every non-zero exit code as an error.
         Some(Err(ClientError::DockerContainerWaitError { error, code })) if error.is_empty() => code,
         Some(Err(ClientError::DockerContainerWaitError { error, .. })) => {
             return Err(EngineError::Refused { operation: "wait", status: 500, reason: error });
@@ -169,9 +171,9 @@ async fn wait(api: &Api, container: &ContainerName) -> Result<u8, EngineError> {
     u8::try_from(code).map_err(|_| api.lost(format!("the Engine gave {code} as the exit status of {container}")))
 }
 
-/// Whether the command runs, although its output has ended. If so, the connection was cut: the Engine ends the output
-/// only when the command ends, even if that closed its streams before. And nobody can look between the two, because the
-/// Engine holds the container's lock over both (moby `daemon/monitor.go`).
+/// Whether the command is still running, although its output has ended. If so, the connection was cut: the Engine ends
+/// the output only when the command ends, even if the command closed its streams before. No client can observe the
+/// state between these two events, because the Engine holds the container's lock over both (moby `daemon/monitor.go`).
 async fn runs(api: &Api, container: &ContainerName) -> Result<bool, EngineError> {
     Ok(api.inspect(container.as_str()).await?.state.and_then(|state| state.running).unwrap_or(false))
 }
@@ -180,17 +182,17 @@ async fn oom_killed(api: &Api, container: &ContainerName, code: u8) -> Result<bo
     let inspected = api.inspect(container.as_str()).await?;
     let oom_killed = inspected.state.and_then(|state| state.oom_killed).unwrap_or(false);
     let limited = inspected.host_config.and_then(|config| config.memory).is_some_and(|bytes| bytes > 0);
-    // A notice can only be missing if the command ended by SIGKILL, under a memory limit.
+    // An OOM notice can only be missing if the command ended by SIGKILL, under a memory limit.
     match inspected.id {
         Some(id) if !oom_killed && code == 128 + 9 && limited => has_oom_event(api, &id).await,
         _ => Ok(oom_killed),
     }
 }
 
-/// Engine 20.10 sets `OOMKilled` only at the exit. A notice that comes after it is nowhere but in the events.
+/// Engine 20.10 sets `OOMKilled` only at the exit. A later OOM notice appears only in the Engine's events.
 async fn has_oom_event(api: &Api, id: &str) -> Result<bool, EngineError> {
     let filters = HashMap::from([("container", vec![id]), ("event", vec!["oom"])]);
-    // With all past events that the Engine has kept.
+    // Include all past events that the Engine has kept.
     let options = EventsOptionsBuilder::new().since("1").filters(&filters).build();
     match tokio::time::timeout(LATE_OOM, api.client().events(Some(options)).next()).await {
         Ok(Some(event)) => event.map(|_| true).map_err(|error| api.error("events", error)),

@@ -1,7 +1,7 @@
-//! Uploads a tar from a blocking thread into a created container, with questions about the container in between.
+//! Uploads a tar from a blocking thread into a created container, with queries about the container in between.
 //!
-//! The Engine answers no questions about a container while it unpacks something into it. So a small tar is held back,
-//! and an upload in progress is ended before a question.
+//! The Engine answers no queries about a container while it unpacks something into it. So a small tar is held back, and
+//! an upload in progress is ended before a query.
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -21,17 +21,18 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::directories::{Destination, Found};
 use crate::api::{Api, QUESTION, errors};
 
-/// As long as for the whole injection.
+/// One upload may take as long as the whole injection.
 const UPLOAD: Duration = Duration::from_mins(30);
 
-/// One piece for the Engine.
+/// The size of the chunks that are sent to the Engine.
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// How many chunks wait for the Engine: enough that a short pause of one side does not stop the other.
 const CHUNKS_MAX: usize = 4;
 
-/// How much is held back. An upload costs 0.1 s whatever its size, a question some milliseconds. If sources go into a
-/// thousand directories of the image, they take as many uploads as they have times this size, not a thousand.
+/// How much of the tar is buffered before an upload starts. An upload costs 0.1 s whatever its size, and a query a few
+/// milliseconds. Sources that go into a thousand directories of the image then need one upload per full buffer, instead
+/// of a thousand uploads.
 const HELD_BYTES_MAX: usize = 8 << 20;
 
 /// A tar ends in two blocks of zeros.
@@ -66,10 +67,10 @@ impl Uploads {
     /// Breaks off an upload in progress, and returns the Engine's first error.
     pub(super) fn close(mut self) -> Result<(), EngineError> {
         if let Some(Upload { body, answer }) = self.upload.take() {
-            // If it just ended, it would look like a whole tar.
+            // If the body simply ended, the Engine would take it for a complete tar.
             let _ = body.blocking_send(Err(io::Error::other("the tar broke off")));
             drop(body);
-            // It fails because it was broken off.
+            // The upload is expected to fail, because it was aborted.
             let _ = self.runtime.block_on(answer);
         }
         self.failed.map_or(Ok(()), Err)
@@ -164,7 +165,8 @@ async fn upload(
 
 /// What is at a path. A link there is not followed.
 async fn look_up(api: &Api, container: &ContainerName, path: &Path) -> Result<Found, EngineError> {
-    // The Engine is asked in JSON and URLs, which cannot name this path. It counts as missing, and is replaced.
+    // The API uses JSON and URLs, which cannot express a path that is not UTF-8. The path counts as missing, and is
+    // replaced.
     let Some(name) = path.to_str() else { return Ok(Found::Nothing) };
     let options = ContainerArchiveInfoOptionsBuilder::new().path(&format!("/{name}")).build();
     let call = api.client().get_container_archive_info(container.as_str(), Some(options));
@@ -179,7 +181,7 @@ async fn look_up(api: &Api, container: &ContainerName, path: &Path) -> Result<Fo
     if stat.file_mode & GO_SYMLINK == 0 {
         return Ok(Found::Other);
     }
-    // The answer says where the link leads in the end, clipped to the root. Only the tar has what is written in it.
+    // The response has the link's final target, clipped to the root. Only the tar has the link's literal target.
     let mut found = entries(api, container, path, 1).await?;
     Ok(found.pop().flatten().map_or(Found::Other, Found::Link))
 }
@@ -210,7 +212,7 @@ async fn entries(
     api.limited("read file", QUESTION, call).await.map_err(|error| errors::gone(error, container.as_str()))
 }
 
-/// The entries that are complete in the part of a tar that has come.
+/// Parses the complete entries in the part of a tar that has arrived so far.
 fn read_entries(tar: &[u8], most: usize) -> Vec<Option<PathBuf>> {
     let mut archive = tar::Archive::new(tar.take(tar.len() as u64));
     let Ok(entries) = archive.entries() else { return Vec::new() };

@@ -1,4 +1,5 @@
-//! [`Commands`] of a Docker Engine: those of the way in which a container was created.
+//! [`Commands`] of a Docker Engine. Each call goes to the direct or the supervised implementation, depending on how the
+//! container was created.
 
 use std::time::Duration;
 

@@ -56,7 +56,8 @@ impl Layers for DockerEngine {
     }
 
     async fn layers_present(&self, layers: &[Digest], hints: &[String], route: Route) -> Result<Present, EngineError> {
-        // The mode is known once the last incarnation's drafts are removed. A power cut may have damaged their layers.
+        // The mode becomes known only after the drafts of the worker's previous process are removed, so this waits for
+        // that removal. A power cut may have damaged the drafts' layers.
         self.parts.supervisors.exec_mode().await;
         self.parts.storage.present(&self.parts.images, layers, hints, route).await
     }

@@ -22,13 +22,13 @@ use tokio::process::Command;
 /// Credential helpers ask a keychain or a cloud's token service, some of them over the network.
 const HELPER: Duration = Duration::from_secs(30);
 
-/// It has the same content as `config.json`: CI systems hand in credentials this way, without a file.
+/// This variable has the same content as `config.json`: CI systems hand in credentials this way, without a file.
 const VARIABLE: &str = "DOCKER_AUTH_CONFIG";
 
 /// The name of Docker's default registry in these files.
 const DEFAULT_REGISTRY_KEY: &str = "https://index.docker.io/v1/";
 
-/// The other names under which people and tools write it.
+/// The other names under which people and tools refer to the default registry.
 const DEFAULT_REGISTRY_HOSTS: [&str; 4] =
     ["docker.io", "index.docker.io", "registry-1.docker.io", "registry.hub.docker.com"];
 
@@ -157,7 +157,7 @@ fn from_file(config: &Config, key: &str) -> Option<Credentials> {
 /// Older versions of `docker` wrote a URL where newer ones write the host.
 fn entry_for<'a, T>(entries: &'a HashMap<String, T>, key: &str) -> Option<&'a T> {
     let others = entries.iter().filter(|(written, _)| host_of(written).eq_ignore_ascii_case(host_of(key)));
-    // A map has no order of its own.
+    // A hash map has no stable order, so choose the minimum to be deterministic.
     entries.get(key).or_else(|| others.min_by_key(|(written, _)| *written).map(|(_, entry)| entry))
 }
 
@@ -191,7 +191,7 @@ async fn ask_program(program: &Path, key: &str) -> Result<Option<Credentials>, S
     let answer = tokio::time::timeout(HELPER, answer).await;
     let output = answer.map_err(|_| format!("no answer in {} s", HELPER.as_secs()))?.map_err(|e| e.to_string())?;
     if !output.status.success() {
-        // A helper says this with a failing status, as for real failures. Here it is none.
+        // A helper exits with a failure status when it has no credentials. That case is not an error for us.
         let said = String::from_utf8_lossy(&output.stdout);
         return if said.contains("credentials not found") { Ok(None) } else { Err(output.status.to_string()) };
     }
@@ -262,7 +262,7 @@ mod tests {
         for variable in [&auths("other.example", "variable:2"), "", "{"] {
             assert_eq!(found(pair_in(Some(variable), &dir, "r.example").await).as_deref(), Some("file"), "{variable}");
         }
-        // As CI systems give it: without any file.
+        // CI systems set the variable without any config file.
         let nothing = tempfile::tempdir().unwrap();
         let hub = auths("https://index.docker.io/v1/", "hub:3");
         assert_eq!(found(pair_in(Some(&hub), &nothing, "docker.io").await).as_deref(), Some("hub"));

@@ -7,14 +7,14 @@ use longshore_engine::EngineError;
 
 use crate::api::{Api, QUESTION};
 
-/// Not below `longshore/`, where snapshots are listed. The tag grows when the image changes.
+/// This name is not under `longshore/`, where snapshots are listed. Increase the tag when the image changes.
 pub(crate) const EMPTY_IMAGE: &str = "longshore-holder:1";
 
 /// A tar without entries: two blocks of zeros.
 const EMPTY_TAR: [u8; 1024] = [0; 1024];
 
 pub(crate) async fn ensure_empty_image(api: &Api) -> Result<(), EngineError> {
-    // Of two imports at once, the second takes the name and leaves the first image dangling.
+    // If two imports ran at once, the second would take the name and leave the first image dangling.
     static IMPORTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let _importing = IMPORTING.lock().await;
     if api.inspect_image(EMPTY_IMAGE).await?.is_some() {

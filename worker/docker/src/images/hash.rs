@@ -43,7 +43,7 @@ mod tests {
     #[test]
     fn an_image_has_one_hash_in_every_store() {
         let layers = json!({"Type": "layers", "Layers": ["sha256:aa", "sha256:bb"]});
-        // As Engine 20.10 with overlay2 answers, and as 28.5 with the containerd store does.
+        // The responses of Engine 20.10 with overlay2, and of Engine 28.5 with the containerd store.
         let old = image(json!({"Id": "sha256:1", "RootFS": layers, "Config": {
             "Hostname": "", "User": "", "Env": ["PATH=/bin", "A=1"], "Cmd": ["sh"], "Volumes": {"/b": {}, "/a": {}},
             "WorkingDir": "", "Entrypoint": null, "OnBuild": null, "Labels": {}, "ArgsEscaped": false}}));

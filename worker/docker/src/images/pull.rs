@@ -46,7 +46,7 @@ pub(crate) struct Images {
     /// The pulls that have not ended, by full reference.
     pulls: Arc<Mutex<HashMap<(Reference, IfPresent), Pull>>>,
     pub(crate) verification: Arc<Verification>,
-    /// What was pulled, until the worker takes note of it. It does so at least once an hour.
+    /// The pulled images that the worker has not collected yet. The worker collects them at least once an hour.
     pulled: Arc<Mutex<Vec<HostCache>>>,
     /// Limits the pulls that run at once. The wait for it does not count towards a pull's time limit.
     limit: Arc<CallLimit>,
@@ -70,7 +70,7 @@ impl Images {
         std::mem::take(&mut self.pulled.lock())
     }
 
-    /// Pulls an image unless it is here.
+    /// Pulls an image unless the Engine already has it.
     pub(crate) async fn ensure(&self, text: &str) -> Result<Image, EngineError> {
         let no_image = |reason: String| EngineError::NoImage { reference: text.to_owned(), reason };
         if is_image_id(text) {
@@ -87,7 +87,8 @@ impl Images {
         self.join_pull(text, reference, IfPresent::Keep).await
     }
 
-    /// Pulls a tag even if it is here. An id, a digest and a built image have nothing newer.
+    /// Pulls a tag even if the Engine already has it. Ids, digests and built images are not refreshed, because they
+    /// cannot change.
     pub(crate) async fn refresh(&self, text: &str) -> Result<Image, EngineError> {
         match Reference::parse(text) {
             Ok(reference) if reference.is_tag() && !is_image_id(text) && !is_built(&reference) => {
@@ -97,7 +98,7 @@ impl Images {
         }
     }
 
-    /// Describes an image if it is here.
+    /// Describes an image if the Engine has it.
     pub(crate) async fn find(&self, text: &str) -> Result<Option<Layered>, EngineError> {
         let reference = Reference::parse(text);
         let found = match &reference {
@@ -108,7 +109,7 @@ impl Images {
         Ok(found.and_then(|found| layered::describe(found, reference.as_ref().ok())))
     }
 
-    /// What a pull from this host would use.
+    /// The login and the certificate authorities that a pull from this registry host would use.
     pub(crate) async fn registry_access(&self, host: &str) -> RegistryAccess {
         let login = credentials::find(&self.config_dir, host).await.map(credentials::Credentials::into_login);
         let dir = Arc::clone(&self.config_dir);
@@ -116,7 +117,7 @@ impl Images {
         RegistryAccess { login, authorities: blocking(move || authorities::read(&dir, &host)).await }
     }
 
-    /// A pull names its image before that is verified. This waits for the verdict.
+    /// Inspects an image, and waits if it is still being verified. A pull tags its image before the verification.
     async fn inspect_verified(&self, reference: &Reference) -> Result<Option<ImageInspect>, EngineError> {
         loop {
             let found = self.api.inspect_image(&reference.to_string()).await?;
@@ -137,12 +138,12 @@ impl Images {
     async fn join_pull(&self, text: &str, reference: Reference, if_present: IfPresent) -> Result<Image, EngineError> {
         let key = (reference.clone(), if_present);
         let begin = || {
-            // A task of its own: it goes on when the step that asked first is cancelled.
+            // The pull runs in its own task, so that it continues if the step that asked first is cancelled.
             let task = tokio::spawn(self.clone().pull_and_forget(reference, if_present));
             async move { task.await.unwrap_or_else(|error| Err(panicked(&error))) }.boxed().shared()
         };
         let pull = self.pulls().entry(key).or_insert_with(begin).clone();
-        // Each caller may have written the reference differently, and gets its own words back.
+        // Each caller may have written the reference differently, so the error quotes the caller's own spelling.
         pull.await.map_err(|mut error| {
             if let EngineError::NoImage { reference, .. } | EngineError::RateLimited { reference, .. } = &mut error {
                 text.clone_into(reference);
@@ -180,7 +181,7 @@ impl Images {
             status: 500,
             reason: format!("{reference} was pulled and is not here: was it removed in the same moment?"),
         })?;
-        // An image that somebody else has pulled does not become this worker's to evict.
+        // This worker must not evict an image that somebody else has pulled.
         if before.is_none_or(|before| before.hash != image.hash) {
             if let Some(scratch) = scratch
                 && let Err(error) = Box::pin(verify(&self.api, &image.id.0, &scratch)).await
@@ -196,14 +197,14 @@ impl Images {
         Ok(image)
     }
 
-    /// Pulls a tag that is here. If it has moved, the earlier content stays as a snapshot, so that the runs that use it
-    /// find it (P24) and a full disk evicts it (P27).
+    /// Pulls a tag that the Engine already has. If the tag has moved, the earlier content stays as a snapshot, so that
+    /// the runs that use it find it (P24) and a full disk evicts it (P27).
     async fn pull_over(&self, reference: &Reference, before: &Image) -> Result<(), EngineError> {
         let SnapshotId(snapshot) = SnapshotId::of_image(before.hash);
         if self.api.inspect_image(&snapshot).await?.is_some() {
             return self.pull(reference).await;
         }
-        // The name comes first, because the containerd store deletes an image that loses its last name in a pull.
+        // Tag the old image first, because the containerd store deletes an image that loses its last name in a pull.
         self.api.tag_image(&before.id.0, &snapshot).await?;
         let pulled = self.pull(reference).await;
         if self.look_up(reference).await?.is_some_and(|now| now.id == before.id) {
@@ -269,7 +270,7 @@ impl Images {
     }
 }
 
-/// Removes a pulled image that may be damaged. If a container has it, it only loses its name.
+/// Removes a pulled image that may be damaged. If a container uses the image, the image only loses its name.
 pub(crate) async fn discard(api: &Api, reference: &str) -> Result<(), EngineError> {
     let options = RemoveImageOptionsBuilder::new().force(true).build();
     match api.limited("remove", REMOVE_FILES, api.client().remove_image(reference, Some(options), None)).await {
@@ -286,8 +287,8 @@ fn panicked(error: &tokio::task::JoinError) -> EngineError {
     EngineError::Refused { operation: "pull", status: 500, reason: format!("the pull ended early: {error}") }
 }
 
-/// Tells a missing or forbidden image from a registry in trouble. The Engine passes on the registry's words, with
-/// statuses of its own.
+/// Distinguishes a missing or forbidden image from a failing registry. The Engine forwards the registry's message, but
+/// with its own status codes.
 fn classify(error: EngineError, reference: &Reference) -> EngineError {
     let EngineError::Refused { operation, status, reason } = error else { return error };
     let said = reason.to_ascii_lowercase();

@@ -28,7 +28,7 @@ impl Reference {
             Some((named, digest)) => (named, Some(check_digest(digest)?)),
             None => (text, None),
         };
-        // A colon behind the last slash begins a tag; one before it, a port.
+        // A colon after the last slash starts a tag. A colon before that slash starts a port.
         let name_at = named.rfind('/').map_or(0, |slash| slash + 1);
         let (name, tag) = match named[name_at..].find(':') {
             Some(colon) => (&named[..name_at + colon], Some(check_tag(&named[name_at + colon + 1..])?)),

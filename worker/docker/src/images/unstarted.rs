@@ -1,4 +1,4 @@
-//! Containers that never start. Through them the Engine syncs its disk, or hands out files.
+//! Containers that are created but never started. They are used to make the Engine sync its disk, and to read files.
 
 use std::io::{self, Read};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::sync::SYNC;
 use crate::api::{Api, errors};
 
-/// 100 GB at 30 MB a second.
+/// The timeout for reading a tar. It allows for 100 GB at 30 MB a second.
 const READ: Duration = Duration::from_hours(1);
 
 /// Creates a container, calls `work` with its name, and removes it.
@@ -39,7 +39,7 @@ where
         ..ContainerCreateBody::default()
     };
     let api = api.clone();
-    // A task of its own, so that the container is removed even if the caller is cancelled.
+    // This runs in its own task, so that the container is removed even if the caller is cancelled.
     let task = tokio::spawn(async move {
         let options = CreateContainerOptionsBuilder::new().name(&name).build();
         let answer = match api.limited("sync", SYNC, api.client().create_container(Some(options), body)).await {

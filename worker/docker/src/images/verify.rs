@@ -88,7 +88,8 @@ pub(crate) async fn verify(api: &Api, image: &str, scratch: &Path) -> Result<(),
     Err(EngineError::Unusable { reason })
 }
 
-/// Lays a tar over `files`. Deletions need no care, because only the files that a container has are compared.
+/// Adds the hashes of a tar's files to `files`. Deletions can be ignored, because only the files that a container has
+/// are compared.
 fn add_files(mut files: Files, tar: &mut dyn Read) -> io::Result<Files> {
     let relative =
         |path: &Path| -> PathBuf { path.components().filter(|part| matches!(part, Component::Normal(_))).collect() };

@@ -47,7 +47,7 @@ pub(crate) async fn load(
         loaded = Box::pin(verify(api, draft.name(), &scratch)).await;
     }
     if let Err(error) = loaded {
-        // The containerd store names an image before it unpacks it, and keeps one from which no container can start.
+        // The containerd store names an image before it unpacks it, and keeps the unusable image if unpacking fails.
         draft.remove().await;
         if let Some(note) = note {
             note.close_after(api, &error).await;

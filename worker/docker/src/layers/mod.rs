@@ -1,6 +1,6 @@
 //! Takes layers out of an Engine and puts them into one (`docs/internals/decisions/layers.md`).
 //!
-//! 1. [`storage`] knows how the Engine stores images, and chooses the way;
+//! 1. [`storage`] knows how the Engine stores images, and chooses how to read and load layers;
 //! 2. [`overlay`] reads a layer from overlay2's own directories, [`saved`](crate::images::saved) from a `docker save`;
 //! 3. [`mod@load`] streams an archive into a [`request`] of `docker load`, which [`next_load`] may have opened.
 

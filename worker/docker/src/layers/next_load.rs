@@ -1,7 +1,7 @@
 //! Opens the next `docker load` in advance, as an HTTP client keeps a connection.
 //!
-//! Engine 20.10 starts its own program anew to unpack an archive. That is a fifth of a small layer's move, and needs
-//! nothing but the archive's first bytes.
+//! Engine 20.10 re-executes its own binary to unpack an archive. That takes a fifth of the time to transfer a small
+//! layer, and can begin as soon as the archive's first bytes arrive.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const OPEN_FOR: Duration = Duration::from_mins(5);
 /// The API of Engine 20.10, on which the gain was measured.
 const API_MINOR_MAX: usize = 41;
 
-/// At most one open call.
+/// Holds at most one `docker load` request that was opened in advance.
 #[derive(Default)]
 pub(crate) struct NextLoad(Mutex<Option<Waiting>>);
 
@@ -55,7 +55,7 @@ async fn wait(mut request: Request, wanted: CancellationToken) -> Option<Request
     if timeout(OPEN_FOR, wanted.cancelled()).await.is_ok() {
         return Some(request);
     }
-    // An archive without images. The Engine would log one that breaks off as an error.
+    // Finish with an archive that has no images. The Engine would log a truncated archive as an error.
     request.archive.finish(&json!([])).await;
     if let Some(Ok(Err(error))) = wanted.run_until_cancelled(request.answer).await {
         tracing::debug!(%error, "an unused load ended with an error");

@@ -63,7 +63,7 @@ struct Entry {
     name_raw: Option<String>,
     #[serde(default)]
     size: u64,
-    /// In base64.
+    /// The entry's payload, in base64.
     payload: Option<String>,
 }
 

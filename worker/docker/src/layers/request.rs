@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{Api, errors};
 
-/// Includes the download: 100 GB at 30 MB a second.
+/// The timeout for a load, including the download. It allows for 100 GB at 30 MB a second.
 const LOAD: Duration = Duration::from_hours(1);
 
 /// One piece is sent while the next one waits.
@@ -21,7 +21,7 @@ const PIECES_MAX: usize = 2;
 
 const BLOCK: u16 = 512;
 
-/// An open call. Dropping it breaks it off.
+/// A `docker load` request in progress. Dropping this value aborts the request.
 pub(super) struct Request {
     pub(super) archive: Archive,
     pub(super) answer: AbortOnDropHandle<Result<(), EngineError>>,
@@ -47,7 +47,7 @@ async fn send(api: &Api, body: mpsc::Receiver<Bytes>) -> Result<(), EngineError>
         Ok(said)
     };
     let said = api.limited("load", LOAD, loading).await?;
-    // Newer Engines report this as progress.
+    // Newer Engines report this failure in a progress message.
     let failed = said.lines().find(|line| line.starts_with("Error unpacking"));
     failed.map_or(Ok(()), |line| Err(errors::refused("load", 500, line.to_owned())))
 }
@@ -55,7 +55,7 @@ async fn send(api: &Api, body: mpsc::Receiver<Bytes>) -> Result<(), EngineError>
 /// A tar that is being sent.
 pub(super) struct Archive {
     out: mpsc::Sender<Bytes>,
-    /// What the current file lacks to a whole block.
+    /// How many bytes of padding the current file needs to fill its last block.
     padding: usize,
 }
 

@@ -69,13 +69,14 @@ impl Storage {
         route: Route,
     ) -> Result<Present, EngineError> {
         if let Some(files) = self.lost(layers).await? {
-            // A load would succeed, and build on the layer's record.
+            // A load would succeed, because the Engine still has the lost layer's record, and would produce a broken
+            // image.
             return Err(EngineError::LayerLost { layer: files.display().to_string() });
         }
         let Layout { overlay, needs_whole, .. } = self.layout(route).await?;
         if let Some(overlay) = overlay {
             let chain = Digest::chain(layers);
-            // With none, the directory may be unreadable, or another Engine's.
+            // If no layer is found, the directory may be unreadable, or may belong to another Engine.
             if let count @ 1.. = blocking(move || chain.iter().take_while(|id| overlay.has(id)).count()).await {
                 return Ok(Present { count, ..Present::default() });
             }
@@ -116,7 +117,8 @@ impl Storage {
         Ok(known.insert((Instant::now(), self.layout_of(&info))).1.clone())
     }
 
-    /// Takes the layout from an answer that somebody else got. Asking again would delay a worker's start by some 25 ms.
+    /// Takes the layout from an `info` response that another module received. Asking again would delay a worker's start
+    /// by some 25 ms.
     pub(crate) fn note(&self, info: &SystemInfo) {
         // Whoever has the lock knows the layout, or is asking for it.
         if let Ok(mut known) = self.layout.try_lock() {

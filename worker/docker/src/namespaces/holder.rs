@@ -19,9 +19,9 @@ use crate::supervised::Supervisors;
 const PIDS_MAX: u32 = 8;
 
 pub(super) struct Holder {
-    /// Its container's id.
+    /// The id of the holder's container.
     pub(super) id: String,
-    /// Its first process.
+    /// The holder's first process.
     pub(super) process: Process,
     /// The sockets that are in its namespace while nobody uses it: the supervisor's connection, and the Engine's own.
     pub(super) own: Sockets,
@@ -34,11 +34,11 @@ pub(super) struct Holder {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Use {
     Free,
-    /// The container of this name.
+    /// The container with this name is using the namespace.
     By(String),
-    /// Nobody any more, and it is being checked for sockets.
+    /// The namespace is no longer in use, and is being checked for leftover sockets.
     Checked,
-    /// Nobody ever again: it will be removed, for this reason.
+    /// The namespace will never be used again. It will be removed for this reason.
     Discarded(&'static str),
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Found {
     pub(super) number: u32,
     id: String,
     running: bool,
-    /// The container that is in its network.
+    /// The container that has joined the holder's network.
     user: Option<String>,
 }
 
@@ -56,7 +56,7 @@ struct Facts {
     id: String,
     process: Process,
     own: Sockets,
-    /// Whether its name resolves. Earlier versions did not see to that.
+    /// Whether the holder's host name resolves. Earlier versions of Longshore did not ensure that.
     resolves: bool,
 }
 
@@ -79,7 +79,7 @@ fn prefix(worker: &WorkerId) -> String {
 impl Holders {
     /// All holders of a worker, running or not.
     pub(super) async fn list(&self, worker: &WorkerId) -> Result<Vec<Found>, EngineError> {
-        // Unfiltered: only the container in a holder's network tells that it is there.
+        // List all containers: only the container that has joined a holder's network shows that the holder is in use.
         let all = self.api.list_containers(None).await?;
         let users: HashMap<String, String> = all.iter().filter_map(joined).collect();
         let found = all.iter().filter_map(|container| {
@@ -91,7 +91,7 @@ impl Holders {
         Ok(found.collect())
     }
 
-    /// Makes a holder that nobody uses. On an error there is none of that name.
+    /// Creates an unused holder. After an error, no container with its name is left.
     pub(super) async fn make(&self, worker: &WorkerId, number: u32) -> Result<Holder, EngineError> {
         ensure_empty_image(&self.api).await?;
         let name = name(worker, number);
@@ -106,7 +106,7 @@ impl Holders {
             }),
             ..Default::default()
         };
-        // Containers that join it get its name and its `/etc/hosts`.
+        // Containers that join the holder inherit its host name and its `/etc/hosts`.
         let body = containers::own_network(body, Network::None, self.ipv6.is_there());
         self.supervisors.create(&name, body, None, Resources::default()).await?;
         match self.facts(&name).await {
@@ -133,13 +133,14 @@ impl Holders {
         if !found.running {
             return discarded("dead");
         }
-        // P17: its supervisor must hear of the worker, also while the namespace is used.
+        // P17: the holder's supervisor needs a connection to the worker, even while the namespace is in use.
         if let Err(error) = self.supervisors.resume(&name).await {
             tracing::debug!(container = name, %error, "a pooled network namespace cannot be adopted");
             return discarded("dead");
         }
         if let Some(user) = found.user {
-            // Nobody can tell the user's sockets from its own, so it will not be used again.
+            // The sockets of the joined container cannot be told from the holder's own, so the namespace will not be
+            // reused.
             return Holder { usage: Use::By(user), ..discarded("unknown") };
         }
         match self.facts(&name).await {
@@ -179,7 +180,7 @@ impl Facts {
     }
 }
 
-/// The id of the container whose network this one is in, and this one's name.
+/// Returns the id of the container whose network `container` has joined, and the name of `container`.
 fn joined(container: &ContainerSummary) -> Option<(String, String)> {
     let mode = container.host_config.as_ref()?.network_mode.as_ref()?;
     Some((mode.strip_prefix("container:")?.to_owned(), names_of(container).next()?.to_owned()))

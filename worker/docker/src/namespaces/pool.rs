@@ -22,23 +22,24 @@ pub(crate) struct Namespaces {
     pub(super) containers: Holders,
     pub(super) supervisors: Arc<Supervisors>,
     state: Mutex<PoolState>,
-    /// Notified when one must be made or removed.
+    /// Notified when a namespace must be made or removed.
     pub(super) changed: Notify,
-    /// Locked while one is made or removed, so that [`end`](Self::end) comes between two of those.
+    /// Locked while a namespace is being created or removed, so that [`end`](Self::end) never interrupts either.
     pub(super) working: tokio::sync::Mutex<()>,
-    /// How many containers have asked for one.
+    /// How many containers have asked for a namespace.
     asked: watch::Sender<usize>,
 }
 
 #[derive(Default)]
 pub(super) struct PoolState {
-    /// By their numbers.
+    /// The holders, keyed by their numbers.
     pub(super) holders: BTreeMap<u32, Holder>,
     /// The directory of the records. `None` before the worker has begun, and after its end.
     pub(super) records: Option<PathBuf>,
-    /// Whether the worker has left: then no more are made, even if somebody is still finding out whether they work.
+    /// Whether the worker has stopped. After that no namespaces are created, even if the test of supervisors is still
+    /// running.
     pub(super) ended: bool,
-    /// The next number. INVARIANT: it is greater than all that were ever used, so no name comes back.
+    /// The next holder's number. INVARIANT: it is greater than all that were ever used, so no name is reused.
     pub(super) next: u32,
 }
 
@@ -74,7 +75,8 @@ impl Namespaces {
                 metrics::counter!(ASKED, "result" => "none").increment(1);
                 return None;
             };
-            // Without its record nobody else gets it, not even after a crash, until it is given back in order.
+            // Once the record is erased, no other container gets the namespace until it is returned clean, even after a
+            // crash.
             let lives = blocking(move || record::erase(&records, number).is_ok() && process.lives()).await;
             self.count();
             let mut state = self.state();
@@ -87,13 +89,14 @@ impl Namespaces {
         }
     }
 
-    /// Returns when more containers have asked for one than there would be. Until then, making them costs more than it saves.
+    /// Returns once more containers have asked for a namespace than the pool would hold. Until then, filling the pool
+    /// costs more than it saves.
     pub(crate) async fn until_wanted(&self) {
         let pooled = self.supervisors.duty().map_or(0, |duty| duty.namespaces);
         drop(self.asked.subscribe().wait_for(|asked| *asked > pooled).await);
     }
 
-    /// Whether it has looked for holders on the Engine, so that it may have some.
+    /// Whether the pool has looked for holders on the Engine, and so may have some.
     pub(crate) fn has_begun(&self) -> bool {
         self.state().next > 0
     }
@@ -105,7 +108,7 @@ impl Namespaces {
         let mut free: Vec<_> = state.holders.iter_mut().filter(|(_, holder)| holder.usage == Use::Free).collect();
         let of = |owner: Option<&str>| free.iter().position(|(_, holder)| holder.tenant.as_deref() == owner);
         let Some(chosen) = of(Some(tenant)).or_else(|| of(None)) else {
-            // All free ones belong to other tenants. One of them is replaced by a new one.
+            // All free namespaces belong to other tenants. One of them is replaced by a new one.
             if let Some((_, holder)) = free.first_mut() {
                 self.discard(holder, "tenant");
             }
@@ -128,7 +131,7 @@ impl Namespaces {
     pub(crate) async fn give_back(&self, container: &ContainerName, in_order: bool) {
         let Some(returned) = self.take_back(container, in_order) else { return };
         let Returned { number, id, process, own, records, tenant } = returned;
-        // If it cannot be looked at, it may not be empty.
+        // A namespace that cannot be inspected is not assumed to be empty.
         let is_empty = |found: &Sockets| found.is_within(own);
         let empty = process.settled(is_empty).await.is_ok_and(|found| is_empty(&found));
         let recorded = empty && blocking(move || record::write(&records, number, &id, Some(&tenant))).await.is_ok();
@@ -158,7 +161,7 @@ impl Namespaces {
                 let own = holder.own;
                 Some(Returned { number: *number, id, process, own, records, tenant })
             }
-            // Without a tenant it was in use when this worker began: nobody knows who had it before.
+            // A holder without a tenant was already in use when this worker started, so its earlier users are unknown.
             _ => {
                 self.discard(holder, if in_order { "unknown" } else { "disorder" });
                 None
@@ -166,7 +169,7 @@ impl Namespaces {
         }
     }
 
-    /// Has a namespace removed. `because` is a label of the metric.
+    /// Marks a namespace for removal. `because` is a label of the metric.
     pub(super) fn discard(&self, holder: &mut Holder, because: &'static str) {
         holder.usage = Use::Discarded(because);
         metrics::counter!(DISCARDED, "because" => because).increment(1);

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 /// supervisor's connection: this takes some milliseconds on a machine that is not busy. A namespace that is not empty
 /// after two seconds is given up.
 const SETTLE: Duration = Duration::from_secs(2);
-/// From the first look to the second; then it doubles.
+/// The pause between the first and the second check. It doubles after each check.
 const SETTLE_STEP: Duration = Duration::from_millis(10);
 
 /// The kernel's tables of sockets that are empty in an unused namespace. They have a heading, and a line for each
@@ -44,7 +44,7 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    /// Whether there are no more than in `own`.
+    /// Whether there are no more sockets than in `own`.
     pub(super) fn is_within(self, own: Self) -> bool {
         self.used <= own.used && self.unix <= own.unix
     }
@@ -59,13 +59,13 @@ impl Process {
         Ok(Self { pid, started: started(&directory(pid))? })
     }
 
-    /// Whether it still runs. Blocks.
+    /// Whether the process is still running. Blocks.
     pub(super) fn lives(self) -> bool {
         started(&directory(self.pid)).is_ok_and(|started| started == self.started)
     }
 
-    /// The sockets in its namespace, as soon as they are `enough` or the time is over in which closed ones disappear.
-    /// Errors as for [`sockets`](Self::sockets).
+    /// Returns the sockets in the process's namespace, as soon as `enough` accepts them or closed sockets have had time
+    /// to disappear. Fails like [`sockets`](Self::sockets).
     pub(super) async fn settled(self, enough: impl Fn(&Sockets) -> bool) -> io::Result<Sockets> {
         let until = Instant::now() + SETTLE;
         let mut pause = SETTLE_STEP;
@@ -80,11 +80,11 @@ impl Process {
         }
     }
 
-    /// The sockets in its namespace. It is an error if there are others than a supervisor's and an Engine's, or they
-    /// cannot be read. Blocks.
+    /// The sockets in the process's namespace. It is an error if there are sockets other than a supervisor's and an
+    /// Engine's, or they cannot be read. Blocks.
     fn sockets(self) -> io::Result<Sockets> {
         let sockets = sockets(&directory(self.pid).join("net"))?;
-        // Checked afterwards: so all of it was this process's.
+        // If the process is still alive afterwards, everything that was read belonged to it.
         if self.lives() { Ok(sockets) } else { Err(io::ErrorKind::NotFound.into()) }
     }
 }
@@ -93,7 +93,7 @@ fn directory(pid: u32) -> PathBuf {
     PathBuf::from(format!("/proc/{pid}"))
 }
 
-/// When a process started: the 22nd field, counted behind the name, which may contain anything.
+/// When a process started: the 22nd field, counted after the name, which may contain anything.
 fn started(process: &Path) -> io::Result<u64> {
     let stat = fs::read_to_string(process.join("stat"))?;
     let mut fields = stat.rsplit(')').next().unwrap_or_default().split_ascii_whitespace();
@@ -126,12 +126,12 @@ fn sockets(net: &Path) -> io::Result<Sockets> {
     Ok(Sockets { used: counts.used, unix })
 }
 
-/// The kernel's counts, for which it walks no table.
+/// The socket counters that the kernel can report without walking a table.
 struct Counts {
     /// Sockets of every kind, even without a table. Of TCP, these are all that hold a port, except `TIME_WAIT`; a
     /// request that was not accepted counts through its listener, which it keeps open.
     used: u64,
-    /// Of TCP: those that hold a port, and `TIME_WAIT`.
+    /// The TCP sockets that hold a port, including those in `TIME_WAIT`.
     tcp: u64,
 }
 
@@ -150,7 +150,7 @@ impl Counts {
     }
 }
 
-/// The number behind a name, in lines such as `TCP: inuse 0 orphan 0 tw 0`.
+/// The number after a name, in lines such as `TCP: inuse 0 orphan 0 tw 0`.
 fn count(text: &str, line: &str, name: &str) -> Option<u64> {
     let mut words = text.lines().find_map(|text| text.strip_prefix(line))?.split_ascii_whitespace();
     words.find(|word| *word == name)?;
@@ -178,7 +178,8 @@ mod tests {
 
     const NETLINK: &str = "sk               Eth Pid        Groups   Rmem\n0000000054 0   0          00000000 0\n";
 
-    /// As the kernel shows an idle holder's: a supervisor's two ends, and an Engine's question.
+    /// Mimics the kernel's tables for an idle holder: both ends of the supervisor's connection, and the Engine's
+    /// netlink socket.
     fn idle() -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         for table in ["tcp", "tcp6", "udp", "raw", "icmp"] {
@@ -223,14 +224,14 @@ mod tests {
                 assert!(sockets(dir.path()).is_ok(), "{table} is not read while the counts say that it is empty");
                 count_used(dir.path(), used, tcp, tcp6);
                 assert!(sockets(dir.path()).is_err(), "{used} {tcp} {tcp6}: {table}");
-                // The counts alone are no verdict: they are compared with those of the holder when it was new.
+                // The counts alone decide nothing: they are compared with those of the holder when it was new.
                 fs::write(dir.path().join(table), HEADING).unwrap();
                 assert_eq!(sockets(dir.path()).unwrap(), Sockets { used, unix: 2 });
             }
         }
     }
 
-    /// Of the kernel itself: whatever its tables show in this test's own namespace, its counts show as well.
+    /// Tests the real kernel: every socket in the tables of this test's namespace also shows in the counters.
     #[test]
     fn the_kernel_counts_what_it_lists() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

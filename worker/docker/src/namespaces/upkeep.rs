@@ -11,15 +11,15 @@ use super::holder::{Found, Holder, Use, name};
 use super::pool::Namespaces;
 use super::record;
 
-/// After making or removing one, rest this many times as long as it took. The Engine starts containers in four lanes: so
-/// steps lose a third of one.
+/// After creating or removing a namespace, pause this many times as long as that took. The Engine starts four
+/// containers at a time, so steps lose a third of one of those four slots.
 const REST: u32 = 2;
 
-/// How often to look for holders that have died, because the Engine was restarted for instance. Mostly a container that
-/// asks for one notices earlier.
+/// How often to look for holders that have died, because the Engine was restarted for instance. Usually a container
+/// that asks for a namespace notices earlier.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
-/// When the Engine fails to make one, it is asked again after this, which doubles up to the maximum.
+/// The delay before the first retry when the Engine fails to create a holder. It doubles up to the maximum.
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
@@ -27,8 +27,8 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const END_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(500)];
 
 impl Namespaces {
-    /// Makes sure that there is one, either of an earlier incarnation or new. This shows that containers with a
-    /// supervisor work here.
+    /// Makes sure that one namespace exists, either adopted or new. This shows that containers with a supervisor work
+    /// here.
     pub(crate) async fn first(&self) -> Result<(), EngineError> {
         let Some(duty) = self.supervisors.duty() else { return Ok(()) };
         let records = duty.dir.join("net");
@@ -52,7 +52,7 @@ impl Namespaces {
         self.make(duty).await
     }
 
-    /// Keeps the right number. Runs until [`end`](Self::end), or until it is dropped.
+    /// Keeps the pool at its configured size. Runs until [`end`](Self::end), or until it is dropped.
     pub(crate) async fn fill(&self) {
         let Some(duty) = self.supervisors.duty() else { return };
         let mut retry = RETRY_FIRST;
@@ -88,7 +88,7 @@ impl Namespaces {
         }
     }
 
-    /// Makes or removes one. Returns whether there was anything to do.
+    /// Creates or removes one namespace. Returns whether there was anything to do.
     async fn work(&self, duty: &WorkerSetup) -> Result<bool, EngineError> {
         let (discarded, missing) = {
             let mut state = self.state();
@@ -118,7 +118,7 @@ impl Namespaces {
         };
         let made = self.containers.make(&duty.worker, number).await?;
         let id = made.id.clone();
-        // Without its record it can be used until this worker ends. The next incarnation replaces it.
+        // Without its record, the namespace is still usable until this worker stops. It is replaced after a restart.
         if let Err(error) = blocking(move || record::write(&records, number, &id, None)).await {
             tracing::warn!(number, %error, "the record of a network namespace could not be written");
         }
@@ -136,7 +136,7 @@ impl Namespaces {
         };
         if let Some(records) = records {
             let erased = blocking(move || record::erase(&records, number)).await;
-            // It does no harm: it names a container that is gone, and the number does not come back.
+            // A leftover record is harmless: it names a container that is gone, and its number is never reused.
             let _ = erased.inspect_err(|error| tracing::debug!(number, %error, "a record could not be removed"));
         }
         Ok(())
@@ -185,7 +185,7 @@ impl Namespaces {
         }
     }
 
-    /// Removes all of them, and keeps none from now on.
+    /// Removes all pooled namespaces, and keeps none from now on.
     pub(crate) async fn end(&self) {
         {
             let mut state = self.state();
@@ -201,7 +201,7 @@ impl Namespaces {
         self.state().holders.clear();
         self.count();
         if let Err(error) = self.remove_all(duty).await {
-            // P17: without a worker they end by themselves.
+            // P17: without a worker the holders end by themselves.
             tracing::warn!(%error, "pooled network namespaces could not be removed");
         }
         let records = duty.dir.join("net");
@@ -209,8 +209,8 @@ impl Namespaces {
         let _ = erased.inspect_err(|error| tracing::debug!(%error, "the records of namespaces could not be removed"));
     }
 
-    /// Removes every holder. A healthy Engine can fail at that: Docker 20.10 answers 500 if a container ends just before
-    /// it is killed, and these are told to end.
+    /// Removes every holder. A healthy Engine can fail at that: Docker 20.10 answers 500 if a container ends just
+    /// before it is killed, and the holders have been told to end.
     async fn remove_all(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
         for pause in END_PAUSES {
             match self.remove_listed(duty).await {
@@ -232,7 +232,7 @@ impl Namespaces {
             return join_all(names.iter().map(|name| self.containers.remove(name))).await.into_iter().collect();
         }
         for name in &names {
-            // The first error ends it: an Engine that does not answer would cost its time limit for each.
+            // Stop at the first error. An unresponsive Engine would otherwise cost one timeout for each holder.
             self.containers.remove(name).await?;
         }
         Ok(())

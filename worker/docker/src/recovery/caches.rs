@@ -11,7 +11,7 @@ use crate::notes::{Note, Topic};
 
 /// Called before a container is created.
 pub(crate) async fn prepare(api: &Api, spec: &ContainerSpec) -> Result<(), EngineError> {
-    // Or one step could drop the cache that another has just begun anew.
+    // Without this lock, one step could delete a cache that another step has just recreated.
     static PREPARING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     if spec.shape.caches.is_empty() {
         return Ok(());
@@ -35,7 +35,8 @@ pub(crate) async fn prepare(api: &Api, spec: &ContainerSpec) -> Result<(), Engin
     Ok(())
 }
 
-/// Closes the notes of a cache that was removed. Those of other live workers stay: one may be creating it again.
+/// Closes the notes of a cache that was removed. The notes of other live workers stay, because one of those workers may
+/// be recreating the cache.
 pub(crate) async fn forget(api: &Api, volume: &str) -> Result<(), EngineError> {
     for note in Note::list(api).await? {
         if is_about(&note, volume) && (note.is_own(api) || !note.is_of_this_boot()) {
@@ -68,7 +69,8 @@ fn is_about(note: &Note, name: &str) -> bool {
     matches!(&note.topic, Topic::Cache { volume } if volume == name)
 }
 
-/// Returns `false` if a step's container runs with the cache. None survives a cut, so the note's boot is another host's.
+/// Deletes a cache. Returns `false` instead if a running step uses it. No container survives a power cut, so in that
+/// case the note's boot id belongs to another host.
 async fn drop_cache(api: &Api, volume: &str) -> Result<bool, EngineError> {
     let users = users(api, volume).await?;
     if users.iter().any(|user| user.is_running) {

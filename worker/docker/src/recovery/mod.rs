@@ -1,5 +1,5 @@
-//! Acts on the [notes](crate::notes) that workers have left open (`docs/internals/decisions/host-faults.md`). Within a boot
-//! of the host the noted writes are synced. After it they are removed:
+//! Acts on the [notes](crate::notes) that workers have left open (`docs/internals/decisions/host-faults.md`). Writes
+//! from the host's current boot are synced. Writes from an earlier boot are removed:
 //!
 //! 1. [`transfers`] removes the images of interrupted pulls and loads, and [`orphans`] the layers that no image has;
 //! 2. [`caches`] drops cache directories.

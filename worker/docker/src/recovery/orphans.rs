@@ -1,5 +1,6 @@
-//! Removes the layers that no image has from an Engine with a storage driver of its own. No call lists or removes them. But
-//! the Engine hands out its records as the files of a container, and deletes a layer with the last image that has it.
+//! Removes orphaned layers, which belong to no image, from an Engine that does not use the containerd store. No API
+//! call lists or removes such layers. But the Engine's layer records can be read through a container's mount, and the
+//! Engine deletes a layer together with the last image that uses it.
 
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Read};
@@ -27,10 +28,11 @@ struct Record {
     written_ms: u64,
 }
 
-/// By the hex digits of the chain id.
+/// Layer records, keyed by the hex digits of the chain id.
 type Records = HashMap<String, Record>;
 
-/// Removes those that were registered since this time. The Engine counts references, so layers in use stay.
+/// Removes the orphaned layers that were registered since `since_ms`. The Engine counts references, so layers in use
+/// stay.
 pub(super) async fn remove(parts: &Parts, info: &SystemInfo, since_ms: u64, scratch: &Path) -> Result<(), EngineError> {
     let api = &parts.api;
     let records = fetch_records(api, info).await?;
@@ -46,7 +48,7 @@ pub(super) async fn remove(parts: &Parts, info: &SystemInfo, since_ms: u64, scra
             Err(EngineError::Refused { .. }) => true,
             found => found?.and_then(|it| Digest::chain(&it.layers).pop()).is_some_and(|top| tops.remove(top.hex())),
         };
-        // The cut may have come between the last layer and the image's name.
+        // The power cut may have happened after the last layer was registered, but before the image was tagged.
         if is_suspect && listed.repo_tags.iter().all(|name| name == "<none>:<none>") {
             match verify(api, &listed.id, scratch).await {
                 Err(EngineError::Refused { .. }) => discard(api, &listed.id).await?,

@@ -1,4 +1,5 @@
-//! Pulls and loads that never ended. The Engine registers layers, and names a pulled image, before their files are on the disk.
+//! Recovers from interrupted pulls and loads. The Engine registers layers, and names a pulled image, before their files
+//! are on the disk.
 
 use std::path::Path;
 
@@ -16,7 +17,7 @@ pub(crate) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineE
     let mut notes = Note::list(api).await?;
     let own: Vec<_> = notes.iter().filter(|note| note.is_of_this_boot() && note.is_own(api)).collect();
     for note in own.iter().filter(|note| is_transfer(note)) {
-        // An Engine on another host may have lost power without this one.
+        // An Engine on another host may have lost power while the worker's host kept running.
         remove_image_of(parts, note).await?;
     }
     // The sync needs room, and a worker must start on a full disk to clean it.
@@ -45,7 +46,7 @@ pub(crate) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineE
     Ok(())
 }
 
-/// Closes the notes of pulls and loads among `ended`, which no cut has interrupted.
+/// Closes the notes of pulls and loads among `ended`, which no power cut has interrupted.
 pub(super) async fn settle(parts: &Parts, ended: &[&Note], all: &[Note]) -> Result<(), EngineError> {
     let transfers: Vec<_> = ended.iter().filter(|note| is_transfer(note)).collect();
     if transfers.is_empty() {
@@ -70,7 +71,7 @@ fn orphans_since(note: &Note) -> Option<u64> {
     if let Topic::Orphans { since_ms } = note.topic { Some(since_ms) } else { None }
 }
 
-/// Returns whether they are gone.
+/// Returns whether the orphaned layers are gone.
 async fn remove_orphans(parts: &Parts, since_ms: u64, scratch: &Path) -> Result<bool, EngineError> {
     let info = parts.api.limited("info", QUESTION, parts.api.client().info()).await?;
     if uses_containerd_store(&info) {

@@ -1,8 +1,9 @@
-//! Finds out what a commit of a container would run into, before it begins.
+//! Checks a container for problems before it is committed.
 //!
 //! - In a layer, the name `.wh.x` means that `x` was deleted. The Engine commits such a file as it is, and unpacks it
 //!   as that deletion: the next step would miss both files. So such a container is not committed.
-//! - The Engine writes sparse files in full. A commit that does not fit on its disk is refused before that is full.
+//! - The Engine writes sparse files in full. A commit that does not fit on its disk is refused before it fills the
+//!   disk.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -24,11 +25,11 @@ const PLAIN_LAYERS: &str = "overlay2";
 
 /// What is known of a container that can be committed.
 pub(super) struct Checked {
-    /// For people, if there is something to know.
+    /// A message for the user, if there is anything to report.
     pub(super) note: Option<String>,
-    /// The length of the files in its own layer, if the worker or the supervisor has seen them.
+    /// The total size of the files in the container's own layer, if the worker or the supervisor has seen them.
     pub(super) bytes: Option<u64>,
-    /// The room on their disk, likewise.
+    /// The free space on the layer's disk, if the worker or the supervisor has seen it.
     pub(super) free: Option<u64>,
 }
 
@@ -115,7 +116,7 @@ mod tests {
 
     use super::*;
 
-    /// A layer with a file of a terabyte that takes nothing.
+    /// A layer with a sparse file of one terabyte that uses no disk space.
     fn sparse() -> tempfile::TempDir {
         let layer = tempfile::tempdir().unwrap();
         fs::create_dir(layer.path().join("images")).unwrap();

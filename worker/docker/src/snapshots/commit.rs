@@ -10,7 +10,7 @@ use super::{check, config, flatten};
 use crate::api::errors;
 use crate::supervised::Supervisors;
 
-/// The containerd store counts only an image's compressed layers, and keeps their files besides.
+/// The containerd store counts only an image's compressed layers, and also keeps the unpacked files.
 const COMPRESSING_DRIVER: &str = "overlayfs";
 
 impl Snapshots {
@@ -27,7 +27,7 @@ impl Snapshots {
         Box::pin(self.commit_files(supervisors, container, inspected, snapshot)).await
     }
 
-    /// The caller knows that nothing changes them meanwhile.
+    /// Commits a container's files. The caller must ensure that nothing changes them meanwhile.
     pub(crate) async fn commit_files(
         &self,
         supervisors: &Supervisors,

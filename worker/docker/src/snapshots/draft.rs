@@ -56,11 +56,11 @@ impl Draft<'_> {
         (DRAFTS, &self.name[DRAFTS.len() + 1..])
     }
 
-    /// Syncs the image and gives it the snapshot's name. An older image of that name is removed.
+    /// Syncs the image and gives it the snapshot's name. An older image with that name is removed.
     pub(crate) async fn publish(self, snapshot: &SnapshotId) -> Result<(), EngineError> {
         let snapshots = self.snapshots;
         let named = Box::pin(self.sync_and_name(snapshot)).await;
-        // The Engine syncs its list of names for this, which makes the new name durable too.
+        // Removing the draft's name makes the Engine sync its list of names, so the new name becomes durable too.
         self.remove().await;
         if let Some(replaced) = named?
             && let Err(error) = Box::pin(snapshots.remove_if_unnamed(&replaced)).await

@@ -31,7 +31,7 @@ use crate::containers::{self, layer_of, names_of};
 /// snapshot needs some.
 const LAYERS_MAX: usize = 100;
 
-/// An import needs so much more than the files: an eighth, for directories and the Engine's list of them.
+/// An import needs an eighth more space than the files themselves, for directories and the Engine's file list.
 const OVERHEAD_DIVISOR: u64 = 8;
 
 /// Whether a commit on this image would have too many layers.
@@ -96,7 +96,8 @@ impl Snapshots {
     }
 }
 
-/// What exists while a container is flattened. The names contain the worker's, which finds them after a crash.
+/// The names of the temporary objects that exist while a container is flattened. They contain the worker's id, so that
+/// the worker finds them after a crash.
 struct Names {
     container: String,
     repository: String,
@@ -167,7 +168,7 @@ async fn free_bytes(layer: Option<PathBuf>) -> Option<u64> {
     Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// A listing has it as a number, an inspection only as text.
+/// Returns the container's creation time. A listing has the time as a number, but an inspection only as text.
 async fn created(api: &Api, id: &str) -> Result<u64, EngineError> {
     let found = api.list_containers(Some(("id", id))).await?;
     let created = found.into_iter().next().and_then(|container| container.created);
@@ -192,7 +193,7 @@ async fn import(
         Ok(())
     };
     let imported = api.limited("flatten", limit, importing).await;
-    // If the export broke off, that is the reason, and the Engine's complaint about the tar's end is not.
+    // If the export failed, report that error instead of the Engine's complaint about a truncated tar.
     let broken = broken.lock().take();
     broken.map_or(imported, Err)
 }

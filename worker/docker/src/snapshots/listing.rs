@@ -1,7 +1,7 @@
-//! Knows the Engine's snapshots: it lists them once, and then follows the Engine's events.
+//! Tracks the Engine's snapshots. This module lists them once, and then follows the Engine's events.
 //!
 //! With the containerd image store, a listing takes about 65 ms an image, and fails while images are removed. So there
-//! is one for each watch, and another only when events may have been missed.
+//! is one listing for each watch, and another only when events may have been missed.
 
 use std::collections::{BTreeSet, HashMap};
 use std::pin::pin;
@@ -20,14 +20,14 @@ use crate::api::Api;
 /// Enough for four thousand images in the containerd store. Other stores answer in milliseconds.
 const LISTING: Duration = Duration::from_mins(5);
 
-/// The containerd store answers 404 when an image is removed during a listing: half of the time where 20 a second are
-/// removed.
+/// The containerd store answers 404 when an image is removed during a listing: that happens to half of all listings
+/// when 20 images a second are removed.
 const LISTING_TRIES: u32 = 10;
 
 /// The events that change an image's names. A commit with a name is a `tag`.
 const ACTIONS: [&str; 4] = ["tag", "untag", "delete", "load"];
 
-/// So many events are taken at once: as many as a chain of snapshots has that is removed at once.
+/// The most events that are handled in one batch. It is enough for the removal of a whole chain of snapshots.
 const EVENTS_MAX: usize = 64;
 
 /// The events begin a little before the listing, because the two clocks may differ. Repeated events change nothing.
@@ -65,7 +65,7 @@ async fn newest_first(api: &Api) -> Result<Vec<ImageSummary>, EngineError> {
 pub(crate) async fn watch(api: &Api) -> Result<SnapshotWatch, EngineError> {
     let mut events = events(api);
     let mut early = Vec::new();
-    // Both at once, so that no change during the listing is missed.
+    // Read the events while the listing runs, so that no change during the listing is missed.
     let mut listing = pin!(newest_first(api));
     let found = loop {
         tokio::select! {

@@ -2,7 +2,7 @@
 //!
 //! 1. [`commit`] makes them, after a [`check`] of the container's files, with the image's own [`config`], within a
 //!    [`time_limit`], as a [`draft`] until they are on the disk;
-//! 2. [`flatten`] makes one layer of too many, by a [`sieve`] for tars;
+//! 2. [`flatten`] merges the layers into one when there are too many, using a [`sieve`] for tars;
 //! 3. [`remove`] removes them, also those that a container still uses;
 //! 4. [`listing`] knows which there are, and [`usage`] when they were used.
 

@@ -24,19 +24,20 @@ const REMOVE: Duration = Duration::from_mins(2);
 /// [`Snapshots::remove_unused`].
 const REMOVED: &str = "longshore-removed";
 
-/// Somebody who removes a container may remove such a name too early, before the snapshot has lost its other name (seen
-/// with tests side by side). It will not happen so many times in a row.
+/// The removal of a container may delete a [`REMOVED`] name too early, before the snapshot has lost its original name
+/// (seen with tests side by side). That will not happen this many times in a row.
 const RENAME_TRIES: u32 = 5;
 
-/// How often the Engine is asked for removed snapshots that this process does not know. They are another worker's, which
-/// also asks. A listing of 400 images took a busy Engine 0.3 s, so it is not made for each removed container.
+/// How often the Engine is asked for removed snapshots that this process does not know. Such snapshots belong to
+/// another worker, which also asks. A listing of 400 images took a busy Engine 0.3 s, so it is not made for each
+/// removed container.
 const LIST_EVERY: Duration = Duration::from_mins(1);
 
 /// The snapshots of an Engine. Clones share what is known of the removed ones.
 #[derive(Clone)]
 pub(crate) struct Snapshots {
     pub(super) api: Api,
-    /// A snapshot that is tagged during its removal could get its name back.
+    /// One lock for each snapshot. Without it, a snapshot that is tagged during its removal could get its name back.
     pub(super) names: Arc<Locks<SnapshotId>>,
     pub(super) time_limit: TimeLimit,
     removed: Arc<Mutex<Removed>>,
@@ -49,8 +50,9 @@ pub(super) struct Removed {
     /// The drafts that this process is still writing. All other drafts of its worker are abandoned.
     pub(super) open_drafts: BTreeSet<String>,
     listed: Option<Instant>,
-    /// The name that the image of each retired container has once it is removed. It is not tried meanwhile: that may be an
-    /// hour, and would cost every step a call.
+    /// For each retired container, the name that its image gets when the snapshot is removed. Deleting that image is
+    /// not attempted while the container exists, which may be an hour, because the attempts would cost every step an
+    /// API call.
     held: BTreeMap<ContainerName, String>,
 }
 
@@ -59,7 +61,7 @@ impl Removed {
         self.names.iter().filter(|name| self.held.values().all(|held| held != *name)).cloned().collect()
     }
 
-    /// Whether to ask the Engine now. Only one caller is told to.
+    /// Whether to ask the Engine now. Only one caller gets `true`.
     fn is_listing_due(&mut self) -> bool {
         let due = self.listed.is_none_or(|listed| listed.elapsed() >= LIST_EVERY);
         if due {
@@ -74,13 +76,13 @@ impl Snapshots {
         Self { api, names: Arc::default(), time_limit: TimeLimit::default(), removed: Arc::default() }
     }
 
-    /// A container stays for long, and its image with it.
+    /// Records that a container will stay for a long time, so its image cannot be deleted.
     pub(crate) fn hold(&self, container: &ContainerName, image_id: &str) {
         let name = format!("{REMOVED}:{}", image_id.trim_start_matches("sha256:"));
         self.removed().held.insert(container.clone(), name);
     }
 
-    /// A container is gone.
+    /// Records that a container was removed and no longer holds its image.
     pub(crate) fn release(&self, container: &ContainerName) {
         self.removed().held.remove(container);
     }
@@ -96,7 +98,7 @@ impl Snapshots {
                 Err(error) => return Err(error),
             }
             let Some(id) = self.image_id(snapshot).await? else { return Ok(()) };
-            // With two names, the Engine removes one without asking who uses the image.
+            // If an image has two names, the Engine removes one of them without checking whether the image is in use.
             self.name_removed(&id).await?;
         }
         self.remove_image(snapshot.as_str()).await?;
@@ -127,9 +129,9 @@ impl Snapshots {
         }
     }
 
-    /// Removes the removed snapshots that nothing uses any more. Called when a container or a snapshot is gone, which may
-    /// have been the last to use one. Those whose worker has died are found by a listing: at the first call of each
-    /// process, then once a minute, and at its [`end`](Self::end).
+    /// Deletes the images of removed snapshots that nothing uses any more. Called when a container or a snapshot is
+    /// gone, which may have been the last to use one. Those whose worker has died are found by a listing: at the first
+    /// call of each process, then once a minute, and at its [`end`](Self::end).
     pub(crate) async fn remove_unused(&self) -> Result<(), EngineError> {
         let is_listing_due = self.removed().is_listing_due();
         if is_listing_due {
@@ -174,8 +176,9 @@ impl Snapshots {
     /// Removes a name, and the image if it has no other, with its unnamed parents. `Ok` also if there is none.
     pub(super) async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
         let deleted = self.delete(name).await?;
-        // The containerd store reports an image as deleted, but keeps it for ever if another one was made from it. By its
-        // id it can be removed: the other one has all of its layers. Other stores have really deleted it.
+        // The containerd store reports an image as deleted, but keeps it for ever if another one was made from it. The
+        // image can still be removed by its id, because the derived image has all of its layers. Other stores have
+        // really deleted it.
         match deleted.into_iter().find_map(|item| item.deleted) {
             Some(id) => self.remove_if_unnamed(&id).await,
             None => Ok(()),

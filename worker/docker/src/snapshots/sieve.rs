@@ -8,7 +8,8 @@ use bytes::{Buf, Bytes, BytesMut};
 /// A tar consists of blocks of this size.
 const BLOCK: usize = 512;
 
-/// The most records before one header. Docker writes about a kilobyte; the longest path and attributes fit many times.
+/// The maximum size of the extended records before one header. Docker writes about a kilobyte; the longest path and
+/// attributes fit many times.
 const RECORDS_BYTES_MAX: u64 = 1 << 20;
 
 /// Two blocks of zeros end a tar.
@@ -17,7 +18,7 @@ const END_BLOCKS: u8 = 2;
 /// The parts of a header that a decision needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry<'a> {
-    /// As in the tar, without a `/` at the end.
+    /// The path as in the tar, without a `/` at the end.
     pub(super) path: &'a [u8],
     /// `b'0'` a file, `b'2'` a symbolic link, `b'5'` a directory, …
     pub(super) kind: u8,
@@ -43,7 +44,7 @@ pub(super) enum SieveError {
 /// The part of the tar that comes next.
 #[derive(Debug)]
 enum At {
-    /// A header. This much of it is here.
+    /// A header, with the bytes of it that have arrived so far.
     Header(BytesMut),
     /// So many bytes of an entry that is kept.
     Kept(u64),
@@ -78,7 +79,7 @@ impl<F: FnMut(Entry<'_>) -> bool> Sieve<F> {
         let mut output = BytesMut::with_capacity(input.len() + self.pending.len() + BLOCK);
         while !input.is_empty() {
             if self.zeros == END_BLOCKS {
-                // Behind the end there is only padding.
+                // After the end marker there is only padding.
                 output.extend_from_slice(&input);
                 break;
             }
@@ -203,7 +204,7 @@ impl<F: FnMut(Entry<'_>) -> bool> Sieve<F> {
     }
 }
 
-/// Up to the first zero.
+/// Returns the field up to its first zero byte.
 fn text(field: &[u8]) -> &[u8] {
     field.split(|byte| *byte == 0).next().unwrap_or_default()
 }
@@ -213,7 +214,7 @@ fn decimal(digits: &[u8]) -> Result<u64, SieveError> {
     sane(value.ok_or(SieveError::Number)?)
 }
 
-/// A number: octal digits, or big-endian bytes behind a marker (GNU's form for large numbers).
+/// A number: octal digits, or big-endian bytes after a marker (GNU's form for large numbers).
 fn number(field: &[u8]) -> Result<u64, SieveError> {
     if field[0] & 0x80 != 0 {
         let fits = field[0] == 0x80 && field[1..field.len().saturating_sub(8).max(1)].iter().all(|byte| *byte == 0);
@@ -268,7 +269,7 @@ mod tests {
         let long = format!("{}/etc/hosts", "d".repeat(200));
         tar.append_data(&mut is(file, 3, 9), &long, &b"abc"[..]).unwrap();
         tar.append_link(&mut is(tar::EntryType::Link, 0, 9), "usr/bin/pong", "usr/bin/ping").unwrap();
-        // A name that is not ASCII stands in a record; what stands in the header may look like another one.
+        // A non-ASCII name is stored in a PAX record. The name in the header may then look like another file's.
         tar.append_pax_extensions([("path", "étc/hosts".as_bytes())]).unwrap();
         tar.append_data(&mut is(file, 2, 9), "etc/hosts", &b"no"[..]).unwrap();
         tar.into_inner().unwrap()
@@ -364,7 +365,7 @@ mod tests {
         for cut in [0, 100, 512, 1024, tar.len() - 512] {
             assert_eq!(sieved(&tar[..cut], 512, |_| false), Err(SieveError::Short), "cut at {cut}");
         }
-        // What an Engine may write behind half a tar.
+        // An Engine may write an error message after half a tar.
         let mut half = tar[..1024].to_vec();
         half.extend_from_slice(&[b'{'; 512]);
         assert_eq!(sieved(&half, 512, |_| false), Err(SieveError::Number));
@@ -378,7 +379,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever comes, it ends with an answer, and how it was cut does not matter.
+        /// Any input gives a result, and the result does not depend on how the input was split into chunks.
         #[test]
         fn noise_always_ends_in_an_answer(noise in prop::collection::vec(any::<u8>(), 0..4096), cut in 1_usize..2048) {
             let mut tar = sample();

@@ -7,13 +7,14 @@ use std::time::Duration;
 use longshore_engine::clock::averaged;
 use parking_lot::Mutex;
 
-/// For a small snapshot, or one of unknown size. An Engine that hangs must not block a slot for longer.
+/// The time limit for a small snapshot, or one of unknown size. An Engine that hangs must not block a slot for longer.
 pub(super) const AT_LEAST: Duration = Duration::from_mins(10);
 
-/// A host that commits several containers at once is some times slower than it was.
+/// A host that commits several containers at once is several times slower than was measured.
 const MARGIN: u32 = 10;
 
-/// Until a large snapshot was written: slower than both stores are on the reference machine.
+/// The time per megabyte that is assumed until a large snapshot has been measured. Both stores are faster on the
+/// reference machine.
 const PER_MB_UNMEASURED: Duration = Duration::from_millis(50);
 
 /// The time of a smaller snapshot says little about the speed.

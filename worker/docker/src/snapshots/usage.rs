@@ -11,7 +11,7 @@ use super::remove::Snapshots;
 use crate::api::errors::lacks_layer;
 
 impl Snapshots {
-    /// Gives a snapshot the name that it has.
+    /// Tags a snapshot again with its current name, which updates its time of last use.
     pub(crate) async fn touch(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
         let _name = self.names.lock(vec![snapshot.clone()]).await;
         match self.api.tag_image(snapshot.as_str(), snapshot.as_str()).await {
@@ -25,7 +25,7 @@ impl Snapshots {
         let mut found = Vec::new();
         for listed in listing::images(&self.api, "longshore/*").await? {
             let image = match self.api.inspect_image(&listed.id).await {
-                // Without times, a damaged one goes first.
+                // A damaged snapshot gets no timestamps, so that it is evicted first.
                 Err(error) if lacks_layer(&error) => Some(ImageInspect::default()),
                 image => image?,
             };

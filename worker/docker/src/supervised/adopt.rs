@@ -21,8 +21,8 @@ use crate::containers::OOM_SCORE_OF_STEPS;
 impl Supervisors {
     /// Takes over a step's container. `have` is how much of its command's output is on the worker's disk.
     pub(crate) async fn adopt(&self, container: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
-        // Until the way is known, unfinished snapshots of the last incarnation are removed. A commit of this container
-        // could be taken for one.
+        // Until the execution mode is known, the worker is still removing the unfinished snapshots of its previous
+        // process. A commit of this container could be mistaken for one of them.
         self.exec_mode().await;
         let begun = self.begun()?;
         let name = container.as_str();
@@ -47,7 +47,8 @@ impl Supervisors {
             }
             resources = runtime::inner(resources);
         } else if host.oom_score_adj == Some(OOM_SCORE_OF_STEPS) {
-            // Only `runtime::apply` gives that to a supervisor. Its process id would be that of the whole step.
+            // Only `runtime::apply` configures a supervisor's container like this. The container's process id would be
+            // that of the whole step.
             return Err(broken(name, "it runs under another runtime than this worker's"));
         }
         let (connected, adopted) = self.take_over(begun, name, have).await?;
@@ -64,7 +65,8 @@ impl Supervisors {
         if !matches!(adopted, Adopted::Idle) {
             return Err(broken(name, "a command was started in it"));
         }
-        // The last incarnation found out whether the Engine can set OOM scores. No failed start will tell this one.
+        // The worker's previous process found out whether the Engine can set OOM scores. Read the result from the
+        // container, because no failed start will reveal it now.
         let host = self.api.inspect(name).await?.host_config.unwrap_or_default();
         if host.oom_score_adj != Some(OOM_SCORE_ADJ) {
             self.leave_oom_score();

@@ -17,7 +17,7 @@ use super::supervisors::{Supervised, Supervisors};
 /// The supervisor removes what a step left in volumes and memory: at worst a slow `rm -r`.
 const CLEAN: Duration = Duration::from_mins(2);
 
-/// So many names fit into a frame, and no step leaves more.
+/// This many socket paths fit into a frame, and no step leaves more.
 const SOCKETS_MAX: usize = 500;
 
 impl Supervisors {

@@ -1,4 +1,4 @@
-//! [`Commands`] by a supervisor.
+//! Implements [`Commands`] through a supervisor.
 
 use std::time::Duration;
 
@@ -52,12 +52,12 @@ impl Commands for Supervisors {
         self.begun()?.listen(container.as_str(), Files::listen_for_proxy).await
     }
 
-    /// The supervisor does not answer.
+    /// Extends the command's lease. The supervisor sends no response to this message.
     async fn extend(&self, container: &ContainerName, dead_by: BootTime) -> Result<(), EngineError> {
         self.require(container).await?.link.send(Request::Extend(dead_by)).await
     }
 
-    /// If the supervisor cannot do that, the Engine kills the container.
+    /// Stops the command. If the supervisor cannot stop it, the Engine kills the container.
     async fn stop(&self, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
         let Some(supervised) = self.find(container.as_str()) else {
             return containers::stop(&self.api, container.as_str(), grace).await;
@@ -116,7 +116,7 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
     StartCommand {
         id: command.attempt.clone(),
         argv: command.argv.clone(),
-        // Of two variables with one name the last one counts.
+        // If two variables have the same name, the last one wins.
         env: image.env.iter().cloned().chain(proxies.below(&command.env)).collect(),
         workdir: command.workdir.clone().filter(|dir| !dir.is_empty()).or_else(|| image.workdir.clone()),
         user: command.user.clone().filter(|user| !user.is_empty()).or_else(|| image.user.clone()),

@@ -30,7 +30,7 @@ pub(super) const OOM_SCORE_ADJ: i64 = -999;
 
 impl Supervisors {
     /// Creates a container with the image and host configuration of `body`, and waits for its supervisor. On an error
-    /// there is none of that name, unless it was there before ([`EngineError::Refused`] with 409).
+    /// no container with that name is left, unless one existed before ([`EngineError::Refused`] with 409).
     pub(crate) async fn create(
         &self,
         name: &str,
@@ -39,7 +39,7 @@ impl Supervisors {
         resources: Resources,
     ) -> Result<(), EngineError> {
         let image = ImageDefaults::of(image).without_caches(body.host_config.as_ref());
-        // Boxed: a body is large, and there are three of them.
+        // The future is boxed because it holds three large request bodies.
         match Box::pin(self.create_once(name, body.clone(), image.clone(), resources)).await {
             // The first container tells whether the kernel has IPv6. A worker that adopts its network namespaces starts
             // none before the first step's.
@@ -184,7 +184,7 @@ fn add_supervisor(
     // P17: it also counts if the worker is killed before the supervisor has connected.
     argv.push(orphan.as_millis().to_string());
     body.entrypoint = Some(argv);
-    // Set only where the image has another one: snapshots inherit what stands here.
+    // Set the user only if the image has another user, because snapshots inherit this setting.
     body.user = image.user.as_deref().filter(|user| !matches!(*user, "0" | "root")).map(|_| "0".to_owned());
     body.working_dir = image.workdir.as_deref().filter(|dir| *dir != "/").map(|_| "/".to_owned());
     let host = body.host_config.get_or_insert_with(HostConfig::default);

@@ -1,4 +1,4 @@
-//! Takes the connections of a container's supervisor, and those of nobody else. Its commands see the same socket.
+//! Accepts connections only from a container's supervisor. The commands in the container can see the same socket.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -11,15 +11,16 @@ use longshore_supervisor::wire::KEY_BYTES;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{UnixListener, UnixStream};
 
-/// Connections that have not sent a whole key yet. The oldest makes room: a supervisor sends its key at once.
+/// The most connections that may be waiting to send their key. Beyond that the oldest is closed, because a real
+/// supervisor sends its key at once.
 const WAITING_MAX: usize = 16;
 
-/// How a supervisor is known.
+/// How a supervisor is authenticated.
 #[derive(Clone, Copy)]
 pub(super) enum Proof {
-    /// The kernel says that it is this process.
+    /// The kernel reports this process id for the peer.
     Process(i32),
-    /// It begins with these bytes. They compare in constant time.
+    /// The connection starts with this key. The comparison is constant-time.
     Key(blake3::Hash),
 }
 
@@ -32,7 +33,7 @@ pub(super) struct Door {
 /// Who has connected.
 pub(super) enum Visitor {
     Supervisor(UnixStream),
-    /// By its process id, if the kernel tells it.
+    /// A peer with this process id, if the kernel reports one.
     Process(Option<i32>),
 }
 
@@ -41,7 +42,7 @@ impl Door {
         Self { listener, proof, waiting: VecDeque::new() }
     }
 
-    /// Passes over all other visitors. It may be dropped at its await.
+    /// Waits for the supervisor's connection, and ignores all others. This method is cancel-safe.
     pub(super) async fn supervisor(&mut self) -> io::Result<UnixStream> {
         loop {
             if let Visitor::Supervisor(stream) = self.next().await? {
@@ -50,7 +51,7 @@ impl Door {
         }
     }
 
-    /// Passes over connections with a wrong key. It may be dropped at its await.
+    /// Waits for the next connection, and ignores those with a wrong key. This method is cancel-safe.
     pub(super) async fn next(&mut self) -> io::Result<Visitor> {
         loop {
             let waiting = &mut self.waiting;

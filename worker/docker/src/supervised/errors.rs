@@ -4,7 +4,7 @@ use longshore_engine::EngineError;
 
 use crate::api::errors;
 
-/// The supervisor failed. It may work in a moment, or in another container.
+/// The supervisor failed. A retry may work in a moment, or in another container.
 pub(super) fn broken(container: &str, reason: &str) -> EngineError {
     EngineError::Refused { operation: "supervise", status: 500, reason: format!("{container}: {reason}") }
 }

@@ -13,7 +13,7 @@ use super::files::Files;
 use super::link::Request;
 use super::supervisors::Supervisors;
 
-/// A supervisor connects at once; on a host that swaps, soon.
+/// A supervisor normally connects at once. This timeout allows for a host that is swapping.
 const CONNECT: Duration = Duration::from_secs(30);
 
 /// As large as the supervisor's chunks.

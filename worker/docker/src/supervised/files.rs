@@ -30,20 +30,20 @@ use uuid::Uuid;
 /// A static program for this machine's architecture, built by `build.rs`.
 static BINARY: &[u8] = include_bytes!(env!("LONGSHORE_SUPERVISOR"));
 
-/// Its file's name, with a hash of its content. `build.rs` computes that too: reading the whole binary at each start
-/// would keep a megabyte of an idle worker's memory.
+/// The binary's file name, with a hash of its content. `build.rs` computes that too: reading the whole binary at each
+/// start would keep a megabyte of an idle worker's memory.
 const NAME: &str = env!("LONGSHORE_SUPERVISOR_NAME");
 
-/// Likewise, the program of the [viewer](super::viewer).
+/// The static binary of the [viewer](super::viewer), also built by `build.rs`.
 static VIEWER: &[u8] = include_bytes!(env!("LONGSHORE_VIEWER"));
 
-/// Everybody may execute it: in a user namespace, a container's root is another user.
+/// Everybody may execute the binary: in a user namespace, a container's root is another user.
 const EXECUTABLE: u32 = 0o555;
 
 /// A container's directory: everybody can read it, and only the worker changes it.
 const OWN: u32 = 0o755;
 
-/// The directory above those: no container needs a list of them.
+/// The mode of the parent of the containers' directories. No container needs to list it.
 const ALL: u32 = 0o711;
 
 /// Everybody may connect: the kernel tells who it is (`SO_PEERCRED`).
@@ -60,11 +60,11 @@ fn pem(certificates: &[Vec<u8>]) -> String {
     text
 }
 
-/// The paths of these files.
+/// The paths of the supervisor's files.
 pub(super) struct Files {
     binary: PathBuf,
     containers: PathBuf,
-    /// Set if supervisors prove themselves by keys.
+    /// Set if supervisors authenticate with keys.
     keys: Option<[u8; 32]>,
     /// The names of the files with CA certificates that each container gets.
     ca_bundles: &'static [&'static str],
@@ -87,7 +87,7 @@ impl Files {
         Ok(Self { binary, containers, keys: None, ca_bundles: &[] })
     }
 
-    /// From now on supervisors prove themselves by keys, the same ones after a restart. Blocks.
+    /// Makes supervisors authenticate with keys, which stay the same after a restart of the worker. Blocks.
     pub(super) fn with_keys(self) -> io::Result<Self> {
         fs::create_dir_all(self.empty_dir())?;
         let path = self.containers.with_file_name("keys");
@@ -132,7 +132,7 @@ impl Files {
         self.keys.map(|keys| blake3::keyed_hash(&keys, container.as_bytes()))
     }
 
-    /// The supervisor has its key. No command may find it. Blocks.
+    /// Deletes the key file once the supervisor has read it, so that no command can find it. Blocks.
     pub(super) fn remove_key(&self, container: &str) -> io::Result<()> {
         remove_if_there(&self.dir(container).join(KEY_FILE))
     }
@@ -171,7 +171,7 @@ impl Files {
         self.listen(container)
     }
 
-    /// Likewise for the viewer, of which a worker has one. Blocks.
+    /// Puts the viewer's binary into its container's directory, and listens there. A worker has one viewer. Blocks.
     pub(super) fn install_viewer(&self, container: &str) -> io::Result<UnixListener> {
         self.make_dir(container)?;
         let dir = self.dir(container);
@@ -184,24 +184,24 @@ impl Files {
         self.bind(container, "sock")
     }
 
-    /// Likewise, for the files that are extracted. Blocks.
+    /// Listens in a container's directory for the files that are extracted. Blocks.
     pub(super) fn listen_for_files(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, EXTRACT_SOCKET)
     }
 
-    /// Likewise, for the connections to a command's proxy. Blocks.
+    /// Listens in a container's directory for the connections to a command's proxy. Blocks.
     pub(super) fn listen_for_proxy(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, PROXY_SOCKET)
     }
 
-    /// Likewise, for the calls to a sandbox. Blocks.
+    /// Listens in a container's directory for the calls to a sandbox. Blocks.
     pub(super) fn listen_for_calls(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, longshore_supervisor::calls::SOCKET)
     }
 
     fn bind(&self, container: &str, socket: &str) -> io::Result<UnixListener> {
-        // A socket's path has at most 107 bytes, and a directory's any number: so the directory is opened, and named by
-        // its descriptor.
+        // A socket's path has at most 107 bytes, but the directory's path may be longer. So the directory is opened,
+        // and named by its descriptor.
         let dir = File::open(self.dir(container))?;
         let path = PathBuf::from(format!("/proc/self/fd/{}/{socket}", dir.as_raw_fd()));
         remove_if_there(&path)?;
@@ -225,7 +225,7 @@ impl Files {
         names.collect()
     }
 
-    /// Removes those of `listed` that belong to none of these containers. Blocks.
+    /// Removes the directories in `listed` that belong to none of these containers. Blocks.
     pub(super) fn retain(&self, listed: &HashSet<String>, containers: &[String]) {
         let kept: HashSet<&str> = containers.iter().map(|name| short(name)).collect();
         for name in listed.iter().filter(|name| !kept.contains(name.as_str())) {
@@ -264,7 +264,7 @@ fn remove_if_there(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes the binaries of other versions. Containers that run them have their own names for the file.
+/// Removes the binaries of other versions. Containers that run them have their own hard links to the file.
 fn remove_other_versions(dir: &Path, kept: &str) {
     let Ok(entries) = fs::read_dir(dir) else { return };
     for entry in entries.flatten() {
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn the_supervisor_is_static_and_small() {
-        // About 1.8 MB in every worker, and in no image.
+        // The binary adds about 1.8 MB to every worker, and nothing to any image.
         assert!(BINARY.len() <= 1_900_000, "{} bytes", BINARY.len());
         assert_eq!(&BINARY[..4], b"\x7fELF");
         // PT_INTERP, an entry of type 3 in the table of segments, would name a loader that no image need have.

@@ -18,7 +18,7 @@ use super::supervisors::Supervised;
 /// Half an hour moves some 10 GB over a slow line to a slow disk. Sources are smaller.
 const INJECT: Duration = Duration::from_mins(30);
 
-/// One read of the input, one frame.
+/// The buffer size for reading the input. Each buffer is sent as one frame.
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Unpacks a tar in a container.
@@ -50,7 +50,7 @@ async fn send(
         early = &mut unpacked => (Some(early), Ok(())),
         read = feed(link, tar) => (None, read),
     };
-    // Always, or the supervisor would wait for the rest. A tar without its end mark fails anyway.
+    // Always send the end, or the supervisor would wait for the rest. A tar without its end mark fails anyway.
     link.send(Request::InjectEnd).await?;
     let unpacked = match early {
         Some(answer) => answer,

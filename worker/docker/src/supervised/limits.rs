@@ -55,11 +55,11 @@ fn refused(error: EngineError, container: &ContainerName) -> EngineError {
     }
 }
 
-/// What must change to get from one to the other.
+/// Returns the update that changes the limits `from` into the limits `to`.
 fn change(from: &Resources, to: &Resources) -> ContainerUpdateBody {
     let mut change = ContainerUpdateBody::default();
-    // A memory limit is sent even if it stays. At each update systemd writes all limits that it knows, and runc 1.1 does
-    // not tell it of "no swap": the container would get all of the host's.
+    // A memory limit is sent even if it is unchanged. At each update systemd writes all limits that it knows, and runc
+    // 1.1 does not tell it of "no swap": the container would get all of the host's swap.
     if from.memory_bytes.is_some() || to.memory_bytes.is_some() {
         let memory = to.memory_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         change.memory = Some(memory.unwrap_or(NO_LIMIT_BYTES));

@@ -23,7 +23,8 @@ enum Failure {
 }
 
 impl Supervisors {
-    /// Notes the files of a clean container. Says why, if it cannot be reset to them.
+    /// Records the files of a clean container as its baseline. Returns the reason if the container cannot be reset to
+    /// them.
     pub(crate) async fn set_baseline(
         &self,
         container: &ContainerName,
@@ -64,7 +65,7 @@ impl Supervisors {
         self.viewer.want();
     }
 
-    /// The worker leaves.
+    /// Removes the viewer when the worker stops.
     pub(crate) async fn end_resets(&self) {
         if let Ok(begun) = self.begun() {
             self.viewer.end(&self.api, begun).await;
@@ -80,7 +81,7 @@ impl Supervisors {
         let upper = supervised.layer.clone();
         let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await.map_err(no_layers)?;
         let needs_viewer = begun.duty.uses_viewer && !overlay.is_rootless();
-        // Boxed: it is large, and most workers do without.
+        // The future is boxed because it is large, and most workers need no viewer.
         let viewed = if needs_viewer {
             Some(Box::pin(self.viewer.claim(&self.api, begun, overlay.home())).await.map_err(no_layers)?)
         } else {
@@ -103,13 +104,14 @@ fn no_layers(error: impl Into<Unfit>) -> Failure {
     }
 }
 
-/// After an error, `originals` goes with the container.
+/// After an error, the file `originals` is deleted together with the container.
 async fn reset(supervised: &Supervised, originals: &Path) -> Result<Reset, Failure> {
     let no_baseline = || Failure::Unfit(ContainerUse::NoLayers, "it has no baseline".to_owned());
     let notes = supervised.baseline.as_ref().ok_or_else(no_baseline)?;
     let mut difference = clean_and_compare(supervised, notes, Undo::default(), originals.to_owned()).await?;
     if !difference.undo.is_empty() {
-        // This proves the undo, whichever release the supervisor is of, and notes the files that it has written.
+        // A second comparison verifies the undo, whatever the supervisor's version, and records the files that the undo
+        // wrote.
         difference = clean_and_compare(supervised, notes, difference.undo, originals.to_owned()).await?;
     }
     if difference.undo.is_empty() {

@@ -12,7 +12,8 @@ use longshore_supervisor::wire::PROBE_FILES;
 use super::errors::broken;
 use crate::api::{Api, QUESTION};
 
-/// gVisor covers an empty `/tmp` with a directory in memory, which no snapshot has. With a mount point in it, it is not empty.
+/// gVisor covers an empty `/tmp` with a directory in memory, which no snapshot has. This mount point keeps `/tmp` from
+/// being empty.
 const IN_TMP: &str = "/tmp/.longshore";
 
 /// The threads of gVisor itself.
@@ -21,7 +22,7 @@ const OWN_PIDS: u32 = 1024;
 /// Puts a container under the runtime. `empty` is an empty directory. Returns the probes that the Engine must find.
 pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes: &[String]) -> &'static [&'static str] {
     host.runtime = Some(runtime.to_owned());
-    // The score would be that of the whole sandbox.
+    // Under this runtime the OOM score applies to the whole sandbox, not just to the supervisor.
     host.oom_score_adj = Some(crate::containers::OOM_SCORE_OF_STEPS);
     let mounts = host.mounts.get_or_insert_default();
     let mut covered =
@@ -39,18 +40,20 @@ pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes:
     &PROBE_FILES
 }
 
-/// The container's limit for a step's `pids`. The runtime needs two tasks of the host for each process, and dies without a
-/// word when it gets none. So the supervisor keeps the step's own limit, and this one is behind it.
+/// The container's limit for a step's `pids`. The runtime needs two tasks of the host for each process, and dies
+/// silently when it gets none. So the supervisor enforces the step's own limit, and the container's limit is only a
+/// backstop.
 pub(super) fn outer(resources: Resources) -> Resources {
     Resources { pids: resources.pids.map(|pids| pids.saturating_mul(2).saturating_add(OWN_PIDS)), ..resources }
 }
 
-/// The reverse.
+/// The inverse of [`outer`]: computes the step's limits from the container's.
 pub(super) fn inner(resources: Resources) -> Resources {
     Resources { pids: resources.pids.map(|pids| pids.saturating_sub(OWN_PIDS) / 2), ..resources }
 }
 
-/// Fails unless the Engine sees the files that a new supervisor has written. A snapshot would lack the step's too.
+/// Fails unless the Engine sees the files that a new supervisor has written. If it does not see them, snapshots would
+/// also lack the step's files.
 pub(super) async fn check_writes(api: &Api, container: &str, probes: &[&str]) -> Result<(), EngineError> {
     for probe in probes {
         let options = DownloadFromContainerOptionsBuilder::new().path(probe).build();

@@ -10,7 +10,7 @@ use super::files::Files;
 /// commit.
 pub(crate) const MOUNTED_AT: &str = "/dev/longshore";
 
-/// What a worker needs supervisors for, and their files.
+/// The worker's settings for supervisors, and the supervisors' files.
 pub(super) struct Begun {
     pub(super) duty: WorkerSetup,
     pub(super) files: Arc<Files>,

@@ -23,12 +23,12 @@ use super::viewer::Viewer;
 use crate::api::{Api, ProxyEnvironment};
 use crate::containers::{Ipv6, has_cache_at};
 
-/// A supervisor that is told to end does so at once; on a host that swaps, soon. Otherwise the Engine kills it.
+/// How long a supervisor may take to exit before the Engine kills it. It exits at once, unless the host is swapping.
 const END: Duration = Duration::from_secs(2);
 
 pub(crate) struct Supervisors {
     pub(super) api: Api,
-    /// Given to every command.
+    /// The proxy variables that every command gets.
     pub(super) proxies: Arc<ProxyEnvironment>,
     pub(super) ipv6: Arc<Ipv6>,
     pub(super) viewer: Viewer,
@@ -40,7 +40,7 @@ pub(crate) struct Supervisors {
     /// Whether containers can get an OOM score below 0. An Engine without `CAP_SYS_RESOURCE` (rootless, or in a
     /// container) cannot do that, and says only that the start failed.
     lowers_oom_score: AtomicBool,
-    /// By container. Whoever removes a container calls [`forget`](Self::forget).
+    /// Keyed by container name. Whoever removes a container calls [`forget`](Self::forget).
     containers: Mutex<HashMap<String, Supervised>>,
 }
 
@@ -51,11 +51,11 @@ pub(super) struct Supervised {
     /// The supervisor's process id on the host.
     pub(super) pid: i32,
     pub(super) image: Arc<ImageDefaults>,
-    /// Its own layer on the Engine's disk, if the Engine names it.
+    /// The container's own layer on the Engine's disk, if the Engine names it.
     pub(super) layer: Option<PathBuf>,
-    /// The directories of its root, if the worker sees them.
+    /// The overlay directories of the container's root, if the worker can see them.
     pub(super) overlay: Option<Arc<Overlay>>,
-    /// Its limits, as they were set last.
+    /// The container's current limits.
     pub(super) resources: Resources,
     /// What the supervisor found when it searched the container's files. `None` once another command was started.
     pub(super) contents: Option<Contents>,
@@ -65,7 +65,7 @@ pub(super) struct Supervised {
     pub(super) extracting: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// A container's baseline, by who compares with it.
+/// A container's baseline, which is kept either by the worker or by the viewer.
 pub(super) enum Notes {
     Own(Baseline),
     Viewed(Viewed),
@@ -96,7 +96,7 @@ impl ImageDefaults {
         }
     }
 
-    /// A cache takes the place of a VOLUME, and must not be emptied as that would be.
+    /// A cache takes the place of a VOLUME, and must not be emptied as a VOLUME would be.
     pub(super) fn without_caches(mut self, host: Option<&HostConfig>) -> Self {
         self.volumes.retain(|volume| !has_cache_at(host, volume));
         self
@@ -187,14 +187,15 @@ impl Supervisors {
         self.set_way(Some(ExecMode::Supervised));
     }
 
-    /// Returns whether it was still assumed. Only one caller hears that.
+    /// Stops assuming that supervisors work. Returns whether that was still assumed, so only one caller gets `true`.
     pub(crate) fn end_assumption(&self) -> bool {
         self.is_assumed.swap(false, Ordering::SeqCst)
     }
 
-    /// A container did not start. Returns whether the way is found out again because of that.
+    /// Called when a container did not start. Returns whether the execution mode will now be detected again.
     pub(crate) fn doubt(&self) -> bool {
-        // Under the channel's lock: whoever finds the assumption ended also finds the way unknown.
+        // This runs under the channel's lock, so whoever sees that the assumption has ended also sees the mode as
+        // unknown.
         let unless_known = |way: &mut Option<ExecMode>| self.end_assumption() && way.take().is_some();
         self.way.send_if_modified(unless_known) || self.way.borrow().is_none()
     }
@@ -207,7 +208,7 @@ impl Supervisors {
         self.lowers_oom_score.load(Ordering::Relaxed)
     }
 
-    /// From now on containers get no OOM score. Returns whether they did.
+    /// From now on containers get no OOM score. Returns whether they got one until now.
     pub(crate) fn leave_oom_score(&self) -> bool {
         self.lowers_oom_score.swap(false, Ordering::Relaxed)
     }
@@ -229,7 +230,7 @@ impl Supervisors {
         Err(broken(container.as_str(), "this worker is not connected to its supervisor"))
     }
 
-    /// What a commit of a container would run into, if its supervisor has searched the files.
+    /// The facts about a container's files that matter for a commit, if its supervisor has searched the files.
     pub(crate) fn contents(&self, container: &ContainerName) -> Option<Contents> {
         self.find(container.as_str())?.contents
     }
@@ -280,7 +281,7 @@ pub(crate) struct Directories {
 }
 
 impl Directories {
-    /// Removes those that belong to none of these containers.
+    /// Removes the directories that belong to none of these containers.
     pub(crate) async fn retain(self, containers: Vec<String>) {
         blocking(move || self.files.retain(&self.names, &containers)).await;
     }

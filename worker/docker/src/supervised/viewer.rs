@@ -25,10 +25,10 @@ use crate::api::Api;
 use crate::containers;
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 
-/// To read files of any owner, and the overlay's `trusted.` attributes.
+/// The viewer needs these capabilities to read files of any owner, and the overlay's `trusted.` attributes.
 const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
 
-/// It connects within a millisecond; on a host that swaps, in seconds. A step waits for this.
+/// The viewer connects within a millisecond, or within seconds on a host that is swapping. A step is waiting meanwhile.
 const CONNECT: Duration = Duration::from_secs(5);
 
 /// A comparison reads some MiB at most. A viewer that is silent for so long is frozen.
@@ -37,12 +37,13 @@ const ANSWER: Duration = Duration::from_secs(30);
 /// An Engine that refuses a viewer is likely to do so again, and each try delays a step.
 const RETRY: Duration = Duration::from_mins(1);
 
-/// Without its socket it ends at once, and the Engine removes it. Otherwise it is killed after this.
+/// The viewer exits as soon as its socket closes, and the Engine removes it. Otherwise it is killed after this time.
 const END: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Viewer {
-    /// A start takes as long as a step's container, so none is made for a run in which no sibling follows another.
+    /// Starting the viewer takes as long as starting a step's container, so it is not started for a run in which no
+    /// sibling follows another.
     is_wanted: AtomicBool,
     state: Mutex<ViewerState>,
 }
@@ -54,13 +55,13 @@ enum ViewerState {
     Running(Running),
     /// Its last start failed at this time, or was given up.
     Failed(Instant),
-    /// The worker has left.
+    /// The worker has stopped.
     Ended,
 }
 
 struct Running {
     listener: UnixListener,
-    /// Its process id on the host.
+    /// The viewer's process id on the host.
     pid: i32,
 }
 
@@ -78,7 +79,7 @@ impl Viewer {
         match &*state {
             ViewerState::Running(running) => match running.claim().await {
                 Ok(viewed) => return Ok(viewed),
-                // With the Engine's restart, for example.
+                // The viewer has ended, for example because the Engine restarted.
                 Err(error) => tracing::debug!(%error, "the viewer of the layers has ended"),
             },
             ViewerState::Unstarted => {}
@@ -99,11 +100,11 @@ impl Viewer {
         })
     }
 
-    /// Removes it, and starts none from now on.
+    /// Removes the viewer, and starts none from now on.
     pub(super) async fn end(&self, api: &Api, begun: &Begun) {
         let name = name(begun);
         let mut state = self.state.lock().await;
-        // This closes its socket.
+        // Replacing the state closes the viewer's socket.
         if matches!(std::mem::replace(&mut *state, ViewerState::Ended), ViewerState::Unstarted | ViewerState::Ended) {
             return;
         }
@@ -125,7 +126,8 @@ impl Running {
         let accept = async {
             loop {
                 let (stream, _) = self.listener.accept().await?;
-                // Every user may connect, and what a viewer says is written into containers.
+                // Check the peer, because every user may connect, and the data from a viewer is written into
+                // containers.
                 if stream.peer_cred()?.pid() == Some(self.pid) {
                     return stream.into_std();
                 }
@@ -145,7 +147,7 @@ fn name(begun: &Begun) -> String {
 
 async fn start(api: &Api, begun: &Begun, layers: &Path) -> Result<Running, EngineError> {
     let name = name(begun);
-    // An earlier one may not be gone yet, or was never started.
+    // An earlier viewer may not be gone yet, or was never started.
     containers::remove(api, &name).await?;
     ensure_empty_image(api).await?;
     let listener = begun.listen(&name, Files::install_viewer).await?;
@@ -162,7 +164,7 @@ fn body(own: &Path, layers: &Path) -> ContainerCreateBody {
         source: Some(source.display().to_string()),
         target: Some(target.display().to_string()),
         read_only: Some(true),
-        // The roots of running containers are mounted below the layers. It must not keep them busy.
+        // The roots of running containers are mounted below the layers. The viewer must not keep them busy.
         bind_options: Some(MountBindOptions { non_recursive: Some(true), ..Default::default() }),
         ..Default::default()
     };

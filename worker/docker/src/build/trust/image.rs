@@ -1,4 +1,5 @@
-//! The image from which a `RUN` mounts the certificates. In the build's context, a `COPY` could pick them up.
+//! The image from which a `RUN` mounts the certificates. If they were in the build context, a `COPY` could pick them
+//! up.
 
 use std::{fs, io};
 
@@ -13,7 +14,7 @@ use crate::api::{Api, QUESTION, errors};
 use crate::images::sync_image;
 use crate::supervised::TrustWrapper;
 
-/// Not below `longshore/`, where snapshots are listed. The tag is a hash of the content.
+/// This repository is not under `longshore/`, where snapshots are listed. The tag is a hash of the content.
 pub(super) const REPOSITORY: &str = "longshore-certificates";
 
 /// The file that a shell reads to get the variables.
@@ -24,7 +25,7 @@ pub(super) const SUDOERS: &str = "sudoers";
 
 /// Imports the image unless it is there, and returns its reference.
 pub(super) async fn ensure(api: &Api, wrapper: TrustWrapper) -> Result<String, EngineError> {
-    // Of two imports at once, the second takes the name and leaves the first image dangling.
+    // If two imports ran at once, the second would take the name and leave the first image dangling.
     static IMPORTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let packed = blocking(move || pack(&wrapper).map(|tar| (blake3::hash(&tar).to_hex(), tar))).await;
     let (hash, tar) = packed.map_err(|error| errors::refused("build", 500, format!("the CA certificates: {error}")))?;

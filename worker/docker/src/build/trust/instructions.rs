@@ -30,7 +30,7 @@ pub(super) fn keyword(instruction: &str) -> &str {
     instruction.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default()
 }
 
-/// The text of an instruction behind its keyword and its flags.
+/// The text of an instruction after its keyword and its flags.
 pub(super) fn arguments(instruction: &str) -> &str {
     let mut rest = &instruction[keyword(instruction).len()..];
     let mut is_in_flag = false;
@@ -49,7 +49,7 @@ pub(super) fn arguments(instruction: &str) -> &str {
     }
 }
 
-/// Returns the first line, joined with those that continue it, and the text behind them.
+/// Returns the first line, joined with those that continue it, and the text after them.
 pub(super) fn first_line(mut rest: &str) -> (String, &str) {
     let mut line = String::new();
     loop {
@@ -63,7 +63,7 @@ pub(super) fn first_line(mut rest: &str) -> (String, &str) {
     }
 }
 
-/// Skips escaped line ends, with the comments and empty lines behind them.
+/// Skips escaped line ends, with the comments and empty lines after them.
 fn skip_continuations(mut text: &str) -> &str {
     while let Some(next) =
         text.strip_prefix(['\\', '`']).and_then(|rest| rest.trim_start_matches([' ', '\t']).strip_prefix('\n'))

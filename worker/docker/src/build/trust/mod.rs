@@ -21,7 +21,7 @@ use crate::supervised::TrustWrapper;
 pub(super) struct Trust {
     /// The reference of the image with the certificates.
     image: String,
-    /// How a stage begins, by the name of its base.
+    /// The initial state of a stage, keyed by the name of its base image.
     bases: BTreeMap<String, Stage>,
 }
 
@@ -31,7 +31,7 @@ impl Trust {
         let mut bases = BTreeMap::new();
         for name in names {
             let found = match api.inspect_image(&on_this_platform(name)).await {
-                // The build says what is wrong with a name, if it needs the image.
+                // If the build needs this image, the build itself reports what is wrong with the name.
                 Err(EngineError::Refused { .. }) => None,
                 found => found?,
             };

@@ -15,12 +15,12 @@ use crate::supervised::{MOUNTED_AT, TrustWrapper};
 /// The shells that can read [`SCRIPT`].
 const POSIX_SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];
 
-/// What a stage's base and its instructions so far mean for a `RUN`.
+/// The settings that affect a `RUN`. They come from the stage's base image and from its instructions so far.
 #[derive(Clone, Default)]
 pub(super) struct Stage {
     /// Empty for the default shell.
     shell: Vec<String>,
-    /// Whether it has had a user other than root, or has named sudo.
+    /// Whether the stage has had a user other than root, or has mentioned sudo.
     may_have_sudo: bool,
 }
 
@@ -71,7 +71,7 @@ impl Trust {
         Dockerfile(text)
     }
 
-    /// Returns `None` if it has no command. Lines keep their numbers, except with a shell that is not POSIX.
+    /// Returns `None` if the `RUN` has no command. Lines keep their numbers, except with a shell that is not POSIX.
     fn rewrite_run(&self, instruction: &str, stage: &Stage) -> Option<String> {
         let command = arguments(instruction);
         let (line, document) = first_line(command);
@@ -116,7 +116,7 @@ impl Trust {
     }
 }
 
-/// Removes the additions from a line of progress or an error.
+/// Removes the text that the rewrite added from a progress line or an error message.
 pub(in crate::build) fn as_written(text: &str) -> String {
     let around_mounts = text
         .split_once(&format!(" --mount=from={REPOSITORY}:"))
@@ -125,7 +125,7 @@ pub(in crate::build) fn as_written(text: &str) -> String {
     [in_shell(), in_json(), in_words()].iter().fold(text, |text, added| text.replace(added, ""))
 }
 
-/// Only root can write in `/dev` itself.
+/// Mounts a tmpfs for the certificate bundles, because only root can write in `/dev` itself.
 fn last_mount() -> String {
     format!("--mount=type=tmpfs,target={PRIVATE_DIR}")
 }
@@ -142,8 +142,8 @@ fn in_words() -> String {
     TrustWrapper::prefix().join(" ") + " "
 }
 
-/// Whether a command of the script begins with sudo. One that only installs it must get no mount: `BuildKit` would take
-/// the package's empty `/etc/sudoers.d` for a part of the mount point, and remove it.
+/// Whether a command of the script begins with sudo. A script that only installs sudo must get no mount: `BuildKit`
+/// would take the package's empty `/etc/sudoers.d` for a part of the mount point, and remove it.
 fn calls_sudo(script: &str) -> bool {
     script.split(['\n', ';', '&', '|', '(', '{', '"', '\'']).any(|command| {
         let is_program = |word: &&str| !word.contains('=') && !["if", "then", "else", "do", "!"].contains(word);

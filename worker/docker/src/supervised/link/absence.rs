@@ -24,7 +24,7 @@ pub(in super::super) struct Identity {
     pub(in super::super) pid: i32,
     pub(in super::super) client: Docker,
     pub(in super::super) orphan: Duration,
-    /// Whether it is under another runtime. Its command then is not killed alone for lack of memory.
+    /// Whether the container runs under another runtime. If so, an OOM kill ends more than just the command.
     pub(in super::super) has_runtime: bool,
 }
 
@@ -41,7 +41,7 @@ pub(super) async fn check_container(identity: &Identity, away_since: Instant) ->
     match asked {
         Ok(Ok(found)) => {
             let state = found.state.unwrap_or_default();
-            // With another process it was restarted, and is no longer the same.
+            // A container with another process id was restarted, and no longer counts as the same container.
             if state.running == Some(true) && state.pid == Some(identity.pid.into()) {
                 return None;
             }

@@ -1,6 +1,6 @@
 //! The command in a container: how much of its output has come, and how it ended.
 //!
-//! There is no I/O here. After a reconnect pieces may come again; they go out in order, and once.
+//! There is no I/O here. After a reconnect pieces may come again; each is delivered exactly once, in order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,13 +30,13 @@ pub(super) struct Command {
     seen: Offsets,
     /// Output that was not handed on yet.
     queue: VecDeque<Piece>,
-    /// How it ended, once all of its output has come. It is handed on after the output.
+    /// How the command ended, set once all of its output has arrived. The exit is delivered after the output.
     ended: Option<wire::Exit>,
-    /// How the supervisor says that it ended. Some output may still be missing.
+    /// The exit that the supervisor has reported. Some output may still be missing.
     reported: Option<wire::Exit>,
     output: mpsc::Sender<Piece>,
     exit: Answer<Exit>,
-    /// `None`: the spool is gone.
+    /// How much output is in the spool. `None` if the spool is gone.
     spooled: Option<watch::Receiver<Offsets>>,
     /// How much was acknowledged to the supervisor.
     acked: Offsets,
@@ -60,7 +60,7 @@ impl std::fmt::Display for MissingOutput {
 }
 
 impl Command {
-    /// Whether it still runs, as far as the supervisor has reported.
+    /// Whether the command is still running, as far as the supervisor has reported.
     pub(super) fn runs(&self) -> bool {
         self.ended.is_none() && self.reported.is_none()
     }
@@ -80,7 +80,7 @@ impl Command {
             output,
             exit,
             spooled: Some(spooled_rx),
-            // Not `have`: the supervisor may have missed the last acknowledgement.
+            // Start at zero instead of `have`: the supervisor may have missed the last acknowledgement.
             acked: Offsets::default(),
         };
         (command, Running { output: output_rx, exit: exit_rx, spooled })
@@ -148,7 +148,7 @@ impl Command {
     pub(super) fn wants_more(&self, stopping: bool) -> bool {
         if self.output.is_closed() {
             // If nobody waits for the exit either, the output stays with the supervisor, for whoever adopts the command
-            // later. The command goes on until that is full.
+            // later. The command keeps running until the supervisor's buffer is full.
             return stopping || !self.exit.is_closed();
         }
         stopping || self.queue.is_empty()
@@ -176,7 +176,7 @@ impl Command {
         }
     }
 
-    /// P16: how much the supervisor need not keep any more, if that is worth a message.
+    /// P16: returns the offsets to acknowledge, if they have advanced enough to be worth a message.
     pub(super) fn ack(&mut self, stopping: bool) -> Option<Offsets> {
         let spooled = self.spooled.as_mut().map(|spooled| *spooled.borrow_and_update());
         let drop_all = self.output.is_closed() && (stopping || self.discards());
@@ -204,7 +204,7 @@ impl Command {
         std::future::pending::<()>().await;
     }
 
-    /// Whether the exit can be handed on, because all of the output was.
+    /// Whether all output has been delivered, so that the exit can be delivered too.
     pub(super) fn is_over(&self) -> bool {
         self.ended.is_some() && (self.queue.is_empty() || self.output.is_closed())
     }
@@ -332,7 +332,7 @@ mod tests {
         command.take(output(100_000, &much)).unwrap();
         assert!(!command.wants_more(false) && !command.has_queued());
         assert_eq!(command.ack(false), None);
-        // Until somebody stops it.
+        // Reading resumes when the command is being stopped.
         assert!(command.wants_more(true));
         assert_eq!(command.ack(true).map(|upto| upto.stdout), Some(200_000));
     }

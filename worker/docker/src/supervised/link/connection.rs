@@ -7,10 +7,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-/// One read: one frame of output with its head.
+/// The size of the read buffer, which holds one output frame with its header.
 const READ_BYTES: usize = wire::OUTPUT_BYTES_MAX + 512;
 
-/// Above this, no more requests are taken. It is enough that the chunks of a tar keep the socket busy.
+/// While more bytes than this are queued, no more requests are accepted. It is enough that the chunks of a tar keep the
+/// socket busy.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
 
 /// The two halves are separate, so that one is read while the other is written.
@@ -29,7 +30,7 @@ struct Incoming {
 
 struct Outgoing {
     socket: OwnedWriteHalf,
-    /// Frames to be written. `written` bytes of them are.
+    /// The frames to send. The first `written` bytes have already been sent.
     waiting: Vec<u8>,
     written: usize,
 }

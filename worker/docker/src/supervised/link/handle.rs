@@ -16,7 +16,7 @@ const REQUESTS_MAX: usize = 4;
 
 pub(super) type Answer<T> = oneshot::Sender<Result<T, EngineError>>;
 
-/// What the task is asked to do. Whatever has an answer gets one, also when the supervisor is lost.
+/// What the task is asked to do. Every request with an [`Answer`] is answered, even if the supervisor is lost.
 pub(in super::super) enum Request {
     Start(Box<StartCommand>, Answer<Running>),
     /// Whether a command runs.
@@ -30,7 +30,7 @@ pub(in super::super) enum Request {
     Inject(Inject, Answer<()>),
     InjectData(Bytes),
     InjectEnd,
-    /// Answered when the supervisor will be asked. Its tar comes through another connection.
+    /// Answered when the request has been queued for the supervisor. The tar arrives through a separate connection.
     Extract(Extract, Answer<()>),
     /// Answered when the connection has ended.
     End(Answer<()>),
@@ -40,11 +40,11 @@ pub(in super::super) enum Request {
 pub(in super::super) enum Opening {
     /// The container is new, and nothing runs in it.
     New(Answer<()>),
-    /// The container may run a command, of whose output the worker has so much.
+    /// The container may be running a command. The offsets say how much of its output the worker already has.
     Adopt(Offsets, Answer<Adopted>),
 }
 
-/// A connection to a supervisor. It closes with the last clone, and the container goes on.
+/// A connection to a supervisor. It closes with the last clone, and the container keeps running.
 #[derive(Clone)]
 pub(in super::super) struct Link {
     requests: mpsc::Sender<Request>,

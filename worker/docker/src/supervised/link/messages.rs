@@ -78,7 +78,7 @@ impl Task {
         }
     }
 
-    /// The exit does not count without all of the output.
+    /// Fails the command, because its exit is not valid without all of its output.
     pub(super) fn output_lost(&mut self, why: &str) {
         let error = self.broken(why);
         if let Some(command) = self.command.take() {

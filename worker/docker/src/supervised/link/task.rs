@@ -21,11 +21,11 @@ use super::command::{Command, Starting};
 use super::connection::{Connection, Exchanged};
 use super::handle::{Answer, Link, Opening, Request};
 
-/// Of a container that was adopted over an upgrade. The step's next attempt gets a new one.
+/// The error for a container that was adopted after an upgrade. The step's next attempt gets a new container.
 const TOO_OLD: &str = "its supervisor is of a version without outputs, values, secrets and caches";
 
-/// Under another runtime a command can stop its supervisor, which otherwise speaks every second. After this it counts as
-/// disconnected.
+/// Under another runtime a command can stop its supervisor, which otherwise sends a message every second. After this
+/// much silence the supervisor counts as disconnected.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// Begins to talk to a supervisor. `opening` gets its first answer.
@@ -44,7 +44,7 @@ pub(super) struct Task {
     /// Since when the supervisor is not connected.
     away_since: Instant,
     pub(super) opening: Option<Opening>,
-    /// As in the supervisor's hello.
+    /// The capability that the supervisor announced under the same name in its hello.
     pub(super) provides: bool,
     pub(super) guards: bool,
     pub(super) sandboxes: bool,
@@ -176,7 +176,7 @@ impl Task {
             let acked = wire::Acked { id: command.id.to_string(), upto };
             self.send(&ToSupervisor::Acked(acked));
         }
-        // Nothing of it runs any more, even if its output is still being read.
+        // None of the command's processes is running any more, although its output may still be being read.
         if self.command.as_ref().is_none_or(Command::has_ended) {
             self.stops.drain(..).for_each(|stop| drop(stop.answer.send(Ok(()))));
         }
@@ -200,7 +200,8 @@ impl Task {
             }
             Request::Start(mut run, answer) => {
                 if run.summary && !self.provides {
-                    // A container that was parked before an upgrade. Its supervisor makes no such file.
+                    // The container was parked before an upgrade, and its older supervisor does not create the summary
+                    // file.
                     run.env.push((SUMMARY_VARIABLE.to_owned(), "/dev/null".to_owned()));
                 }
                 let (mut command, running) = Command::new(&run.id, Offsets::default());

@@ -1,4 +1,4 @@
-//! Tests the task against a fake supervisor, which does what a real one does too seldom.
+//! Tests the task against a fake supervisor, which produces situations that are rare with a real supervisor.
 
 use std::time::Duration;
 
@@ -130,7 +130,7 @@ impl FakeSupervisor {
         }
     }
 
-    /// Until the worker hangs up.
+    /// Waits until the worker hangs up.
     async fn until_left(mut self) {
         let mut rest = Vec::new();
         self.stream.read_to_end(&mut rest).await.unwrap();
@@ -182,7 +182,7 @@ async fn p16_a_lost_connection_neither_loses_nor_repeats_output() {
     drop(supervisor);
 
     let mut supervisor = rig.connect(CommandState::Running(progress(upto, upto + 5))).await;
-    // The supervisor may have missed the first one, so it comes again.
+    // The supervisor may have missed the first acknowledgement, so it is sent again.
     assert_eq!(supervisor.receive().await, ToSupervisor::Acked(acked));
     supervisor.write(upto, "defgh").await;
     drop(supervisor);
