@@ -34,7 +34,7 @@ pub enum WorkerError {
     State {
         /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
     /// A file in the state directory has unknown contents.
@@ -45,10 +45,10 @@ pub enum WorkerError {
     BadState {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// Why the file cannot be read.
         reason: String,
     },
-    /// P10: an id is bound to one Engine.
+    /// P10: a worker's id is bound to one Engine, but a different Engine is responding.
     #[error(
         "{} belongs to the Engine {bound}, but {found} answers, which has nothing of this worker's: point the \
          worker at that Engine again, or give it another state directory",
@@ -59,7 +59,7 @@ pub enum WorkerError {
         dir: PathBuf,
         /// The Engine that the worker's id is bound to.
         bound: EngineId,
-        /// The one that answers.
+        /// The Engine that is responding.
         found: EngineId,
     },
     /// The Engine failed at the start.
@@ -71,21 +71,21 @@ pub enum WorkerError {
     /// The coordinator rejected this incarnation (P10).
     #[error("the coordinator refused this worker: {reason}")]
     Refused {
-        /// In the coordinator's words, with a hint.
+        /// The coordinator's message, with a hint.
         reason: String,
     },
-    /// The health page cannot listen on its address.
+    /// The HTTP server for metrics and health checks cannot listen on its address.
     #[error("cannot listen on {address}: {source}")]
     Listen {
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
     /// The HTTP client for blobs cannot be built.
     #[error("cannot fetch blobs: {reason}")]
     Blobs {
-        /// In the client's words.
+        /// The HTTP client's error message.
         reason: String,
     },
 }

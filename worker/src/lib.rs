@@ -1,6 +1,6 @@
 //! The worker: one process beside one container Engine. It claims jobs and runs them.
 //!
-//! The way of a step, one file per verb in [`step`]:
+//! A step goes through these phases, each with its own file in [`step`]:
 //!
 //! 1. [`claim`](step::claim) takes a job from the broker and records it (P4, P5);
 //! 2. [`prepare`](step::prepare) acquires a [`workspace`] and adds the sources;
@@ -8,7 +8,8 @@
 //! 4. [`snapshot`](step::snapshot) commits the container if the files need it, by the rules in [`policy`];
 //! 5. [`finish`](step::finish) reports the result (P9, P11) and releases the workspace.
 //!
-//! [`step::run`] shows these on one screen. Meanwhile [`output`] writes the command's output to the disk and sends it.
+//! [`step::run`] shows all phases on one screen. Meanwhile [`output`] writes the command's output to the disk and sends
+//! it.
 //!
 //! The modules form layers. Each uses only those below it:
 //!

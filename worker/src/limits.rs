@@ -9,21 +9,21 @@ use longshore_protocol::observed::{LimitHit, LimitKind};
 /// A step's default `pids` is never lower: builds, browsers and JVMs have thousands of threads.
 const PIDS_MIN: u32 = 4096;
 
-/// The limits of one container. `None`: there is none.
+/// The limits of one container. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Limits {
-    /// Those that the kernel enforces.
+    /// The limits that the kernel enforces.
     pub resources: Resources,
-    /// What a step's command may write. Services have no such limit.
+    /// How many bytes a step's command may write. Services have no such limit.
     pub disk_bytes: Option<u64>,
 }
 
-/// What the steps and services of a host get.
+/// The default and maximum limits for the steps and services on a host.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct HostLimits {
-    /// For those that do not say. Where it has nothing, they get the maximum.
+    /// The limits for steps and services that set none. If a limit has no default, the maximum applies.
     pub default: Limits,
-    /// One that asks for more is refused.
+    /// A step or service that asks for more than these limits is refused.
     pub max: Limits,
 }
 
@@ -43,7 +43,7 @@ impl Limits {
         Some(LimitHit { limit, value: value? })
     }
 
-    /// The first of its limits that is above the same one of `max`, and that one.
+    /// Finds the first limit that exceeds its counterpart in `max`, and returns both values.
     pub fn above(&self, max: &Self) -> Option<(LimitHit, LimitHit)> {
         let kinds = [LimitKind::Memory, LimitKind::Cpus, LimitKind::Pids, LimitKind::Disk];
         kinds.into_iter().filter_map(|kind| self.get(kind).zip(max.get(kind))).find(|(own, max)| own.value > max.value)
@@ -61,13 +61,15 @@ impl Limits {
     }
 }
 
-/// The room that a step takes on its host. As for the coordinator, a limit that it did not ask for counts as nothing.
+/// The capacity that a step takes up on its host. As in the coordinator, a limit that the step did not ask for counts
+/// as zero.
 pub(crate) fn size_of(step: &StepSpec) -> Size {
     step.features.own_size.as_deref().copied().unwrap_or_else(|| Size::of(step))
 }
 
 impl HostLimits {
-    /// Unless the operator says how many, the slots share three quarters of the processes that this kernel can have.
+    /// Unless the operator has set a process limit, divides three quarters of the kernel's maximum number of processes
+    /// among the slots.
     #[must_use]
     pub fn with_share_of_pids(mut self, slots: u32) -> Self {
         let read = |name| fs::read_to_string(format!("/proc/sys/kernel/{name}")).ok()?.trim().parse::<u32>().ok();
@@ -77,7 +79,7 @@ impl HostLimits {
         self
     }
 
-    /// Gives a step and its services the limits that they do not have.
+    /// Fills in the limits that a step and its services have not set.
     pub(crate) fn fill(&self, step: &mut StepSpec) {
         let asked = Size::of(step);
         let filled = |limits: Limits| limits.or(self.default).or(self.max);
@@ -88,7 +90,7 @@ impl HostLimits {
         step.features.own_size = (Size::of(step) != asked).then(|| Box::new(asked));
     }
 
-    /// What a step or one of its services asks for beyond the maximum, for its author.
+    /// If a step or one of its services asks for more than the maximum, returns a message for the step's author.
     pub(crate) fn excess(&self, step: &StepSpec) -> Option<String> {
         let of_service = |resources| Limits { resources, disk_bytes: None };
         let services =

@@ -1,4 +1,5 @@
-//! The worker's metrics, in one table: it describes them, exports them at zero and is checked against the docs.
+//! The worker's metrics, in one table. The table is used to describe the metrics and initialize them to zero, and is
+//! checked against the docs.
 
 use std::time::Duration;
 
@@ -46,7 +47,8 @@ pub(crate) const DISK_INODES: &str = "longshore_worker_disk_inodes";
 pub(crate) const SOURCES: &str = "longshore_worker_source_cache_total";
 pub(crate) const SOURCE_BYTES: &str = "longshore_worker_source_cache_bytes";
 
-/// The `outcome` of a row that has declared itself unscored. It is no fault of its host, so it does not count as `infra`.
+/// The `outcome` of a row that has declared itself unscored. That is not the host's fault, so it does not count as
+/// `infra`.
 const UNSCORED: &str = "unscored";
 
 /// The values of `outcome`.
@@ -299,22 +301,22 @@ pub const METRICS: &[MetricDoc] = &[
     NAMESPACE_METRICS[4],
 ];
 
-/// A commit takes 50 ms and 6 ms a megabyte on the reference machine; its own limit is at least 10 min.
+/// A commit takes 50 ms plus 6 ms per megabyte on the reference machine. Its timeout is at least 10 minutes.
 const COMMIT_BUCKETS: &[f64] = &[0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
 
 /// The buckets of the histograms, for the recorder that the process installs. Without them it exports summaries.
 pub const BUCKETS: &[(&str, &[f64])] = &[
     (COMMIT_SECONDS, COMMIT_BUCKETS),
     (COMMIT_BY_SIZE_SECONDS, COMMIT_BUCKETS),
-    // From a removal (6 ms) to a build that takes hours.
+    // The buckets range from a removal (6 ms) to a build that takes hours.
     (
         PHASE_SECONDS,
         &[0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0, 14400.0],
     ),
-    // From a layer of a megabyte to gigabytes over a slow network.
+    // The buckets range from a layer of a megabyte to gigabytes over a slow network.
     (TRANSFER_SECONDS, &[0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0]),
     call_limits::WAIT_BUCKETS,
-    // From a free slot and an image that is there (0.3 s) to an hour in a pool's queue.
+    // The buckets range from 0.3 s, with a free slot and a local image, to an hour in a pool's queue.
     (QUEUE_TO_START_SECONDS, &[0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0]),
 ];
 

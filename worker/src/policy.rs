@@ -1,4 +1,4 @@
-//! The rules for a [workspace](crate::workspace)'s container. Pure.
+//! The rules for a [workspace](crate::workspace)'s container. This module does no I/O.
 //!
 //! | question | answer |
 //! |---|---|
@@ -7,7 +7,8 @@
 //! | Does it wait for another step then, or is it removed? | [`fate`] |
 //! | How many wait, and for how long? | [`limit`], by `--parked`, `--parked-for` and `--failed-for` |
 //!
-//! The core chooses that hand-over, since it knows the step's children (`handover_of` in `decide/dispatch.rs`):
+//! The coordinator's core chooses the hand-over, since it knows the step's children (`handover_of` in
+//! `decide/dispatch.rs`):
 //!
 //! | a step that passes, and | hands over | committed |
 //! |---|---|---|
@@ -16,11 +17,11 @@
 //! | has any other child (a placeholder or a row's step too) or several, or has services or GPUs, or is exclusive or approved | `Snapshot` | at once |
 //! | caches its files, or has `snapshot: always` | `Cached`, `Always` | at once |
 //!
-//! These hold if the step ended in order. A container in which something may still run, or whose attempt was abandoned,
-//! is removed at once. A cancelled step's is committed only for a clean-up step, and never parked.
+//! These rules apply if the step ended cleanly. A container in which something may still run, or whose attempt was
+//! abandoned, is removed at once. A cancelled step's container is committed only for a clean-up step, and never parked.
 //!
-//! A waiting container is evicted if it is the oldest of too many of its kind, or has waited for too long, and when the
-//! worker stops. Each kind has further reasons:
+//! A waiting container is evicted when it has waited too long, when the worker stops, or when there are too many of its
+//! kind and it is the oldest. Each kind has further reasons:
 //!
 //! | a container that is | is also removed |
 //! |---|---|
@@ -28,8 +29,8 @@
 //! | spare | if a sibling's changes cannot be undone; if it cannot take a sibling's limits; if the sibling [may be committed](may_be_committed), and that would lose details of files that were put back; with its snapshot |
 //! | retired | if it cannot be stopped; when an image has lost a layer |
 //!
-//! A worker that starts takes back the containers that its records name, and removes its others. A debug session's own
-//! container is no workspace, and goes with the session.
+//! At startup, a worker adopts the containers that its records name, and removes its other containers. A debug
+//! session's own container is not a workspace, and is removed when the session ends.
 
 use std::time::Duration;
 
@@ -43,10 +44,11 @@ use crate::costs::Costs;
 /// How long a spare container waits. A queued sibling comes within milliseconds, and a later one loses little.
 const SPARE_FOR: Duration = Duration::from_secs(5);
 
-/// Each retired container takes the disk that its steps have filled, and no memory.
+/// A retired container uses no memory, but keeps the disk space that its steps have filled.
 const RETIRED_MAX: usize = 16;
 
-/// If so many steps fail within this time that they fill all places, siblings go before debug sessions.
+/// If failed steps fill all places for retired containers within this time, reuse by siblings takes priority over debug
+/// sessions.
 pub(crate) const FLOOD: Duration = Duration::from_mins(1);
 
 /// What is known when a command has ended.
@@ -58,7 +60,7 @@ pub(crate) struct Facts<'a> {
     /// A clean-up step starts from the files even if this step failed.
     pub(crate) hands_over_failed: bool,
     pub(crate) has_secrets: bool,
-    /// Its failure is a result like any other.
+    /// The step runs a row of a data set, so a failure is an ordinary result.
     pub(crate) is_row: bool,
     pub(crate) outcome: &'a Outcome,
     /// The container exists, and neither the command nor a commit may still be running.
@@ -70,9 +72,10 @@ pub(crate) struct Facts<'a> {
     pub(crate) may_park: bool,
     /// The container can return to its parent's files, and the worker is not stopping.
     pub(crate) may_reset: bool,
-    /// The spare containers. Those that leave count too: the Engine may be slow to remove them.
+    /// The number of spare containers. It includes those that are being removed, because the Engine may be slow to
+    /// remove them.
     pub(crate) spares: usize,
-    /// Their [`limit`].
+    /// The [`limit`] on spare containers.
     pub(crate) spares_max: usize,
     /// This worker keeps the containers of failed steps, and its disk has room.
     pub(crate) may_retire: bool,
@@ -102,16 +105,16 @@ pub(crate) fn commit_cause(facts: &Facts<'_>) -> Option<Cause> {
 /// What becomes of a container after its step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It waits for a child, with the step's files (P19).
+    /// The container waits for a child, with the step's files (P19).
     Park,
-    /// It waits for a sibling, with the parent's files.
+    /// The container waits for a sibling, with the parent's files.
     Reset,
-    /// It is stopped, and waits for a debug session (P31).
+    /// The container is stopped, and waits for a debug session (P31).
     Retire,
     Remove,
 }
 
-/// Decides after the commit, if there was one.
+/// Decides what happens to a container. Call this after the commit, if there is one.
 pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     let passed = facts.outcome.is_passed();
     let failed = facts.outcome.is_users_failure();
@@ -122,10 +125,10 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
         // the snapshot.
         Handover::Snapshot | Handover::Cached { .. } => !facts.is_row && !facts.chain.is_heavy(&facts.costs),
     };
-    // Not with secrets: the command may have copied them into files that nobody asked to keep. A session on a row
-    // starts from its parent's files.
+    // A container that had secrets is not kept, because the command may have copied them into files that nobody asked
+    // to keep. A row's container is not kept either, because a debug session on a row starts from the parent's files.
     let serves_debugging = failed && !facts.is_committed && !facts.has_secrets && !facts.is_row;
-    // Where most siblings fail, they must not lose the reuse of containers.
+    // Siblings must be able to reuse containers even when most of them fail.
     let siblings_need_it = facts.may_reset && facts.is_flooded;
     if !facts.is_idle {
         Fate::Remove
@@ -140,14 +143,14 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     }
 }
 
-/// For whom a container waits in the pool.
+/// What a container in the pool is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A child.
+    /// The container is waiting for a child step.
     Parked,
-    /// A sibling.
+    /// The container is waiting for a sibling step.
     Spare,
-    /// A debug session.
+    /// The container is waiting for a debug session.
     Retired,
 }
 
@@ -155,7 +158,7 @@ pub(crate) enum Kind {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limit {
     pub(crate) count: usize,
-    /// `None`: until the worker has stopped.
+    /// `None` means that containers may wait until the worker has stopped.
     pub(crate) time: Option<Duration>,
 }
 
@@ -167,7 +170,7 @@ impl Limit {
 
 pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: bool) -> Limit {
     let (count, time) = match kind {
-        // A worker that stops commits them at its end, as far as its time allows.
+        // A stopping worker commits its parked containers just before it exits, as far as time allows.
         Kind::Parked => (config.parked_max(), Some(config.parked_for).filter(|_| !is_stopping)),
         // No more siblings start at once than there are slots.
         Kind::Spare => {
@@ -205,13 +208,13 @@ pub(crate) enum Cause {
     Checkpoint,
     /// Without a supervisor no child can continue in the container.
     Direct,
-    /// No container may be parked, or this one not any longer.
+    /// Parking is disabled, or this container may no longer stay parked.
     Evicted,
-    /// It was parked, but the child cannot run in it.
+    /// The container was parked, but the child cannot run in it.
     Unfit,
-    /// It was parked, and more than one child wants it.
+    /// The container was parked, and more than one child wants it.
     Shared,
-    /// The worker stops.
+    /// The worker is stopping.
     Leaving,
     /// A sandbox is snapshotted, forked, or paused without its processes.
     Sandbox,

@@ -1,4 +1,4 @@
-//! Makes the connections of one step, and remembers where to.
+//! Opens the outgoing connections of one step, and records their destinations.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -19,33 +19,34 @@ use tokio::time::{sleep, timeout};
 use super::addresses::{EgressConfig, reached_by};
 use super::requests::{NoConnection, Target, Upstream, Via};
 
-/// As long as curl and pip wait.
+/// The connect timeout, chosen to match how long curl and pip wait.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
 
-/// Where only the operator's proxy leads out, a lookup may get no answer at all.
+/// A short timeout for DNS lookups. On a network whose only way out is the operator's proxy, a lookup may never be
+/// answered.
 const LOOKUP_BESIDE_PROXY_MAX: Duration = Duration::from_secs(2);
 
-/// The next address of a name is tried beside the last after this (RFC 8305).
+/// After this delay, a host's next address is tried in parallel with the previous one (RFC 8305).
 const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 
-/// Each lookup takes one of the worker's blocking threads, which its disk needs too.
+/// Each DNS lookup occupies one of the worker's blocking threads, which are also needed for disk I/O.
 const LOOKUPS_MAX: usize = 4;
 
 pub(crate) struct Gate {
     wanted: Mutex<Egress>,
     config: EgressConfig,
     proxies: Matcher,
-    /// Resolved for the first connection.
+    /// The addresses of the fleet's hosts, resolved when the first connection is made.
     fleet: OnceCell<Vec<IpAddr>>,
     lookups: Arc<Semaphore>,
     seen: Mutex<Seen>,
 }
 
-/// By `name:port`.
+/// The destinations that the step has asked for, keyed by `name:port`.
 #[derive(Clone, Default)]
 pub(crate) struct Seen {
     pub(crate) reached: Vec<String>,
-    /// With the reason, for the step's author.
+    /// The refused destinations, each with a reason for the step's author.
     pub(crate) refused: BTreeMap<String, String>,
 }
 
@@ -91,7 +92,7 @@ impl Gate {
         let Target { host, port, .. } = target;
         let refused =
             |why: String| NoConnection { status: StatusCode::FORBIDDEN, reason: format!("refused {target}: {why}") };
-        // Before the lookup: a name can carry data to its server.
+        // Check the name before the DNS lookup, because a lookup can leak data to the name's DNS server.
         if !self.wanted.lock().allows(host, *port) {
             return Err(refused(format!("to reach it, add `{host}` to the step's `network.allow`")));
         }
@@ -147,7 +148,7 @@ impl Gate {
     async fn resolve(&self, host: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
         let turn = Arc::clone(&self.lookups).acquire_owned().await;
         let name = (host.to_owned(), port);
-        // The turn lasts as long as the lookup, also if the step no longer waits for it.
+        // The permit is held until the lookup ends, even if the step is no longer waiting for it.
         longshore_protocol::process::blocking(move || {
             let _turn = turn;
             std::net::ToSocketAddrs::to_socket_addrs(&name).map(Iterator::collect)
@@ -169,9 +170,10 @@ impl Gate {
     }
 }
 
-/// Only an address of this host can be bound, and a packet to it would come from it. Nothing is sent.
+/// Whether an address belongs to this host. Only a local address can be bound, and a packet to a local address has that
+/// same address as its source. No packet is sent.
 fn is_of_this_host(address: IpAddr) -> bool {
-    // With `ip_nonlocal_bind` any can be bound, but then it has no route.
+    // With `ip_nonlocal_bind`, any address can be bound, but a non-local address then has no route.
     UdpSocket::bind((address, 0)).is_ok_and(|socket| socket.connect((address, 9)).is_ok())
 }
 

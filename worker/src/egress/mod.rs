@@ -1,7 +1,7 @@
-//! The proxy through which a step without a network reaches the hosts that it may (`docs/internals/decisions/egress.md`).
+//! The proxy through which a step without a network reaches its allowed hosts (`docs/internals/decisions/egress.md`).
 //!
-//! [`requests`] speaks HTTP with the step. For each request the step's [`Gate`] judges the name, resolves it, judges the
-//! [`addresses`], and connects to one of exactly those.
+//! [`requests`] speaks HTTP with the step. For each request the step's [`Gate`] checks the host name, resolves it,
+//! checks the [`addresses`], and connects only to an address that it has checked.
 
 mod addresses;
 mod gate;
@@ -16,13 +16,14 @@ use tokio::task::JoinSet;
 pub use self::addresses::{Destination, EgressConfig};
 pub(crate) use self::gate::Gate;
 
-/// As many as a supervisor passes on. A step can also connect to the socket itself.
+/// Matches the number of connections that a supervisor forwards. The worker needs its own limit, because a step can
+/// also connect to the socket directly.
 const CONNECTIONS_MAX: usize = 256;
 
-/// After an error such as too many open files, which other connections may end.
+/// The pause after an accept error such as "too many open files", which may go away when other connections close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Serves a step's connections. They end when this is dropped.
+/// Serves a step's connections. They are closed when the future is dropped.
 pub(crate) async fn serve(listener: &UnixListener, gate: &Arc<Gate>) -> ! {
     let mut connections = JoinSet::new();
     loop {

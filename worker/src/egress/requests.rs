@@ -1,5 +1,5 @@
-//! An HTTP proxy on one connection: `CONNECT`, and requests for `http://` addresses. Each request gets a connection of its
-//! own, so none reaches a host that was judged for another.
+//! An HTTP proxy on one connection: `CONNECT`, and requests for `http://` addresses. Each request gets its own upstream
+//! connection, so no request can reach a host that was only checked for another request.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -17,20 +17,20 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes};
 use tokio::task::JoinSet;
 
-/// For each direction of a connection, and the longest head of a request.
+/// The buffer size for each direction of a connection. It also limits the size of a request's headers.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// What is about one connection, and not about the request or its answer.
+/// The hop-by-hop headers, which describe a single connection rather than the request or its response.
 const OF_ONE_HOP: [&str; 6] = ["connection", "keep-alive", "proxy-authorization", "proxy-connection", "te", "upgrade"];
 
-/// Bytes in both directions.
+/// A bidirectional byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 
 /// Where a request wants to go.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// As [`normal_host`] gives it.
+    /// The host name, normalized by [`normal_host`].
     pub host: String,
     /// Its TCP port.
     pub port: u16,
@@ -41,34 +41,34 @@ pub struct Target {
 /// A connection for one request.
 #[derive(Debug)]
 pub struct Upstream<S> {
-    /// To the target, or to another proxy.
+    /// A connection to the target or to an upstream proxy.
     pub stream: S,
-    /// Set for a proxy.
+    /// Set if the connection goes to an upstream proxy.
     pub via: Option<Via>,
 }
 
-/// Another proxy.
+/// An upstream proxy.
 #[derive(Debug)]
 pub struct Via {
-    /// What it wants to see.
+    /// The credentials that the upstream proxy requires.
     pub authorization: Option<HeaderValue>,
 }
 
-/// The answer to a request that goes nowhere.
+/// The response to a request for which no connection is made.
 #[derive(Debug)]
 pub struct NoConnection {
-    /// Its status.
+    /// The HTTP status.
     pub status: StatusCode,
-    /// For the step's author.
+    /// An explanation for the step's author.
     pub reason: String,
 }
 
 type Answer = Response<Either<Incoming, Full<Bytes>>>;
 
-/// What goes on after a request was answered.
+/// The work that continues after a response's headers have been sent.
 #[derive(Default)]
 struct Open {
-    /// Each brings the body of an answer.
+    /// Each task transfers the body of one response.
     connections: JoinSet<()>,
     tunnel: Option<(OnUpgrade, Box<dyn Stream>)>,
 }
@@ -87,7 +87,7 @@ where
     let mut builder = server::conn::http1::Builder::new();
     // BusyBox's wget closes its side after the request.
     builder.half_close(true).preserve_header_case(true).auto_date_header(false).max_buf_size(BUFFER_BYTES);
-    // The step has seen what went wrong, or is gone.
+    // Ignore the error: the step has either seen it already or disconnected.
     let _ = builder.serve_connection(TokioIo::new(step), service).with_upgrades().await;
     let tunnel = open.lock().tunnel.take();
     if let Some((upgrade, mut upstream)) = tunnel
@@ -140,7 +140,7 @@ where
     {
         let connections = &mut open.lock().connections;
         while connections.try_join_next().is_some() {}
-        // Its errors reach the answer.
+        // Errors of this connection are reported through the response.
         connections.spawn(async { drop(connection.with_upgrades().await) });
     }
     sender.send_request(request).await
@@ -165,7 +165,8 @@ impl Target {
         Ok(Self { host, port, is_tunnel })
     }
 
-    /// Makes a request name this target and no other: a server for many names would otherwise serve one that is not allowed.
+    /// Rewrites a request so that it names only this target. Otherwise a server with many virtual hosts could serve a
+    /// host that is not allowed.
     fn address<B>(&self, mut request: Request<B>, via: Option<Via>) -> Result<Request<B>, NoConnection> {
         let whole = self.to_string();
         let host = if self.is_tunnel { &whole } else { whole.strip_suffix(":80").unwrap_or(&whole) };

@@ -38,12 +38,12 @@ impl Archive {
         self.append(std::mem::take(entry.get_mut())).await
     }
 
-    /// Ends it without more files.
+    /// Finishes the archive without adding more files.
     pub(crate) async fn end(self) -> io::Result<Self> {
         self.append(vec![0; END_MARK_BYTES]).await
     }
 
-    /// Ends it with a whole tar.
+    /// Finishes the archive by appending a complete tar.
     pub(crate) async fn end_with(mut self, mut tar: impl AsyncRead + Unpin) -> io::Result<Self> {
         loop {
             let mut chunk = Vec::with_capacity(CHUNK_BYTES);

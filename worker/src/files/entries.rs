@@ -11,14 +11,14 @@ use tokio::io::{AsyncBufRead, AsyncReadExt as _};
 /// The unit of a tar, and the size of a header.
 pub(super) const BLOCK: usize = 512;
 
-/// Before one entry: two long names, and extended attributes.
+/// The maximum size of the headers before one entry, which may hold two long names and extended attributes.
 const HEADERS_BYTES_MAX: u64 = 1024 * 1024;
 
 pub(super) struct Entry {
     pub(super) header: Header,
     pub(super) name: PathBuf,
     pub(super) link: Option<PathBuf>,
-    /// All that was read of it.
+    /// All the header blocks that were read for this entry.
     pub(super) blocks: Vec<u8>,
     /// How many bytes follow until the next entry.
     pub(super) padded: u64,
@@ -57,7 +57,7 @@ pub(super) async fn next_entry(from: &mut (impl AsyncBufRead + Unpin)) -> io::Re
     }
 }
 
-/// Reads what belongs to a header that describes the next one.
+/// Reads the data of an extension header, which describes the header that follows it.
 async fn append<'a>(
     from: &mut (impl AsyncBufRead + Unpin),
     header: &Header,

@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _}
 
 use super::entries::{BLOCK, Entry, next_entry};
 
-/// What ends a tar.
+/// The end-of-archive marker of a tar.
 pub(crate) const END_MARK: [u8; 2 * BLOCK] = [0; 2 * BLOCK];
 
 /// What becomes of an entry.
@@ -15,7 +15,7 @@ pub(crate) const END_MARK: [u8; 2 * BLOCK] = [0; 2 * BLOCK];
 pub(crate) enum Choice {
     Skip,
     Copy,
-    /// Copy it with this modification time, in seconds since the Unix epoch.
+    /// Copy the entry with this modification time, in seconds since the Unix epoch.
     CopyWithTime(u64),
 }
 

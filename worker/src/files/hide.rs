@@ -1,4 +1,5 @@
-//! Leaves out of a tar what would be unpacked into a cache, while it streams. It would stay there for later runs.
+//! Filters a streaming tar to drop the entries that would be unpacked into a cache, where they would remain for later
+//! runs.
 
 use std::io;
 use std::path::{Path, PathBuf};

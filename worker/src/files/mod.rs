@@ -1,6 +1,7 @@
-//! The formats of what steps hand to each other: the [`archive`] of outputs, from which an input is
-//! [`select`]ed. A cache may [`hide`] some [`entries`] of a source, and a [`filter`] picks those of its base and deltas.
-//! [`survey`] reads what a cached step has left of its sources.
+//! The file formats in which steps pass data to each other. [`archive`] packs a step's outputs, and [`select`] extracts
+//! an input from them. [`entries`] reads a tar, [`hide`] drops the entries of a source that a cache covers, and
+//! [`filter`] picks entries from a source's base and deltas. [`survey`] reads the state in which a cached step has left
+//! its sources.
 
 pub(crate) mod archive;
 mod entries;

@@ -4,8 +4,8 @@ use std::pin::pin;
 
 use longshore_engine::EngineError;
 
-/// Runs the two ends of a pipe. The first error wins. The reader still gets to its end: an injection that is dropped
-/// leaves the supervisor waiting for the rest of its tar, and the next one waiting for that.
+/// Runs both ends of a pipe, and returns the first error. The reader always runs to completion. A dropped injection
+/// would leave the supervisor waiting for the rest of the tar, which would block the next injection.
 pub(crate) async fn feeding<W, R>(
     writer: impl Future<Output = Result<W, EngineError>>,
     reader: impl Future<Output = Result<R, EngineError>>,

@@ -14,14 +14,14 @@ use super::entries::{BLOCK, Entry, next_entry};
 pub(crate) enum Selected {
     /// The path is among the outputs.
     Found,
-    /// It is not.
+    /// The path is not among the outputs.
     Missing,
     /// This hard link was left out, because its file is not below the path.
     LinkLeadsOut(PathBuf),
 }
 
 /// Copies the file at `path`, or the content of that directory. An empty `path` selects all but the logs of services.
-/// Outputs have no times, so all files get `mtime` (seconds): build tools must see them as new.
+/// Outputs have no modification times, so all files get `mtime` (seconds): build tools must see them as new.
 pub(crate) async fn select(
     mut from: impl AsyncBufRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

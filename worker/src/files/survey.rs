@@ -1,4 +1,4 @@
-//! Shows the entries of a container's tar to a [`Surveyor`] while it streams.
+//! Passes the entries of a container's tar to a [`Surveyor`] while it streams.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;

@@ -23,10 +23,10 @@ use crate::state::context::Context;
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A coordinator may wait 5 s until it leads.
+/// A coordinator may wait 5 s to become the leader before it responds.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 
-/// Keeps the link from the first sandbox on, until the worker has stopped.
+/// Opens the link when the first sandbox arrives, and keeps it open until the worker has stopped.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let orders = Tasks::new();
     let keep = async {

@@ -18,10 +18,12 @@ use crate::state::context::Context;
 use crate::state::sandboxes::Served;
 use crate::workspace::commit;
 
-/// A supervisor has connections open in advance, unless it serves as many calls as it may.
+/// How long to wait for a connection from the supervisor. It opens connections in advance, unless it is already serving
+/// its maximum number of calls.
 const CONNECTION_WAIT: Duration = Duration::from_secs(20);
 
-/// Of each direction of a call. A thousand commands that wait take 128 MiB only if they have printed as much.
+/// The buffer size for each direction of a call. A thousand waiting commands use 128 MiB only if they have printed
+/// enough to fill their buffers.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 pub(super) async fn serve<E: Engine>(context: Arc<Context<E>>, mut channel: Channel) {
@@ -62,7 +64,7 @@ async fn commit_files<E: Engine>(
     sandbox: &Served,
     snapshot: &SnapshotId,
 ) -> Result<Reply, Failure> {
-    // The name comes from outside.
+    // The name comes from outside the worker, so check it.
     if !snapshot.owner().is_some_and(|owner| owner.eq_ignore_ascii_case(context.id.as_str())) {
         return Err(Cause::Invalid.because(format!("{snapshot} is no name for a snapshot of this worker")));
     }
@@ -79,12 +81,13 @@ async fn answer(mut channel: Channel, reply: Result<Reply, Failure>) {
     let mut frame = Vec::new();
     calls::message(&reply.unwrap_or_else(Reply::Failed), &mut frame);
     if channel.write_all(&frame).await.is_ok() && channel.shutdown().await.is_ok() {
-        // It is dropped once the caller has read that, and left.
+        // Keep the channel open until the caller has read the reply and disconnected.
         drop(tokio::io::copy(&mut channel, &mut sink()).await);
     }
 }
 
-/// Passes bytes on until the caller has left, or both have ended. The supervisor's last words arrive also if it no longer reads.
+/// Forwards bytes until the caller disconnects or both directions have ended. The supervisor's final output is
+/// delivered even if the supervisor has stopped reading.
 async fn join(channel: Channel, supervisor: Box<dyn Socket>) -> io::Result<()> {
     let (from_caller, mut to_caller) = tokio::io::split(channel);
     let (from_supervisor, mut to_supervisor) = tokio::io::split(supervisor);

@@ -17,12 +17,12 @@ pub struct LineSplitter {
 }
 
 impl LineSplitter {
-    /// For the beginning of a stream.
+    /// Creates a splitter for the beginning of a stream.
     pub fn new(stream: Stream) -> Self {
         Self::at(stream, 0)
     }
 
-    /// For a stream from `offset` on, where a line begins or continues.
+    /// Creates a splitter that starts at `offset`, which may be at the start or in the middle of a line.
     pub fn at(stream: Stream, offset: u64) -> Self {
         Self { stream, offset, partial: Vec::new() }
     }
@@ -53,7 +53,7 @@ impl LineSplitter {
         }
     }
 
-    /// The beginning of the line that has not ended, without half a character at its end.
+    /// The unfinished line so far, without an incomplete UTF-8 character at its end.
     pub fn partial(&self, at_ms: u64) -> Option<Segment> {
         let bytes = &self.partial[..char_boundary(&self.partial, self.partial.len())];
         let run =
@@ -81,8 +81,8 @@ impl LineSplitter {
     }
 }
 
-/// Where to cut a line: at `end`, or up to three bytes earlier so that no UTF-8 character is torn. Does not look behind
-/// `end`: how many of those bytes are known depends on how the Engine cut the stream.
+/// Where to cut a line: at `end`, or up to three bytes earlier so that no UTF-8 character is split. Bytes after `end`
+/// are ignored, because how many of them have arrived depends on how the Engine cut the stream.
 fn char_boundary(line: &[u8], end: usize) -> usize {
     for back in 1..=3.min(end) {
         let at = end - back;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::lines::LineSplitter;
 
-/// How long a person may look at a silent log.
+/// How long an unfinished line is held back before it is shown to people who follow the log.
 const SHOWN_AFTER: Duration = Duration::from_secs(1);
 
 /// The whole line is sent each time. Long lines are sent less often, so that an endless progress bar costs no more than
@@ -32,9 +32,9 @@ pub(crate) struct PartialLines {
 struct OpenLine {
     start: u64,
     end: u64,
-    /// Its end when it was shown last.
+    /// The line's end offset when it was last shown.
     shown: u64,
-    /// When to show it.
+    /// When to show the line next.
     due: Option<Instant>,
 }
 
@@ -50,7 +50,7 @@ impl PartialLines {
             let start = splitter.line_start();
             let end = splitter.bytes_read();
             if start != line.start {
-                // Wakes nobody: the finished line is sent anyway.
+                // Do not wake the sender, because the finished line is sent anyway.
                 self.shown.send_if_modified(|shown| {
                     shown.retain(|run| run.stream != *stream);
                     false

@@ -1,7 +1,8 @@
-//! Sends an attempt's output to the coordinator: only what is on the disk (P16), from the offset that the coordinator
-//! needs (P14), and no more ahead of what it has stored than the window allows (P15).
+//! Sends an attempt's output to the coordinator. Only output that is on the disk is sent (P16), starting at the offset
+//! that the coordinator needs (P14). The sender stays at most one window ahead of what the coordinator has stored
+//! (P15).
 //!
-//! One task per attempt, from its claim until it is forgotten. While it waits, it holds no output in memory.
+//! Each attempt has one sender task, from its claim until it is forgotten. A waiting task holds no output in memory.
 
 use std::fs::File;
 use std::io;
@@ -46,7 +47,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, attempt: AttemptHan
         sent = sender.run() => if let Err(error) = sent {
             // The log gets a gap of known size: `finished` has its final offsets.
             tracing::error!(%error, spool = %attempt.spool.display(), "cannot read the spooled output");
-            // Nobody frees space any more, so the command must not wait for it.
+            // No more space will be freed, so the command must not wait for space.
             attempt.progress.send_modify(|progress| progress.cannot_free = true);
         }
     }
@@ -62,24 +63,27 @@ struct Sender<'a, E> {
     file: Option<Arc<File>>,
     /// What is read next.
     next: Position,
-    /// Positions to start again from, in order. The first one is never behind what is stored.
+    /// Positions from which a resend can start, in order. The first position is never past the end of the stored
+    /// output.
     index: Vec<Position>,
     /// How many resends were handled.
     resends: u64,
     /// The coordinator's last answer: what it has stored, and how many resends it asked for.
     answer: (Offsets, u64),
     ask_after: Duration,
-    /// One batch is on its way while the next one is read and encoded. Never two: batches have no order among them.
+    /// One batch is in flight while the next is read and encoded. Two batches are never in flight together, because
+    /// they could arrive out of order.
     in_flight: Option<BoxFuture<'a, bool>>,
 }
 
-/// What one iteration of the loop decides by. Read once, so that a change in the meantime wakes the wait at its end.
+/// The state on which one iteration of the loop bases its decisions. It is read once, so that any later change
+/// interrupts the wait at the end of the iteration.
 #[derive(Clone, Copy)]
 struct Status {
     progress: SpoolProgress,
     /// Some step of this worker waits for space.
     scarce: bool,
-    /// The last known position before everything that is not stored.
+    /// The last known position before which all output is stored.
     stored: Position,
     /// The offset up to which output may be sent now (P15).
     window_end: u64,
@@ -252,13 +256,13 @@ impl<'a, E: Engine> Sender<'a, E> {
     }
 }
 
-/// What came of waiting for the coordinator.
+/// The result of waiting for the coordinator.
 enum Answer {
     /// Something changed.
     Came,
-    /// No answer for long: what was sent may be lost, with its queue for example. One message is sent again, and the
-    /// answer to it says what is stored. Not everything, because there may be no coordinator, and the broker would
-    /// store it all.
+    /// There has been no response for a long time, so the sent output may have been lost, for example with its queue.
+    /// One message is sent again, and the response to it says what is stored. The rest is not resent, because if no
+    /// coordinator is running, the broker would have to store it all.
     Missing,
     WorkerStopped,
 }
@@ -286,8 +290,9 @@ async fn other_news(
     }
 }
 
-/// Waits for the rate limit if other steps run. Not if the command cannot wait: its output would be dropped once the
-/// spool is full. And not while the worker stops: it sends what it can.
+/// Waits for the rate limit if other steps are running. The limit is skipped if the command cannot be made to wait,
+/// because its output would be dropped once the spool is full. It is also skipped while the worker is stopping, so that
+/// the worker sends as much as it can.
 async fn limit_rate<E: Engine>(context: &Context<E>, attempt: &AttemptHandle, messages: &[Outgoing]) {
     if attempt.progress.borrow().can_wait && context.attempts.others_run(&attempt.claim) {
         let bytes = messages.iter().map(|message| message.body.len()).sum();
@@ -304,7 +309,7 @@ async fn read<E: Engine>(
     to: u64,
     stored: Offsets,
 ) -> io::Result<Vec<Outgoing>> {
-    // Held while the batch is in memory twice, not while it is sent.
+    // The permit is held while two copies of the batch are in memory, and released before the batch is sent.
     let _memory = context.call_limits.output.acquire().await.map_err(io::Error::other)?;
     let from = *next;
     let chunk = blocking(move || spool::read(&file, from, to)).await?;

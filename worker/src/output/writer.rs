@@ -22,11 +22,12 @@ use crate::disk::spool::{Author, Position};
 use crate::metrics::OUTPUT_BYTES;
 use crate::state::handle::SpoolProgress;
 
-/// A command that prints fast waits for the disk after this much. Otherwise one sync would write up to a gigabyte, and
-/// every other sync on that disk would wait behind it. A disk takes some milliseconds for this much.
+/// A command that prints fast waits for a disk sync after this many bytes. Otherwise one sync would write up to a
+/// gigabyte, and every other sync on that disk would wait behind it. A disk takes a few milliseconds to write this
+/// much.
 const UNSYNCED_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
-/// A screen or two of the newest output: it says why a command failed.
+/// How much of the latest output is kept in memory. A screen or two is enough to tell why a command failed.
 const TAIL_BYTES: usize = 8 * 1024;
 
 /// Writes the output of one attempt to its spool.
@@ -34,7 +35,7 @@ pub(crate) struct SpoolWriter {
     file: SpoolFile,
     splitters: [(Stream, LineSplitter); 2],
     limits: OutputLimits,
-    /// Its share of the space for all spools.
+    /// The attempt's share of the space for all spools.
     share: Arc<Share>,
     /// Bytes of the command's output that were accepted.
     accepted: u64,
@@ -77,10 +78,10 @@ impl SpoolWriter {
     /// Writes a command's output until both streams have ended. Once `stop_reading` is cancelled, it only writes what
     /// it has received already.
     ///
-    /// `acked` gets how much of the command's output is on the disk (P16), in whole lines. If there is no space, the
-    /// command waits until `over` is cancelled, because it has ended and little more can come. Without `over` the
-    /// output is dropped instead: only a supervisor can make a command wait, and an Engine whose output nobody reads
-    /// blocks its other calls (`docs/containers.md`).
+    /// `acked` is told how much of the command's output is on the disk (P16), in whole lines. If there is no space, the
+    /// command waits until `over` is cancelled, which means that the command has ended and little more output can come.
+    /// Without `over` the output is dropped instead: only a supervisor can make a command wait, and an Engine whose
+    /// output nobody reads blocks its other calls (`docs/containers.md`).
     pub(crate) async fn write_all(
         &mut self,
         mut output: mpsc::Receiver<Piece>,
@@ -159,11 +160,11 @@ impl SpoolWriter {
         Ok(())
     }
 
-    /// Writes a line of the worker's own to the log, on standard error: why the step ended as it did.
+    /// Writes a line from the worker to the log's standard error, to explain why the step ended as it did.
     pub(crate) async fn note(&mut self, text: &str) -> io::Result<()> {
         let at_ms = now_ms();
         let mut runs = Vec::new();
-        // On a line of its own, even if the command left one open.
+        // Put the note on its own line, even if the command's last line has no newline.
         self.splitter(Stream::Stderr).finish(at_ms, &mut runs);
         self.file.push(&mut runs, Author::Command);
         self.splitter(Stream::Stderr).push(at_ms, format!("longshore: {text}\n").as_bytes(), &mut runs);
@@ -171,7 +172,7 @@ impl SpoolWriter {
         self.file.write().await
     }
 
-    /// The command will write no more: also writes last lines that have no newline.
+    /// Call when the command will write no more. Writes any final lines that have no newline.
     pub(crate) async fn close(&mut self) -> io::Result<()> {
         self.partials.end();
         let at_ms = now_ms();
@@ -188,8 +189,8 @@ impl SpoolWriter {
         self.close().await?;
         let missing = self.file.written().missing;
         if missing.total() > 0 {
-            // P15: the log says in place what is missing, and the outcome does not change. The streams end behind this
-            // line.
+            // P15: a note at the gap says how much output is missing, and the step's outcome does not change. The
+            // streams end after this note.
             let Offsets { stdout, stderr } = missing;
             self.note(&format!("the output was too long: {stdout} bytes of stdout and {stderr} of stderr are missing"))
                 .await?;
@@ -253,7 +254,7 @@ impl SpoolWriter {
         let mut progress = self.file.progress.subscribe();
         // The step needs the same amount all the time, so it keeps its place in line.
         let mut reserved = std::pin::pin!(self.share.reserve(self.bytes_with_next_piece()));
-        // Space that the step frees itself may be enough, whoever is before it in line.
+        // Space that the step frees itself may be enough, even if other steps are ahead of it in the queue.
         while !over.is_cancelled() && !self.has_space() {
             if progress.borrow_and_update().cannot_free {
                 return false;

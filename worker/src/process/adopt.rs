@@ -25,7 +25,7 @@ use crate::step::task::{Found, FoundState};
 use crate::workspace::adopt::adopt_parked;
 use crate::workspace::{Workspace, container};
 
-/// The attempts of the last incarnation. They are in the tables, but do not continue yet.
+/// The attempts of the last incarnation. They are in the tables, but have not been resumed yet.
 pub(super) struct AdoptedAttempts {
     finished: Vec<(Finished, AttemptHandle)>,
     unfinished: Vec<(Unfinished, AttemptHandle, Found)>,
@@ -56,7 +56,7 @@ pub(super) async fn adopt<E: Engine>(context: &Arc<Context<E>>, records: &Record
 /// Continues all adopted attempts. Call after `hello` is queued.
 pub(super) async fn resume<E: Engine>(context: &Arc<Context<E>>, adopted: AdoptedAttempts) {
     for (finished, attempt) in adopted.finished {
-        // Reported again, with a number of this incarnation.
+        // Report the result again, with an event number from this incarnation.
         drop(context.reporter.send(Event::Finished(finished)).await);
         context.sender_tasks.spawn(sender::run(Arc::clone(context), attempt));
     }
@@ -89,7 +89,7 @@ async fn adopt_attempt<E: Engine>(
     tracing::info!(attempt = %fence, what, "adopted an attempt");
     let attempt = context.attempts.adopt(record, progress);
     if matches!(state, FoundState::Command { .. }) {
-        // The record may lack it, if the crash came before it was written.
+        // The record may not say that the command is running, if the crash came before that entry was written.
         context.attempts.set_phase(key, Phase::Running);
     }
     let taken = record.taken.clone().map(Box::new);
@@ -113,7 +113,7 @@ async fn state_after_reboot<E: Engine>(
         Some(result) if is_removed => ("ended", FoundState::Result(result)),
         _ if record.handed_back => ("handed_back", FoundState::Lost(InfraCause::HandedBack.into())),
         _ => {
-            // For the next incarnation, which will not know of the reboot.
+            // Record this for the next incarnation, which will not know about the reboot.
             context.attempts.running(&record.record().claim, record.image).await;
             ("lost", FoundState::Lost("its host was restarted".into()))
         }
@@ -133,11 +133,12 @@ async fn find_state<E: Engine>(
     context.containers.add(container);
     let answer = context.retrying("adopt", || context.engine.adopt(container, have)).await;
     if let Some(result) = record.ended.clone() {
-        // The result counts, whatever happened to the container since. The commit will show that.
+        // The result counts, whatever happened to the container since. The commit will reveal any problem with the
+        // container.
         return ("ended", FoundState::Result(result));
     }
     if record.handed_back {
-        // P11: removed before the end is reported.
+        // P11: remove the container before reporting the attempt's end.
         container::remove(context, container).await;
         return ("handed_back", FoundState::Lost(InfraCause::HandedBack.into()));
     }
@@ -163,7 +164,7 @@ async fn find_state<E: Engine>(
                 Ok(found) => format!("its container runs something else: {found:?}"),
             };
             tracing::warn!(attempt = %fence, reason, "lost an attempt in the restart");
-            // P11: removed before the end is reported.
+            // P11: remove the container before reporting the attempt's end.
             container::remove(context, container).await;
             ("lost", FoundState::Lost(reason.into()))
         }

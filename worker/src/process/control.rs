@@ -1,5 +1,5 @@
-//! Obeys the coordinator's control messages: the desired state of this worker's attempts (P22). Each is harmless when
-//! it comes twice.
+//! Applies the coordinator's control messages, which describe the desired state of this worker's attempts (P22). Every
+//! message is idempotent.
 
 use std::sync::Arc;
 
@@ -23,11 +23,12 @@ use crate::state::stop::StopReason;
 use crate::transfer::{Order, Orders};
 use crate::workspace::{commit, evict};
 
-/// Messages are handled one after the other. More than one only saves round trips.
+/// Messages are handled one after the other. Prefetching several only saves round trips.
 const PREFETCH: u16 = 16;
 
-/// How many removals may wait for the Engine, at some hundred bytes each: a first cleanup may order thousands. What
-/// does not fit stays until the disk needs room. A dead Engine must not delay an `abandon`.
+/// How many removals can be queued for the Engine. Each takes a few hundred bytes, and a first cleanup may order
+/// thousands. If the queue is full, the files stay until disk space is needed, because an unresponsive Engine must not
+/// delay an `abandon`.
 const REMOVALS_MAX: usize = 65_536;
 
 /// What is to be removed from the Engine.
@@ -97,10 +98,10 @@ impl<E: Engine> Controller<'_, E> {
                 self.obey(message.control, &mut settled).await?;
             }
         }
-        // Together, so that their records share one write.
+        // Forget the attempts concurrently, so that their records share one write.
         join_all(settled.into_iter().map(|key| self.context.attempts.forget(key))).await;
         if let Some(reason) = unreadable {
-            // P1
+            // P1: an unreadable message is dead-lettered.
             if let Err(error) = dead_letter(&*self.context.broker, &self.context.topology, delivery, &reason).await {
                 tracing::warn!(%error, "cannot dead-letter an unreadable control message; it will be delivered again");
             }
@@ -152,7 +153,7 @@ impl<E: Engine> Controller<'_, E> {
                     attempts.update_lease(AttemptKey::of(&claim), heard);
                 }
             }
-            // P33: its next heartbeat asks again.
+            // P33: the worker's next heartbeat asks for the secrets again.
             Control::Secrets { lacks_pass: true, .. } if self.context.blobs.store.can_get_pass() => {}
             Control::Secrets { claim, answer, .. } => {
                 if let Some(answer) = self.context.keys.open(answer) {
@@ -198,7 +199,7 @@ impl<E: Engine> Controller<'_, E> {
     /// P5, P12: kills an attempt, removes its record, its spool and its files, and reports nothing.
     async fn abandon(&self, claim: &AttemptId) {
         let key = AttemptKey::of(claim);
-        // If it still runs, its own task removes everything, the container first.
+        // If the attempt is still running, its own task removes everything, starting with the container.
         if let Some(finished) = self.context.attempts.stop(key, StopReason::Abandoned) {
             self.context.attempts.forget(key).await;
             // A snapshot with a cache key may belong to others too.
@@ -209,7 +210,7 @@ impl<E: Engine> Controller<'_, E> {
         }
     }
 
-    /// P30. A worker whose disk is full must drain too, even if it forgets that with its next start.
+    /// P30: a worker whose disk is full must still drain, even though it cannot save that state for its next start.
     async fn drain(&self, draining: bool) {
         let disk = Arc::clone(&self.context.disk);
         if let Err(error) = blocking(move || disk.set_draining(draining)).await {
@@ -219,7 +220,7 @@ impl<E: Engine> Controller<'_, E> {
         self.context.draining.send_replace(draining);
     }
 
-    /// Removes only snapshots of Longshore: the name comes from outside.
+    /// Removes only Longshore's own snapshots, because the name comes from outside the worker.
     fn remove_snapshot(&self, snapshot: SnapshotId) {
         if snapshot.as_str().starts_with("longshore/") {
             self.remove_later(Removal::Snapshot(snapshot));
@@ -241,7 +242,7 @@ async fn remove_all<E: Engine>(context: &Arc<Context<E>>, mut queued: mpsc::Rece
         match removal {
             Removal::Snapshot(snapshot) => commit::remove_snapshot(context, &snapshot).await,
             Removal::FilesOf(claim) => {
-                // Continues to its end even if the worker stops.
+                // The removal runs to completion even if the worker stops.
                 let releasing = Arc::clone(context);
                 context.cleanups.run(async move { evict::discard_files(&releasing, &claim).await }).await;
             }

@@ -1,5 +1,5 @@
-//! Keeps the Engine's disk between its two marks (P27). The worker offers the snapshots that were used least recently;
-//! the coordinator says which of them no run needs.
+//! Keeps the Engine's disk usage between the low and high watermarks (P27). The worker offers the snapshots that were
+//! used least recently; the coordinator says which of them no run needs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,12 @@ use crate::metrics::{DISK_BYTES, DISK_FULL, DISK_INODES, EVICTIONS};
 use crate::state::context::Context;
 use crate::workspace::commit;
 
-/// A ranking asks the Engine about every snapshot. The pause after it is so many times as long as it took.
+/// A ranking asks the Engine about every snapshot. The pause after a ranking is this many times as long as the ranking
+/// took.
 const RANKING_PAUSE: u32 = 20;
 
-/// A step is about to start from a used snapshot. The Engine's note of that use would delay it by some 10 ms.
+/// How long to wait before recording a snapshot's use on the Engine. A step is about to start from the snapshot, and
+/// recording the use at once would delay that step by about 10 ms.
 const TOUCH_AFTER: Duration = Duration::from_secs(1);
 
 /// Measures the disk. If the Engine does not answer, the last result stays.
@@ -79,7 +81,7 @@ async fn rank<E: Engine>(context: &Context<E>) {
         }
         sleep(pause).await;
         if !*pressure.borrow() {
-            // It would be stale by the next time.
+            // Clear the ranking, which would be stale by the time that it is needed again.
             context.host_disk.rank(Vec::new());
         }
     }
@@ -103,7 +105,8 @@ async fn evict<E: Engine>(context: &Context<E>, mut allowed: watch::Receiver<Vec
         let snapshots = allowed.borrow_and_update().clone();
         measure(context).await;
         for id in snapshots {
-            // Only what is still on offer: that is ours, and not in use. A later `evict` replaces this one.
+            // Evict only snapshots that are still on offer, because those are ours and not in use. A later `evict`
+            // message replaces the current one.
             if !disk.evictable().contains(&id) || !allowed.borrow().contains(&id) {
                 continue;
             }

@@ -1,5 +1,6 @@
-//! Removes caches and built images (P27): those that were not used for long, and the least recently used while the disk
-//! is above its mark; then also the images that this worker has pulled. The coordinator is not asked: no run depends on them.
+//! Removes caches and built images that have not been used for a long time (P27). While disk usage is above the
+//! watermark, it also removes the least recently used ones, as well as images that this worker has pulled. The
+//! coordinator is not consulted, because no run depends on any of these.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,20 +18,22 @@ use crate::state::context::Context;
 /// Two weeks: a weekly job keeps its cache even if it misses a run.
 const IDLE_MS_MAX: u64 = 14 * 24 * 60 * 60 * 1000;
 
-/// What was used in the last ten minutes stays even under pressure: its step may not have its container yet.
+/// Anything that was used in the last ten minutes stays even under disk pressure, because its step may not have its
+/// container yet.
 const IDLE_MS_MIN: u64 = 10 * 60 * 1000;
 
-/// The time between two looks at the Engine without pressure.
+/// The interval between two checks of the Engine while there is no disk pressure.
 const ROUND: Duration = Duration::from_hours(1);
 
-/// Under pressure it is so many heartbeats: a minute. A pulled image stays as long after a use: rows with an image each
-/// would fill a disk within [`IDLE_MS_MIN`]. One that was pulled further ahead may then be pulled again.
+/// Under disk pressure, the interval is this many heartbeats, or one minute. A pulled image is protected for the same
+/// time after a use, because rows that each have their own image would fill a disk within [`IDLE_MS_MIN`]. An image
+/// that was pulled further in advance may have to be pulled again.
 const ROUND_HEARTBEATS: u32 = 12;
 
-/// The least time between two writes of the uses.
+/// The minimum interval between two writes of the last-use times.
 const SAVE_PAUSE: Duration = Duration::from_mins(1);
 
-/// Saves the uses and removes what is old, until the worker has stopped.
+/// Saves the last-use times and removes old caches and images, until the worker has stopped.
 pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
     if !context.config.watches_disk {
         return;
@@ -51,7 +54,8 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
     tokio::join!(save(&context, uses), removing);
 }
 
-/// Never dropped during a write, which would keep the state directory locked after the worker's end.
+/// This future must not be dropped during a write, because the write would keep the state directory locked after the
+/// worker has ended.
 async fn save<E: Engine>(context: &Context<E>, mut uses: watch::Receiver<BTreeMap<String, u64>>) {
     loop {
         tokio::select! {
@@ -95,7 +99,7 @@ async fn remove_round<E: Engine>(context: &Context<E>) {
                 context.host_caches.forget(&cache);
                 disk_watch::measure(context).await;
             }
-            // A container has it.
+            // A container is using the cache or image.
             Ok(false) => context.host_caches.note_use(&cache),
             Err(error) => tracing::warn!(name = cache.name(), %error, "cannot remove a cache or image"),
         }

@@ -1,7 +1,7 @@
 //! The process around the steps: [`worker`] starts and stops it. [`adopt`] continues what the last incarnation left,
 //! [`sweep`] removes the rest, [`control`] obeys the coordinator, [`probe`] watches the Engine, [`snapshot_watch`] its
 //! snapshots, [`disk_watch`] its disk, [`host_cache_watch`] its caches and built images, [`token_watch`] the token, and
-//! [`http`] serves the health page.
+//! [`http`] serves metrics and health checks.
 
 pub mod adopt;
 pub mod control;

@@ -1,5 +1,5 @@
-//! Watches the Engine: whether it answers, whether it is still the same one, and how much disk space it has. A task of
-//! its own, so that nothing else that waits for the Engine delays it.
+//! Watches the Engine: whether it answers, whether it is still the same one, and how much disk space it has. It runs in
+//! its own task, so that other calls that are waiting for the Engine cannot delay it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use crate::error::WorkerError;
 use crate::metrics::ENGINE_REACHABLE;
 use crate::state::context::Context;
 
-/// How long to wait before a lost Engine is asked again. Doubles up to the maximum, the same as for all reconnections
-/// here.
+/// How long to wait before a lost Engine is asked again. The wait doubles up to a maximum, as for all of the worker's
+/// reconnections.
 const WAIT_FIRST: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
@@ -35,12 +35,13 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
 
 async fn watch_engine<E: Engine>(context: &Context<E>) {
     let mut known = context.engine_info.id.clone();
-    // A worker that was given its id does not come back with it, so it needs no mark.
+    // A worker whose id comes from its configuration never restarts with that id, so it needs no mark.
     let mut marked = context.config.worker_id.is_some();
     let mut swept = Instant::now();
     let mut wait = WAIT_FIRST;
     if context.config.findings.is_some() {
-        // The Engine has just answered, and is busy with the first container of a run that may be short.
+        // Delay the first check. The Engine has just responded, and is busy with the first container of a run that may
+        // be short.
         until_due(context).await;
     }
     loop {
@@ -71,7 +72,7 @@ async fn watch_engine<E: Engine>(context: &Context<E>) {
     }
 }
 
-/// Waits for the next look at the Engine: sooner if another task finds that it does not answer.
+/// Waits until the next check of the Engine is due, or until another task finds the Engine unreachable.
 async fn until_due<E: Engine>(context: &Context<E>) {
     let mut reachable = context.reachable.subscribe();
     let _ = timeout(context.config.heartbeat, reachable.wait_for(|reachable| !*reachable)).await;
@@ -80,13 +81,13 @@ async fn until_due<E: Engine>(context: &Context<E>) {
 enum ProbeError {
     /// The Engine does not answer.
     Away(EngineError),
-    /// The Engine has a new id, and went away before it was known whether it is the same one.
+    /// The Engine has a new id, and became unreachable before the worker could tell whether it is the same Engine.
     Unrecognized(EngineError),
     /// Another Engine answers, or the state directory cannot be used: the worker must stop.
     OtherEngine(WorkerError),
 }
 
-/// Asks the Engine who it is. `known` is the id that it reported last.
+/// Asks the Engine for its id. `known` is the id that it reported last.
 async fn probe<E: Engine>(context: &Context<E>, known: &mut EngineId) -> Result<(), ProbeError> {
     let slow = EngineError::Slow { operation: "info", limit: ANSWER_MAX };
     let info = timeout(ANSWER_MAX, context.engine.info()).await.unwrap_or(Err(slow)).map_err(ProbeError::Away)?;
@@ -100,7 +101,7 @@ async fn probe<E: Engine>(context: &Context<E>, known: &mut EngineId) -> Result<
     Ok(())
 }
 
-/// Returns whether the Engine was away before.
+/// Returns whether the Engine was unreachable before.
 fn set_reachable<E: Engine>(context: &Context<E>) -> bool {
     let returned = !context.reachable.send_replace(true);
     metrics::gauge!(ENGINE_REACHABLE).set(1.0);

@@ -19,7 +19,7 @@ pub(super) async fn sweep<E: Engine>(context: &Context<E>) {
         }
     };
     for container in found {
-        // Checked after the listing: a container is marked as in use before it is created.
+        // Checking after the listing is safe, because a container is marked as in use before it is created.
         if container.owner() == context.id && !context.containers.has(&container) {
             tracing::info!(%container, "removes a leftover container");
             container::remove(context, &container).await;

@@ -1,5 +1,5 @@
-//! Asks the coordinator whether it still takes the worker's token, so that no step has to find out; and for the
-//! worker's pass and its pool's rules (P33).
+//! Checks that the coordinator still accepts the worker's token, so that a rejected token is noticed before a step
+//! fails. Also fetches the worker's pass and its pool's rules (P33).
 
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use tokio::time::sleep;
 
 use crate::state::context::Context;
 
-/// Asks once in a lease until the worker has stopped; while the token is refused or there is no pass, with each heartbeat.
+/// Checks once per lease period until the worker has stopped. While the token is rejected or the worker has no pass, it
+/// checks at every heartbeat.
 pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let store = &context.blobs.store;
     let config = &context.config;

@@ -67,7 +67,8 @@ impl<E: Engine> Worker<E> {
         Self::open_knowing(config, broker, engine, None).await
     }
 
-    /// The same, perhaps with what the Engine has just said of itself: Docker starts three programs to answer that.
+    /// Like [`open`](Self::open), but can reuse Engine info that the caller has just fetched. Docker starts three
+    /// programs to answer that request.
     pub async fn open_knowing(
         mut config: Config,
         broker: Arc<dyn Broker>,
@@ -84,7 +85,8 @@ impl<E: Engine> Worker<E> {
             Some(info) => info,
             None => engine.info().await?,
         };
-        // Otherwise it would get no supervisor, and nobody would notice snapshots without their steps' writes.
+        // Treat a default runtime of gVisor as if it were configured. Otherwise containers would get no supervisor, and
+        // snapshots would silently lack the files that their steps wrote.
         config.runtime = config.runtime.or_else(|| info.gvisor_by_default.clone());
         probe::check_identity(&disk, &engine, &info.id).await?;
         let given = config.worker_id.clone();
@@ -115,12 +117,13 @@ impl<E: Engine> Worker<E> {
         &self.context.id
     }
 
-    /// This start of the worker.
+    /// The number of this start of the worker.
     pub fn incarnation(&self) -> Incarnation {
         self.context.incarnation
     }
 
-    /// The address of the health page, with the port that was chosen if the configuration has port 0.
+    /// The address of the HTTP server for metrics and health checks, with the port that was chosen if the configuration
+    /// has port 0.
     pub fn listens_on(&self) -> Option<SocketAddr> {
         self.listener.as_ref().and_then(|listener| listener.local_addr().ok())
     }
@@ -135,8 +138,8 @@ impl<E: Engine> Worker<E> {
         self.context.shutdown.hurry.clone()
     }
 
-    /// Once cancelled, steps get no grace any more: those that are being stopped, or are stopped later, are killed at
-    /// once.
+    /// Once this token is cancelled, steps no longer get a grace period. Steps that are being stopped, or are stopped
+    /// later, are killed at once.
     pub fn kill(&self) -> CancellationToken {
         self.context.kill.clone()
     }
@@ -155,7 +158,7 @@ impl<E: Engine> Worker<E> {
         }
         let stopping = context.shutdown.stopping.clone();
         tasks.spawn(forward(shutdown, stopping.clone()));
-        // Boxed, because its future is as large as everything in it, and is gone when it is done.
+        // The future is boxed because it is large, and so that its memory is freed when it completes.
         let start = Box::pin(start(&context, &tasks, events, records, epoch, &ready));
         if stopping.run_until_cancelled(start).await.is_some() {
             let claimer = tasks.spawn(claim::run(Arc::clone(&context)));
@@ -231,7 +234,8 @@ async fn start<E: Engine>(
     }
     context.check_token_briefly().await; // P33: before `hello` is sent
     context.sender_tasks.spawn(events::run(Arc::clone(context), events));
-    // Before `hello` is confirmed: the answer to it may be that this incarnation is refused.
+    // Start handling control messages before `hello` is confirmed, because the response to `hello` may reject this
+    // incarnation.
     tasks.spawn(control::run(Arc::clone(context), epoch, Orders::new(context, tasks), evictions));
     tasks.spawn(probe::run(Arc::clone(context)));
     tasks.spawn(link::run(Arc::clone(context)));
@@ -275,7 +279,7 @@ async fn declare<E: Engine>(context: &Context<E>) -> Result<(), BrokerError> {
 }
 
 fn hello<E: Engine>(context: &Context<E>) -> Hello {
-    // Only for people, so the worker starts without it too.
+    // The host name is only for display, so the worker starts even without it.
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
     Hello {
         engine: context.engine_id.clone(),

@@ -1,5 +1,5 @@
 //! HTTP requests that may take any time as long as they make progress. Errors name only the server: a URL's query may
-//! hold a signature, and an answer's body may quote the request.
+//! hold a signature, and a response body may quote the request.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use super::{Content, Download, RemoteError, Upload};
 /// A connection within a site takes milliseconds.
 pub(super) const CONNECT_MAX: Duration = Duration::from_secs(10);
 
-/// A server that neither reads nor sends for this long is gone.
+/// A server that neither reads nor sends for this long is considered dead.
 const SILENCE_MAX: Duration = Duration::from_mins(1);
 
-/// After an upload's last byte the server may copy it to its own storage, at least this fast.
+/// After an upload's last byte the server may copy it to its own storage. The timeout assumes at least this speed.
 const STORED_BYTES_PER_SECOND: u64 = 10_000_000;
 
-/// Sends a request and returns the answer, whatever its status.
+/// Sends a request and returns the response, whatever its status.
 pub(super) async fn send(request: RequestBuilder, content: Option<&Content>) -> Result<Response, RemoteError> {
     match content {
         Some(content) => upload(request.header(CONTENT_LENGTH, content.len()), content.chunks()).await,
@@ -29,7 +29,7 @@ pub(super) async fn send(request: RequestBuilder, content: Option<&Content>) -> 
     }
 }
 
-/// The same with a body whose length need not be known.
+/// Sends a request with a streamed body, whose length need not be known in advance.
 pub(super) async fn upload(request: RequestBuilder, bytes: Upload) -> Result<Response, RemoteError> {
     let sent = watch::Sender::new(0);
     let counter = sent.clone();
@@ -73,7 +73,7 @@ pub(super) fn check(answer: Response) -> Result<Response, RemoteError> {
     })
 }
 
-/// Whether the answer to a HEAD says that the blob exists.
+/// Whether the response to a HEAD request says that the blob exists.
 pub(super) fn exists(answer: Response) -> Result<bool, RemoteError> {
     match check(answer) {
         Err(RemoteError::Missing(_)) => Ok(false),
@@ -81,7 +81,7 @@ pub(super) fn exists(answer: Response) -> Result<bool, RemoteError> {
     }
 }
 
-/// The body of a successful answer.
+/// The body of a successful response.
 pub(super) fn download(answer: Response) -> Result<Download, RemoteError> {
     let next = |mut answer: Response| async move {
         let piece = timeout(SILENCE_MAX, answer.chunk()).await.map_err(|_| silent(answer.url(), SILENCE_MAX))?;
@@ -94,7 +94,7 @@ pub(super) fn header<'a>(answer: &'a Response, name: &HeaderName) -> Option<&'a 
     answer.headers().get(name)?.to_str().ok()
 }
 
-/// Seconds, or a date.
+/// Parses a `Retry-After` header, which holds either seconds or a date.
 fn retry_after(text: &str, now_ms: u64) -> Option<Duration> {
     text.parse().ok().map(Duration::from_secs).or_else(|| {
         let at = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;

@@ -19,16 +19,16 @@ pub(crate) type Download = BoxStream<'static, Result<Bytes, RemoteError>>;
 /// A blob that is being uploaded.
 pub(crate) type Upload = BoxStream<'static, io::Result<Bytes>>;
 
-/// Why a call failed. No text has a secret in it (promise 8).
+/// Why a call failed. The messages never contain a secret (promise 8).
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RemoteError {
     /// The blob does not exist.
     #[error("{0}")]
     Missing(String),
-    /// Another try may work, not before `wait`.
+    /// A retry may work, after a delay of at least `wait`.
     #[error("{reason}")]
     Transient { reason: String, wait: Duration },
-    /// Another try would end the same way.
+    /// A retry would fail in the same way.
     #[error("{0}")]
     Refused(String),
 }
@@ -64,7 +64,7 @@ impl Content {
 
 /// Reads a small blob into memory.
 pub(crate) async fn collect(mut download: Download) -> Result<Bytes, RemoteError> {
-    /// What registries allow a manifest.
+    /// The size limit that registries apply to a manifest.
     const BYTES_MAX: usize = 4 * 1024 * 1024;
     let mut all = Vec::new();
     while let Some(piece) = download.next().await {

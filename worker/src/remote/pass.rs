@@ -10,7 +10,7 @@ use reqwest::StatusCode;
 use super::{RemoteError, collect, http};
 use crate::config::Relay;
 
-/// What the coordinator has said last.
+/// The worker's pass and its pool's rules, as last received from the coordinator.
 pub(crate) struct Pass {
     client: reqwest::Client,
     coordinator: Relay,
@@ -28,7 +28,7 @@ impl Pass {
         Self { client, coordinator, answer: Mutex::default() }
     }
 
-    /// If no coordinator answers, all stays as it is.
+    /// Renews the pass. If no coordinator responds, nothing changes.
     pub(crate) async fn renew(&self, worker: &WorkerId, pool: &PoolName, key: &PrivateKey) {
         match self.ask(worker, pool, key).await {
             Ok(answer) => *self.answer.lock() = Some(answer),
@@ -43,7 +43,7 @@ impl Pass {
             request = request.bearer_auth(token);
         }
         let answer = http::send(request.json(&PassRequest { key: key.public(), pool: pool.clone() }), None).await?;
-        // A coordinator before 0.3.0; or a worker without a token, for steps that need no blobs.
+        // Either the coordinator is older than 0.3.0, or the worker has no token because its steps need no blobs.
         if answer.status() == StatusCode::NOT_FOUND || (token.is_none() && answer.status() == StatusCode::UNAUTHORIZED)
         {
             return Ok(Answer::default());
@@ -61,7 +61,8 @@ impl Pass {
         self.answer.lock().as_ref()?.pass.clone()
     }
 
-    /// `None`: there are none, or none are known yet. The coordinator has checked each run in any case.
+    /// The pool's rules, or `None` if it has none or they are not known yet. In either case, the coordinator has
+    /// already checked each run.
     pub(crate) fn rules(&self) -> Option<PoolRules> {
         self.answer.lock().as_ref()?.rules.clone()
     }

@@ -41,10 +41,10 @@ enum Place {
     Request(Box<RequestBuilder>),
 }
 
-/// What the store made of the outputs of a step.
+/// The result of uploading a step's outputs to the store.
 pub(crate) enum Stored {
     Whole,
-    /// It takes no blob of this size.
+    /// The store does not accept a blob of this size.
     TooLarge,
 }
 
@@ -57,7 +57,7 @@ impl BlobStore {
         let address = coordinator.as_ref().map_or("", |coordinator| &coordinator.url);
         let unusable = |reason: String| WorkerError::Blobs { reason };
         let client = longshore_protocol::http::for_address(address).map_err(|error| unusable(error.to_string()))?;
-        // The coordinator never redirects. Following one would send the token to another server.
+        // The coordinator never redirects. Following a redirect would send the token to another server.
         let client = client.redirect(reqwest::redirect::Policy::none()).connect_timeout(http::CONNECT_MAX).build();
         let client = client.map_err(|error| unusable(error.to_string()))?;
         let pass = coordinator.map(|coordinator| Pass::new(client.clone(), coordinator));
@@ -67,18 +67,19 @@ impl BlobStore {
     /// Asks whether the token is good. If no coordinator answers, [`refused`](Self::refused) stays as it is.
     pub(crate) async fn check_token(&self) {
         let BlobSource::Http { coordinator, token } = &self.source else { return };
-        // Without a token, it may be meant for steps that need no blobs.
+        // A worker without a token may be intended for steps that need no blobs.
         if token.is_none() && !*self.refused.borrow() {
             return;
         }
-        // That is no hash. Coordinators of every version say so after the check of the token, and look at no blob.
+        // Request an invalid hash on purpose. Every version of the coordinator checks the token first, and then rejects
+        // the hash without looking at any blob.
         let answer = self.send(self.request(Method::GET, coordinator, token.as_deref(), "-"), None).await;
         if answer.is_ok_and(|answer| answer.status() == StatusCode::BAD_REQUEST) {
             self.set_refused(false);
         }
     }
 
-    /// Whether it has a token that is not known to be refused.
+    /// Whether the worker has a token that is not known to be refused.
     pub(crate) fn can_get_pass(&self) -> bool {
         matches!(self.source, BlobSource::Http { token: Some(_), .. }) && !*self.refused.borrow()
     }
@@ -141,7 +142,8 @@ impl BlobStore {
         }
     }
 
-    /// Uploads the outputs of a step. Nobody could upload them again, so they are on the store's disk afterwards.
+    /// Uploads the outputs of a step. They could not be uploaded again if they were lost, so they are on the store's
+    /// disk when this returns.
     pub(crate) async fn put_outputs(
         &self,
         tenant: &str,
@@ -219,7 +221,7 @@ pub(crate) fn open_intact(path: &Path, hash: &BlobHash) -> Option<Section> {
     None
 }
 
-/// The content is on the disk before it has its name: whoever finds a blob does not upload it again.
+/// Syncs the content to disk before giving the file its name, because a blob that exists is never uploaded again.
 fn write(incoming: &Path, path: &Path, content: Content) -> io::Result<()> {
     path.parent().into_iter().chain([incoming]).try_for_each(fs::create_dir_all)?;
     let mut file = tempfile::NamedTempFile::new_in(incoming)?;

@@ -1,5 +1,5 @@
-//! Sends events (P9): numbered, published in order by this one task, resent until they are confirmed. What must survive
-//! a crash is on disk before it comes here.
+//! Sends events (P9). A single task numbers them, publishes them in order, and resends them until they are confirmed.
+//! Anything that must survive a crash is on disk before it comes here.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use longshore_protocol::{Shard, wire};
 use crate::state::context::Context;
 use crate::state::reporter::{Content, EventQueue, Queued};
 
-/// Batches grow with the broker's latency up to this many events, so that a batch of large `records` stays below some
+/// Batches grow with the broker's latency up to this many events, so that a batch of large `records` stays below a few
 /// MiB.
 const BATCH_MAX: usize = 32;
 
@@ -28,7 +28,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, mut queue: EventQue
             return;
         }
         for Queued { confirmed, .. } in batch.drain(..) {
-            // Most callers do not wait for it.
+            // Most callers do not wait for the confirmation.
             let _ = confirmed.send(());
         }
     }
@@ -58,7 +58,7 @@ fn can_linger(queued: &Queued) -> bool {
     !queued.linger.is_zero()
 }
 
-/// Waits a moment for an event that cannot linger.
+/// Holds the batch back briefly, in case an urgent event arrives that can share its message.
 async fn linger<E: Engine>(context: &Context<E>, queue: &mut EventQueue, batch: &mut Vec<Queued>) {
     let least = batch.iter().map(|queued| queued.linger).min().unwrap_or_default();
     let mut waited = std::pin::pin!(tokio::time::sleep(least));

@@ -25,7 +25,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
         tokio::select! {
             biased;
             () = context.shutdown.stopped.cancelled() => return,
-            // At once, so that the coordinator sends no more jobs.
+            // Send a heartbeat immediately, so that the coordinator sends no more jobs.
             () = context.shutdown.stopping.cancelled(), if !stopping => stopping = true,
             _ = draining.changed() => {}
             _ = refused.changed() => {}
@@ -34,7 +34,8 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
         let connected = context.broker.connected();
         metrics::gauge!(BROKER_CONNECTED).set(f64::from(u8::from(connected)));
         metrics::gauge!(SLOTS_FREE).set(f64::from(context.slots_free()));
-        // At most one is on its way, and none waits for the broker: it would be outdated when it arrived.
+        // At most one heartbeat is in flight. None is queued while the broker is unreachable, because it would be
+        // outdated on arrival.
         let sent = connected && {
             let publish = context.broker.publish(messages(&context));
             let published = context.shutdown.stopped.run_until_cancelled(timeout(every, publish)).await;

@@ -1,5 +1,5 @@
-//! Reads JUnit's XML. It has no standard, so this takes each `testcase` wherever it stands. A count only says that a
-//! suite without any test has failed.
+//! Parses JUnit XML. The format has no standard, so the parser accepts a `testcase` element anywhere. A suite's counts
+//! are only used to detect that a suite without tests has failed.
 
 use longshore_protocol::encoding::decode;
 use longshore_protocol::features::{TestCase, TestState};
@@ -9,7 +9,7 @@ use quick_xml::events::{BytesStart, Event};
 
 use super::repeats::Identity;
 
-/// Runners nest a few levels. Each that is open takes memory.
+/// Test runners nest elements only a few levels deep. The depth is limited because each open element uses memory.
 const DEPTH_MAX: usize = 100;
 
 /// The name of a failure that belongs to no test.
@@ -27,7 +27,7 @@ enum Open {
     Case,
     /// A failure directly in a suite, which becomes a case of its own.
     SuiteFailure,
-    /// One whose text belongs to the case's details.
+    /// An element whose text belongs to the case's details.
     Failure,
     Output,
     Other,
@@ -46,7 +46,7 @@ struct Parser {
     case: Option<TestCase>,
     /// What the case printed. Some runners put the failure's text nowhere else.
     output: String,
-    /// That of `case`.
+    /// The identity of `case`.
     identity: Option<Identity>,
     /// Whether `case` may fail without counting as failed, as a `todo` of Node does.
     is_todo: bool,
@@ -56,7 +56,7 @@ struct Parser {
     root: Option<String>,
 }
 
-/// Passes each test to `found`. An error says what is wrong with "it", the file.
+/// Passes each test to `found`. Error messages refer to the file as "it".
 pub(super) fn read(
     bytes: Vec<u8>,
     mut found: impl FnMut(TestCase, Option<Identity>) -> Result<(), String>,
@@ -90,7 +90,8 @@ pub(super) fn read(
     }
 }
 
-/// Tests print any bytes, and some runners copy them. Those must not cost the whole report.
+/// Tests can print arbitrary bytes, and some runners copy them into the report. Invalid bytes must not make the whole
+/// report unreadable.
 fn text_of(bytes: Vec<u8>) -> Result<String, String> {
     let is_utf16 = matches!(*bytes, [0xff | 0xfe | 0, ..] | [_, 0, ..]);
     let lossy = |error: std::string::FromUtf8Error| String::from_utf8_lossy(error.as_bytes()).into_owned();
@@ -155,13 +156,13 @@ impl Parser {
         self.output.clear();
     }
 
-    /// The innermost one.
+    /// The innermost open suite.
     fn suite(&self) -> Option<&Suite> {
         self.open.iter().rev().find_map(|open| if let Open::Suite(suite) = open { Some(suite) } else { None })
     }
 
-    /// `None` where different tests can have equal names: also in Node, whose class is always `test`, and in Gradle, which
-    /// names the cases of each parameterised method `[1] …`.
+    /// Returns `None` for runners in which different tests can have the same name. These include Node, whose class is
+    /// always `test`, and Gradle, which names the cases of each parameterised method `[1] …`.
     fn identity_of(&self, case: &TestCase, element: &BytesStart<'_>) -> Option<Identity> {
         let suite = self.suite()?;
         let hides_failures = suite.name == "pytest" || self.root.as_deref() == Some("pytest tests");
@@ -233,7 +234,8 @@ fn declared_state(element: &BytesStart<'_>) -> TestState {
     state_in("status").or_else(|| state_in("result")).unwrap_or(TestState::Passed)
 }
 
-/// go-junit-report's messages only repeat the state, jest-junit has none, and nextest's only say where a test panicked.
+/// Looks for a more useful message in a failure's details. The messages of go-junit-report only repeat the state,
+/// jest-junit writes none, and those of nextest only say where a test panicked.
 fn message_in<'a>(details: &'a str, message: &str) -> Option<&'a str> {
     let mut lines = details.lines().map(str::trim).filter(|line| !line.is_empty());
     match message {
@@ -243,7 +245,7 @@ fn message_in<'a>(details: &'a str, message: &str) -> Option<&'a str> {
     }
 }
 
-/// Of several ends the worst counts. Further failures add their texts.
+/// If a case has several results, the worst one counts. The texts of further failures are appended.
 fn ended(case: &mut TestCase, state: TestState, element: &BytesStart<'_>) -> Open {
     let adds_texts = state == case.state && case.message.is_empty() && case.details.is_empty();
     if case.state == TestState::Passed || state < case.state || adds_texts {
@@ -258,21 +260,21 @@ fn ended(case: &mut TestCase, state: TestState, element: &BytesStart<'_>) -> Ope
     Open::Failure
 }
 
-/// Empty if there is none.
+/// An attribute's value, or an empty string if the attribute is missing.
 fn attribute(element: &BytesStart<'_>, name: &str) -> String {
-    // The check for duplicates could take long with very many.
+    // Skip the check for duplicates, which could be slow for an element with very many attributes.
     let mut all = element.attributes();
     let found = all.with_checks(false).map_while(Result::ok).find(|it| it.key.as_ref() == name.as_bytes());
     found.map(|it| unescaped(&it.value).trim().to_owned()).unwrap_or_default()
 }
 
-/// A text with a reference that XML does not know stays as it is.
+/// Text that contains an unknown XML entity is left unchanged.
 fn unescaped(raw: &[u8]) -> String {
     let raw = String::from_utf8_lossy(raw);
     unescape(&raw).map_or_else(|_| raw.to_string(), std::borrow::Cow::into_owned)
 }
 
-/// Surefire has written `1,234.5`, and in other languages `0,5`.
+/// Surefire has been known to write times such as `1,234.5`, or `0,5` in other locales.
 fn milliseconds(seconds: &str) -> u64 {
     let seconds = seconds.replace(',', if seconds.contains('.') { "" } else { "." });
     let time = seconds.parse().ok().and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());

@@ -12,13 +12,14 @@ use longshore_protocol::BlobHash;
 use longshore_protocol::features::{TestCase, TestCounts, TestState};
 use serde::{Deserialize, Serialize};
 
-/// The reports of a step together, and so what is in memory: Surefire's have all that the tests print.
+/// The maximum total size of a step's reports, which also bounds their memory use. Surefire's reports include
+/// everything that the tests print.
 pub(crate) const REPORTS_BYTES_MAX: u64 = 128 * 1024 * 1024;
-/// Each takes memory until all are sorted, however short it is in its report.
+/// Each test case uses memory until all cases are sorted, however short it is in its report.
 const CASES_MAX: usize = 500_000;
 /// A class's name is repeated for each of its tests, so a list could be far larger than its reports.
 const TEXT_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// Longer texts lose their middle. Names with parameters have some hundred bytes.
+/// Longer names are shortened in the middle. The names of parameterized tests can be a few hundred bytes long.
 const NAME_BYTES_MAX: usize = 1024;
 const MESSAGE_BYTES_MAX: usize = 2 * 1024;
 const DETAILS_BYTES_MAX: usize = 8 * 1024;
@@ -36,17 +37,17 @@ impl Inherited {
     }
 }
 
-/// What was read.
+/// The tests and problems found in a step's reports.
 #[derive(Debug, Default)]
 pub struct Reports {
     cases: Vec<TestCase>,
-    /// Those of files that were left out count too: they have cost the time.
+    /// Includes the text of files that were left out, because reading them took time too.
     text_bytes: usize,
     /// Each file that was left out, and why.
     pub(crate) problems: Vec<(String, String)>,
 }
 
-/// A file counts whole or not at all. `mask` hides secrets in a text.
+/// Reads all reports in a tar. Each file is either used completely or left out. `mask` hides secrets in a text.
 ///
 /// # Errors
 /// The tar cannot be read.
@@ -87,7 +88,8 @@ fn for_each_file(tar: impl Read, mut found: impl FnMut(String, Vec<u8>, BlobHash
 }
 
 impl Reports {
-    /// Checks the limits, and returns the case as it is stored. Its own file has `pending` cases so far.
+    /// Checks the limits, and returns the case as it is stored. `pending` is the number of cases read so far from the
+    /// same file.
     fn admit(
         &mut self,
         case: &TestCase,
@@ -98,7 +100,7 @@ impl Reports {
         if self.cases.len() + pending == CASES_MAX || self.text_bytes > TEXT_BYTES_MAX {
             return Err(format!("with it the step has more than {CASES_MAX} tests, or 128 MiB of their texts"));
         }
-        // Masked first: a part of a secret would not be found.
+        // Mask before shortening, because a secret that was cut in two would not be recognized.
         let mut text = |text: &str, bytes_max| shortened(mask(text), bytes_max);
         Ok(TestCase {
             suite: text(&case.suite, NAME_BYTES_MAX),
@@ -129,7 +131,7 @@ impl Reports {
     }
 }
 
-/// Java's traces have the error at their beginning, Python's at their end.
+/// Keeps both ends of the text, because Java's stack traces have the error at the beginning, and Python's at the end.
 fn shortened(text: String, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text;

@@ -1,4 +1,4 @@
-//! Makes one test of the several `testcase` elements that some runners write for a test that they have repeated.
+//! Merges the `testcase` elements that some runners write for each attempt of a retried test.
 
 use std::collections::HashMap;
 

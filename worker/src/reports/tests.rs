@@ -81,7 +81,7 @@ fn any_line_ends_give_the_same_message() {
     }
 }
 
-/// `tests/web/reports/record.sh` has made these. The states are those that each runner printed.
+/// `tests/web/reports/record.sh` recorded these reports. The states are those that each runner printed.
 #[test]
 fn disabled_and_repeated_tests_count_as_their_runners_say() {
     for (runner, expected) in [

@@ -1,7 +1,8 @@
-//! Admits attempts by their memory, processors and devices, in the order in which they ask.
+//! Admits attempts, in order of arrival, when the host has enough memory, CPUs and devices for them.
 //!
-//! A coordinator sends a job where it fits. But older ones do not, and a shared queue cannot, so only this keeps the host
-//! from being overfilled. An attempt that waits here holds no container and no lock, so admitted ones never wait for it.
+//! The coordinator sends a job to a host where it fits. But older coordinators do not, and a shared queue cannot, so
+//! only this module reliably keeps the host from being overcommitted. An attempt that is waiting here holds no
+//! container and no lock, so it never blocks an admitted attempt.
 
 use std::sync::Arc;
 
@@ -15,11 +16,13 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub(crate) struct Admission {
     pub(crate) capacity: Capacity,
-    /// As the Engine names them.
+    /// The host's devices, by the names that the Engine uses.
     devices: Vec<String>,
-    /// Oldest first; about one for each slot. INVARIANT: no device is in two.
+    /// The admitted and waiting attempts, oldest first, with about one entry per slot. INVARIANT: no device is assigned
+    /// to two entries.
     line: Mutex<Vec<Place>>,
-    /// An attempt waits, or runs alone. Another job would wait here too, so the pool's queues are left to other hosts.
+    /// True while an attempt is waiting, or needs the host to itself. Another job would wait here too, so the pool's
+    /// queues are left to other hosts.
     pub(crate) is_full: watch::Sender<bool>,
 }
 
@@ -28,16 +31,16 @@ struct Place {
     claim: AttemptId,
     size: Size,
     devices: Vec<String>,
-    /// Set until it is admitted.
+    /// Set until the attempt is admitted.
     waits: Option<oneshot::Sender<Vec<String>>>,
 }
 
-/// An attempt's part of the host, or its place in the line. Dropping it gives that up.
+/// An attempt's share of the host, or its place in the queue. Dropping this value releases either one.
 #[derive(Debug)]
 pub(crate) struct Room {
     admission: Arc<Admission>,
     claim: AttemptId,
-    /// Its own, once it is admitted.
+    /// The attempt's devices, once it has been admitted.
     pub(crate) devices: Vec<String>,
 }
 
@@ -53,7 +56,8 @@ impl Admission {
         (self.add(Place { claim: claim.clone(), size, devices: Vec::new(), waits: Some(waits) }), admitted)
     }
 
-    /// P10: counts an attempt that the last incarnation had admitted, whether it fits or not. Call before anybody asks.
+    /// P10: counts an attempt that the last incarnation had admitted, whether it fits or not. Call before any new
+    /// attempt asks for admission.
     pub(crate) fn adopt(self: &Arc<Self>, claim: &AttemptId, size: Size, devices: Vec<String>) -> Room {
         self.add(Place { claim: claim.clone(), size, devices, waits: None })
     }
@@ -69,7 +73,7 @@ impl Admission {
         room
     }
 
-    /// Changes the line, and admits all that fit then.
+    /// Changes the queue, and then admits all attempts that fit.
     fn change(&self, change: impl FnOnce(&mut Vec<Place>)) {
         let mut line = self.line.lock();
         change(&mut line);
@@ -80,14 +84,15 @@ impl Admission {
         free.retain(|device| !admitted().any(|place| place.devices.contains(device)));
         let mut free = free.into_iter();
         for place in line.iter_mut().filter(|place| place.waits.is_some()) {
-            // Alone also means without the steps that have no limits.
+            // A step that must run alone does not share the host even with steps that have no limits.
             let charge = self.capacity.charge(place.size);
             let fits = if charge == Size::ALL { is_empty } else { self.capacity.admits(taken, place.size) };
             if let Some(waits) = place.waits.take_if(|_| fits && taken != Size::ALL) {
                 place.devices = free.by_ref().take(usize::try_from(place.size.gpus).unwrap_or(0)).cloned().collect();
                 let _ = waits.send(place.devices.clone()); // it may just have been stopped
             }
-            // Also if it waits: later ones must leave its part alone, or a large step would starve.
+            // Count the attempt even if it is still waiting. Later attempts must not take its share, or a large step
+            // would starve.
             taken = taken + charge;
             is_empty = false;
         }

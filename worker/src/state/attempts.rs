@@ -1,7 +1,7 @@
 //! The table of this worker's attempts (P9), in memory and on disk.
 //!
-//! An attempt is in it from before its `accepted` is sent until it is settled or abandoned. While the attempt runs,
-//! only its task changes it; afterwards only control messages do.
+//! An attempt is in the table from before its `accepted` is sent until it is settled or abandoned. While the attempt
+//! runs, only its task changes it; afterwards only control messages do.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -29,8 +29,8 @@ use crate::disk::space::SpoolSpace;
 use crate::metrics::SPOOL_BYTES;
 use crate::reports::Inherited;
 
-/// How many forgotten attempts the worker remembers, at some tens of bytes each. Many more than end while a new leader
-/// publishes jobs that the old one had published already.
+/// How many forgotten attempts the worker remembers, at some tens of bytes each. This is far more than the number of
+/// attempts that can end while a new leader is republishing the old leader's jobs.
 const FORGOTTEN_MAX: usize = 4096;
 
 /// All attempts of this worker.
@@ -45,15 +45,15 @@ pub(crate) struct Attempts {
 #[derive(Default)]
 struct Table {
     attempts: BTreeMap<AttemptKey, Row>,
-    /// Their records are being written. They are not reported yet, and cannot be claimed twice.
+    /// The attempts whose records are being written. They are not reported yet, and cannot be claimed twice.
     claiming: BTreeSet<AttemptKey>,
-    /// The last ones that were forgotten, oldest first: their jobs may be delivered again (P3).
+    /// The most recently forgotten attempts, oldest first: their jobs may be delivered again (P3).
     forgotten: VecDeque<AttemptKey>,
 }
 
 struct Row {
     record: AttemptRecord,
-    /// The parent whose files it waits for.
+    /// The parent whose files the attempt is waiting for.
     waits_for: Option<AttemptKey>,
     stop: Stopper,
     progress: watch::Sender<SpoolProgress>,
@@ -88,8 +88,8 @@ impl Attempts {
         Self { disk, log, space, table: Mutex::default(), values: UnsettledValues::default() }
     }
 
-    /// Claims an attempt: its record is on disk when this returns (P4). `None` if the attempt is in the table or was
-    /// forgotten lately: its snapshot and its parked container have the same name.
+    /// Claims an attempt: its record is on disk when this returns (P4). Returns `None` if the attempt is in the table
+    /// or was forgotten recently, because a second run would reuse the names of its snapshot and its parked container.
     pub(crate) async fn claim(&self, job: &Job) -> io::Result<Option<AttemptHandle>> {
         let claim = attempt_id_of(job);
         let key = AttemptKey::of(&claim);
@@ -106,7 +106,7 @@ impl Attempts {
                 Ok(Some(self.insert(record, parent_of(&job.base), Secrets::of(job), SpoolProgress::default())))
             }
             Err(error) => {
-                // The entry may be on the disk all the same.
+                // The entry may have reached the disk despite the error.
                 self.append(Entry::Forgotten { claim }).await;
                 Err(error)
             }
@@ -173,7 +173,7 @@ impl Attempts {
         row.forgotten.cancel();
         let held = row.progress.borrow().held();
         metrics::gauge!(SPOOL_BYTES).decrement(held as f64);
-        // Need not reach the disk: a record that comes back is settled or abandoned once more.
+        // This entry need not be synced. If the record reappears after a crash, it is settled or abandoned again.
         self.append(Entry::Forgotten { claim: row.record.claim }).await;
         let disk = Arc::clone(&self.disk);
         if let Err(error) = blocking(move || disk.remove_spool(key)).await {
@@ -198,7 +198,8 @@ impl Attempts {
         self.log.append(entry, Durable::Process).await
     }
 
-    /// P10: the next incarnation must not give these devices to another attempt. As durable as a taken container.
+    /// P10: the next incarnation must not give these devices to another attempt. The entry has the same durability as
+    /// the entry for a taken container.
     pub(crate) async fn take_devices(&self, claim: &AttemptId, devices: &[String]) -> io::Result<()> {
         self.log.append(Entry::TookDevices { claim: claim.clone(), devices: devices.to_vec() }, Durable::Process).await
     }
@@ -244,7 +245,8 @@ impl Attempts {
         let boxed = Box::new(finished.clone());
         let entry = Entry::Finished { finished: boxed.clone(), parked: parked.cloned().map(Box::new) };
         if let Err(error) = self.log.append(entry, Durable::Host).await {
-            // Reported from memory all the same: only a crash before `settled` would now lose the result.
+            // The result is still reported from memory. It would only be lost if the worker crashed before `settled`
+            // arrives.
             tracing::error!(%error, "cannot write the record of a finished attempt");
         }
         let mut table = self.lock();
@@ -259,7 +261,7 @@ impl Attempts {
         true
     }
 
-    /// Appends an entry that a restart should know, but can do without.
+    /// Appends an entry that is useful after a restart, but not essential.
     async fn append(&self, entry: Entry) {
         if let Err(error) = self.log.append(entry, Durable::Process).await {
             tracing::error!(%error, "cannot write the record of an attempt");
@@ -280,7 +282,7 @@ impl Attempts {
         None
     }
 
-    /// A second cancel: a stopped attempt hands out nothing that it has not collected yet.
+    /// Handles a second cancellation: the stopped attempt gives up any outputs that it has not collected yet.
     pub(crate) fn stop_collecting(&self, key: AttemptKey) {
         if let Some(row) = self.lock().attempts.get(&key) {
             row.stop.end_grace();
@@ -336,7 +338,7 @@ impl Attempts {
     }
 }
 
-/// What others ask.
+/// Queries for other tasks.
 impl Attempts {
     /// Whether the attempt is in the table and has finished.
     pub(crate) fn is_finished(&self, key: AttemptKey) -> bool {

@@ -35,7 +35,7 @@ impl Cleanups {
         });
     }
 
-    /// Starts a cleanup without waiting. For callers that start only a few.
+    /// Starts a cleanup without waiting. For callers that start only a few cleanups.
     pub(crate) fn start_now(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(work);
     }

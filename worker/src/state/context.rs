@@ -86,7 +86,7 @@ pub(crate) struct Context<E> {
     /// The tasks that send events and output. They end last, when everything is sent.
     pub(crate) sender_tasks: Tasks,
     pub(crate) shutdown: Shutdown,
-    /// Once cancelled, stopped commands get no grace any more.
+    /// Once this token is cancelled, commands are killed without a grace period.
     pub(crate) kill: CancellationToken,
     failure: Mutex<Option<WorkerError>>,
 }
@@ -187,12 +187,12 @@ impl<E: Engine> Context<E> {
         self.config.slots.saturating_sub(u32::try_from(self.slots_taken()).unwrap_or(u32::MAX))
     }
 
-    /// The attempts that have not finished, without the sandboxes that run.
+    /// The attempts that have not finished, excluding running sandboxes.
     pub(crate) fn slots_taken(&self) -> usize {
         self.attempts.unfinished().saturating_sub(self.sandboxes.running())
     }
 
-    /// Renews its pass and its pool's rules (P33), and asks whether its token is good.
+    /// Renews the worker's pass and its pool's rules (P33), and checks that the worker's token is still valid.
     pub(crate) async fn check_token(&self) {
         if let Some(pass) = &self.blobs.store.pass {
             pass.renew(&self.id, &self.config.pool, &self.keys.private).await;
@@ -200,7 +200,8 @@ impl<E: Engine> Context<E> {
         self.blobs.store.check_token().await;
     }
 
-    /// A coordinator that is slow, or away, does not keep the worker from its jobs.
+    /// Checks the token with a short timeout, so that a slow or unreachable coordinator does not delay the worker's
+    /// jobs.
     pub(crate) async fn check_token_briefly(&self) {
         const ANSWER_MAX: std::time::Duration = std::time::Duration::from_secs(2);
         let _ = tokio::time::timeout(ANSWER_MAX, Box::pin(self.check_token())).await;
@@ -233,7 +234,7 @@ impl<E: Engine> Context<E> {
         self.engine.take_pulled().iter().for_each(|image| self.host_caches.note_use(image));
     }
 
-    /// What the Engine's calls have taken. Do not hold it over an `await`.
+    /// The measured durations of the Engine's calls. Do not hold the guard across an `await`.
     pub(crate) fn costs(&self) -> MutexGuard<'_, Costs> {
         self.costs.lock()
     }

@@ -9,11 +9,13 @@ use crate::disk::records::AttemptKey;
 /// What steps must have in common to use one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fork {
-    /// The snapshot's name is not enough: a cache key may get other files. `None` for rows that start from an image.
+    /// The parent attempt, or `None` for rows that start from an image. The snapshot's name alone is not enough,
+    /// because the files under a cache key can change.
     pub(crate) parent: Option<AttemptKey>,
-    /// Or the id of that image.
+    /// The parent's snapshot, or the image's id for rows that start from an image.
     pub(crate) snapshot: SnapshotId,
-    /// Of rows from an image: the directories above a container's mounts belong to the user for whom it was made.
+    /// The step's user, for rows that start from an image. The directories above a container's mounts belong to the
+    /// user for whom the container was created.
     pub(crate) user: Option<String>,
     pub(crate) made_with: MadeWith,
 }

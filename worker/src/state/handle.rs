@@ -1,4 +1,4 @@
-//! What the task of an attempt and the sender of its output hold of it.
+//! The state of an attempt that its task shares with the sender of its output.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,9 +27,9 @@ pub(crate) struct AttemptHandle {
     /// P15: its share of the space for all spools.
     pub(crate) share: Arc<Share>,
     pub(crate) stop: Stop,
-    /// P18
+    /// The lease of an exclusive attempt (P18).
     pub(crate) lease: watch::Sender<Lease>,
-    /// P29
+    /// The attempt's secrets (P29).
     pub(crate) secrets: watch::Sender<Secrets>,
     /// Cancelled when its record is gone: nobody needs its output any more.
     pub(crate) forgotten: CancellationToken,
@@ -40,7 +40,7 @@ pub(crate) struct AttemptHandle {
 pub(crate) struct SpoolProgress {
     /// Bytes written to the spool (P16).
     pub(crate) written: u64,
-    /// Bytes freed at its beginning (P15).
+    /// Bytes freed at the beginning of the spool (P15).
     pub(crate) freed: u64,
     /// What the coordinator has stored.
     pub(crate) stored: Offsets,

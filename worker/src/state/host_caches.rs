@@ -1,5 +1,6 @@
 //! When this worker last used the Engine's caches, built images, and the images that it has pulled itself.
-//! [`host_cache_watch`](crate::process::host_cache_watch) saves that, and removes the oldest.
+//! [`host_cache_watch`](crate::process::host_cache_watch) saves these times, and removes whatever was used least
+//! recently.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use longshore_protocol::process::{wall_ms, watch};
 pub(crate) struct HostCacheUses(pub(crate) watch::Sender<BTreeMap<String, u64>>);
 
 impl HostCacheUses {
-    /// Notes a use now. It need not exist.
+    /// Records that a cache or image was just used. It does not have to exist.
     pub(crate) fn note_use(&self, cache: &HostCache) {
         self.0.send_modify(|uses| {
             uses.insert(cache.name().to_owned(), wall_ms());
@@ -34,7 +35,7 @@ impl HostCacheUses {
         self.0.borrow().range(prefix.clone()..).next().is_some_and(|(name, _)| name.starts_with(&prefix))
     }
 
-    /// It was removed.
+    /// Forgets a cache or image that was removed.
     pub(crate) fn forget(&self, cache: &HostCache) {
         self.0.send_if_modified(|uses| uses.remove(cache.name()).is_some());
     }
@@ -44,8 +45,9 @@ impl HostCacheUses {
         self.0.borrow().get(cache.name()).map_or(0, |at| wall_ms().saturating_sub(*at))
     }
 
-    /// Keeps only what the Engine has, and adds the pulled images to `present`: only this worker knows those. What it
-    /// never used counts as used now: it may be another one's.
+    /// Forgets entries that the Engine no longer has, and adds the pulled images to `present`, because only this worker
+    /// knows them. Anything that this worker has never used counts as just used, because another worker may be using
+    /// it.
     pub(crate) fn set_present(&self, present: &mut Vec<HostCache>) {
         self.0.send_if_modified(|uses| {
             let pulled = uses.keys().filter(|name| HostCache::parse_pulled(name).is_some());

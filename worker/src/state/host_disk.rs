@@ -1,5 +1,5 @@
-//! How full the Engine's disk is, and which snapshots may go first (P27).
-//! [`disk_watch`](crate::process::disk_watch) keeps it up to date.
+//! Tracks how full the Engine's disk is, and which snapshots to evict first (P27).
+//! [`disk_watch`](crate::process::disk_watch) keeps this state up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,17 +11,18 @@ use longshore_protocol::process::{wall_ms, watch};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The Engine hears of a snapshot's use once in this time, however many steps start from it.
+/// A snapshot's use is reported to the Engine at most once per this interval, however many steps start from it.
 const TOUCH_EVERY_MS: u64 = 60_000;
 
-/// An answer comes within one heartbeat. After so many without an eviction, the next snapshots are offered.
+/// The coordinator responds to an offer within one heartbeat. After this many heartbeats without an eviction, the next
+/// snapshots are offered.
 const OFFERS_MAX: u32 = 3;
 
 #[derive(Default)]
 pub(crate) struct HostDisk {
     /// `None` if the worker cannot see the disk.
     pub(crate) free_bytes: watch::Sender<Option<u64>>,
-    /// From when the disk passes its high mark until it is below the low one.
+    /// True from when disk usage exceeds the high watermark until it falls below the low watermark.
     pub(crate) pressure: watch::Sender<bool>,
     /// The disk is nearly full.
     pub(crate) full: watch::Sender<bool>,
@@ -33,17 +34,17 @@ pub(crate) struct HostDisk {
 
 #[derive(Default)]
 struct State {
-    /// What attempts and transfers use now, once for each of them.
+    /// The snapshots that attempts and transfers are using, with one entry per user.
     held: Vec<SnapshotId>,
     /// The last uses by this process, ms since the Unix epoch. More exact than what the Engine knows.
     used: BTreeMap<SnapshotId, u64>,
-    /// Uses that the Engine has yet to hear of.
+    /// Uses that have not been reported to the Engine yet.
     untouched: BTreeSet<SnapshotId>,
     /// Under pressure: all snapshots, least recently used first.
     ranked: Vec<SnapshotId>,
-    /// How many of them are passed over, because none of those could go.
+    /// How many of the ranked snapshots are skipped, because none of them could be evicted.
     skipped: usize,
-    /// Heartbeats since the last eviction, or since more were passed over.
+    /// Heartbeats since the last eviction, or since `skipped` last increased.
     offers: u32,
 }
 
@@ -77,7 +78,7 @@ impl HostDisk {
         InUse { disk: Arc::clone(self), names }
     }
 
-    /// Whether it is [held](Self::hold).
+    /// Whether a snapshot is [held](Self::hold).
     pub(crate) fn is_held(&self, snapshot: &SnapshotId) -> bool {
         self.state.lock().is_held(snapshot)
     }
@@ -100,7 +101,7 @@ impl HostDisk {
         }
     }
 
-    /// Waits for uses that the Engine should hear of.
+    /// Waits for uses that should be reported to the Engine.
     pub(crate) async fn untouched(&self) -> BTreeSet<SnapshotId> {
         self.touches.notified().await;
         std::mem::take(&mut self.state.lock().untouched)
@@ -138,7 +139,7 @@ impl HostDisk {
         self.evictable()
     }
 
-    /// What is on offer.
+    /// The snapshots that are currently offered for eviction.
     pub(crate) fn evictable(&self) -> Vec<SnapshotId> {
         if !*self.pressure.borrow() {
             return Vec::new();

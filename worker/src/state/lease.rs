@@ -16,7 +16,7 @@ pub(crate) struct Lease {
     requested: Option<BootTime>,
     /// The coordinator's `go` came in time.
     go: bool,
-    /// When the last message was sent that the coordinator is known to have received.
+    /// The send time of the latest message that the coordinator is known to have received.
     heard: Option<BootTime>,
 }
 
@@ -26,7 +26,7 @@ impl Lease {
         self.requested.get_or_insert(now);
     }
 
-    /// The coordinator's `go`. A late one is void: the lease that it belongs to may have ended.
+    /// Handles the coordinator's `go`. A late `go` is ignored, because its lease may have expired.
     pub(crate) fn go(&mut self, now: BootTime, length: Duration) {
         if let Some(requested) = self.requested.filter(|requested| now < void(*requested, length)) {
             self.go = true;
@@ -41,17 +41,17 @@ impl Lease {
         }
     }
 
-    /// When a `go` would be void, while none has come.
+    /// While no `go` has arrived, the time after which a `go` would be too late.
     pub(crate) fn go_void_at(&self, length: Duration) -> Option<BootTime> {
         self.requested.filter(|_| !self.go).map(|requested| void(requested, length))
     }
 
-    /// By when the command must be dead.
+    /// The deadline by which the command must have ended.
     pub(crate) fn dead_by(&self, length: Duration) -> Option<BootTime> {
         Some(self.heard?.after(length).before(DEAD_BEFORE_END))
     }
 
-    /// If the command may start now: by when it must be dead.
+    /// If the command may start now, returns the deadline by which it must have ended.
     pub(crate) fn may_start(&self, now: BootTime, length: Duration) -> Option<BootTime> {
         let in_time = self.go && self.heard.is_some_and(|heard| now < void(heard, length));
         self.dead_by(length).filter(|_| in_time)

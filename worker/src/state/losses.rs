@@ -1,4 +1,5 @@
-//! The containers that did not come back to their fork. Each explains the new container of one later sibling.
+//! Remembers why containers could not be reused within their fork. Each entry explains why one later sibling needs a
+//! new container.
 
 use std::collections::VecDeque;
 
@@ -7,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::fork::Fork;
 
-/// A fork has about one for each slot at a time. The rest belong to forks that have ended.
+/// An active fork has about one entry per slot. Any further entries belong to forks that have ended.
 const LOSSES_MAX: usize = 256;
 
 /// Oldest first.

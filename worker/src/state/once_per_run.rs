@@ -6,7 +6,7 @@ use std::sync::Arc;
 use longshore_protocol::RunId;
 use parking_lot::Mutex;
 
-/// A forgotten image is only built or pulled once more.
+/// Forgetting an image only means that it is built or pulled once more.
 const REMEMBERED_MAX: usize = 1024;
 
 type Turn = (RunId, String, Arc<tokio::sync::Mutex<bool>>);

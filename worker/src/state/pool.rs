@@ -1,7 +1,7 @@
 //! The containers that wait after their step: for a child (P19), for a sibling, or for a debug session (P31).
 //!
-//! Whoever prepares, commits or takes one holds its lock. Only parked ones have a record on the disk, so the
-//! next incarnation sweeps the others.
+//! A task holds a container's lock while it prepares, commits or takes the container. Only parked containers have a
+//! record on the disk, so the next incarnation sweeps the others.
 
 use std::io;
 use std::sync::Arc;
@@ -30,25 +30,25 @@ use crate::policy::{Kind, Limit};
 pub(crate) struct Spare {
     pub(crate) fork: Fork,
     pub(crate) container: ContainerName,
-    /// As it was before the first sibling.
+    /// The container's chain as it was before the first sibling ran.
     pub(crate) chain: Chain,
-    /// Whether its snapshots are those of a new container.
+    /// Whether a snapshot of this container would be identical to a snapshot of a new container.
     pub(crate) commits_exactly: bool,
-    /// Whether a reset has put a directory back. A row could notice that.
+    /// Whether a reset has recreated a directory. A row's command could notice the difference.
     pub(crate) recreated_directory: bool,
 }
 
 /// Whether a container will serve the next sibling.
 #[derive(Clone, Debug)]
 pub(crate) enum Next {
-    /// It can return to the files of this fork's parent.
+    /// The container can be reset to the files of this fork's parent.
     Reset(Spare),
-    /// A sibling of this fork will need a new one.
+    /// A sibling of this fork will need a new container.
     Lost(Fork, ContainerUse),
 }
 
 impl Next {
-    /// It will not be reset. The first reason counts.
+    /// Marks the container as one that will not be reset. If it was marked before, the first reason is kept.
     pub(crate) fn lost(self, why: ContainerUse) -> (Fork, ContainerUse) {
         match self {
             Self::Reset(spare) => (spare.fork, why),
@@ -64,14 +64,14 @@ pub(crate) enum Waiting {
     Spare(Box<Spare>),
     /// The container of this failed attempt.
     Retired(AttemptKey, ContainerName),
-    /// A step took it, or it was removed.
+    /// A step took the container, or the container was removed.
     Gone {
-        /// Why no child could continue in it, if there was such a reason: for the child's log.
+        /// The reason, if any, why no child could continue in the container. It is written to the child's log.
         because: Option<String>,
     },
 }
 
-/// For whom a container waits. Unlike [`Waiting`], this can be read without its lock.
+/// What a container is waiting for. Unlike [`Waiting`], this can be read without its lock.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum WaitsFor {
     ChildOf(AttemptId),
@@ -83,12 +83,12 @@ pub(crate) enum WaitsFor {
 pub(crate) struct Row {
     waits_for: WaitsFor,
     since: Instant,
-    /// Of a parked one: what its child may do with it afterwards.
+    /// For a parked container, whether it can be reused after the child has run in it.
     pub(crate) next: Option<Next>,
     container: Arc<tokio::sync::Mutex<Waiting>>,
 }
 
-/// A row whose container nobody else works with.
+/// A locked row of the pool. No other task can work with its container.
 #[derive(Debug)]
 pub(crate) struct Locked {
     pub(crate) row: Arc<Row>,
@@ -119,9 +119,9 @@ impl Locked {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     Stays,
-    /// Nobody needs it any more, so it expires at once.
+    /// The container is no longer needed, so it expires immediately.
     Unneeded,
-    /// It was chosen to go. Each is chosen once.
+    /// The container was chosen for eviction. No container is chosen twice.
     Leaves,
 }
 
@@ -139,12 +139,13 @@ impl Pool {
         Self { log, rows: Mutex::default(), changed: Notify::new(), losses: Losses::default() }
     }
 
-    /// Nobody can take the container before the lock is dropped. The caller writes the record of a parked one.
+    /// Adds a container to the pool. Nobody can take it until the returned lock is dropped. For a parked container, the
+    /// caller writes the record.
     pub(crate) fn add(&self, container: Waiting) -> Locked {
         self.add_with(container, None)
     }
 
-    /// Likewise, with [`Row::next`].
+    /// Like [`add`](Self::add), but also sets [`Row::next`].
     pub(crate) fn add_with(&self, container: Waiting, next: Option<Next>) -> Locked {
         let (waits_for, age_ms) = match &container {
             Waiting::Parked(parked) => {
@@ -175,12 +176,12 @@ impl Pool {
         self.change(|rows| rows.retain(|(other, _)| !Arc::ptr_eq(other, row)));
     }
 
-    /// All rows, also those that were chosen to go.
+    /// All rows, including those that were chosen for eviction.
     pub(crate) fn all(&self) -> Vec<Arc<Row>> {
         self.rows.lock().iter().map(|(row, _)| Arc::clone(row)).collect()
     }
 
-    /// How many rows a kind has, also of those that were chosen to go.
+    /// The number of rows of a kind, including those that were chosen for eviction.
     pub(crate) fn len(&self, kind: Kind) -> usize {
         self.rows.lock().iter().filter(|(row, _)| row.kind() == kind).count()
     }
@@ -202,8 +203,8 @@ impl Pool {
         self.find(|waits_for| *waits_for == WaitsFor::SessionOn(attempt))
     }
 
-    /// Takes the newest ready container of a fork, so that surplus ones expire. Waits while there is none but one is being
-    /// reset. Nothing is taken if this is dropped.
+    /// Takes the newest ready container of a fork, so that surplus ones expire. If no container is ready but one is
+    /// being reset, waits for it. Nothing is taken if the future is dropped.
     pub(crate) async fn take_spare(&self, fork: &Fork) -> Option<Spare> {
         loop {
             let of_fork = |row: &Arc<Row>| matches!(&row.waits_for, WaitsFor::Sibling(other) if other == fork);
@@ -213,7 +214,7 @@ impl Pool {
                 return None;
             }
             let (mut locked, ..) = select_all(locks).await;
-            // It may have been chosen to go during its reset.
+            // The container may have been chosen for eviction during its reset.
             let stays = self.staying(Kind::Spare).iter().any(|row| Arc::ptr_eq(row, &locked.row));
             if stays {
                 self.forget(&locked.row);
@@ -224,11 +225,12 @@ impl Pool {
         }
     }
 
-    /// Has the spare containers of these forks removed, and waits for that. The removals continue if this is dropped.
+    /// Requests the removal of these forks' spare containers, and waits for it. The removals continue if the future is
+    /// dropped.
     pub(crate) async fn discard_spares(&self, is_unneeded: impl Fn(&Fork) -> bool) {
         let rows = self.give_up(|waits_for| matches!(waits_for, WaitsFor::Sibling(fork) if is_unneeded(fork)));
         loop {
-            // Created first, so that no change after the look is missed.
+            // Subscribe before checking, so that no change after the check is missed.
             let changed = self.changed();
             if rows.is_empty() || !self.all().iter().any(|row| rows.iter().any(|other| Arc::ptr_eq(row, other))) {
                 return;
@@ -268,14 +270,14 @@ impl Pool {
         })
     }
 
-    /// When the next one will have waited for too long.
+    /// When the next container expires.
     pub(crate) fn next_expiry(&self, limit: impl Fn(Kind) -> Limit) -> Option<Instant> {
         let rows = self.rows.lock();
         let staying = rows.iter().filter(|(_, standing)| *standing == Standing::Stays);
         staying.filter_map(|(row, _)| row.since.checked_add(limit(row.kind()).time?)).min()
     }
 
-    /// Whether as many of a kind as may wait have come within this time.
+    /// Whether enough containers of a kind have arrived within `time` to reach the limit.
     pub(crate) fn filled_within(&self, kind: Kind, limit: Limit, time: Duration) -> bool {
         self.staying(kind).iter().filter(|row| row.since.elapsed() < time).count() >= limit.count.max(1)
     }
@@ -290,7 +292,7 @@ impl Pool {
         self.log.append(Entry::Committing { claim }, Durable::Process).await
     }
 
-    /// Appends an entry that a restart should know, but can do without.
+    /// Appends an entry that is useful after a restart, but not essential.
     pub(crate) async fn append(&self, entry: Entry) {
         if let Err(error) = self.log.append(entry, Durable::Process).await {
             tracing::error!(%error, "cannot write the record of a parked container");

@@ -5,9 +5,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// For all attempts of a worker together. At this rate output takes half of one processor on the reference machine,
-/// where the store is too, and the lines of a quiet step arrive as fast as without other output. At twice the rate they
-/// take a third longer, without a limit six times as long (`docs/internals/decisions/output.md`).
+/// The limit for all attempts of a worker together. At this rate output takes half of one CPU on the reference machine,
+/// which also runs the store, and the lines of a quiet step arrive as fast as without other output. At twice the rate
+/// they take a third longer, and without a limit six times as long (`docs/internals/decisions/output.md`).
 const BYTES_PER_SEC: u64 = 8 * 1024 * 1024;
 
 /// Smaller batches, such as the lines of a quiet step, neither wait nor count.
@@ -27,7 +27,7 @@ impl Default for RateLimit {
 }
 
 impl RateLimit {
-    /// Waits until this many bytes may be sent. If it is dropped while it waits, its time stays reserved.
+    /// Waits until this many bytes may be sent. If the future is dropped while waiting, its time slot stays reserved.
     pub(crate) async fn wait(&self, bytes: usize) {
         if bytes >= LIMITED_BYTES_MIN {
             sleep_until(self.reserve(bytes as u64)).await;

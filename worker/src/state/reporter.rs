@@ -13,8 +13,8 @@ use crate::disk::records::Records;
 /// How many answers to transfer orders may be unconfirmed. Others wait, which takes milliseconds while there is a broker.
 pub(crate) const ANSWERS_MAX: usize = 8;
 
-/// Each sandbox may add its `started` and `finished`, and holds no slot. No host has half as many, and a place that is
-/// not used takes no memory.
+/// Each sandbox may add its `started` and `finished`, and holds no slot. No host runs enough sandboxes to reach this
+/// limit, and unused queue capacity takes no memory.
 const SANDBOX_EVENTS_MAX: usize = 1 << 20;
 
 /// The sending end of the queue.
@@ -33,7 +33,7 @@ pub(crate) struct EventQueue {
 /// An event in the queue.
 pub(crate) struct Queued {
     pub(crate) content: Content,
-    /// How long it may wait for the next event, to share its message.
+    /// How long this event may be delayed, so that it can share a message with the next event.
     pub(crate) linger: Duration,
     pub(crate) confirmed: oneshot::Sender<()>,
 }
@@ -59,9 +59,9 @@ pub(crate) type Confirmation = oneshot::Receiver<()>;
 pub(crate) fn queue(slots: u32, adopted: &Records) -> (Reporter, EventQueue) {
     // INVARIANT: the queue is never full. Otherwise a worker whose broker accepts nothing could not even be stopped. It
     // holds `hello`, a `finished` for each adopted attempt that has finished, and `Records` once. For each slot, and
-    // each adopted attempt that found no slot, it holds four: `started` and `finished` of one attempt, then `accepted`
-    // and, if the worker is stopped meanwhile, `finished` of the next one. When that `accepted` is confirmed, all
-    // events before it have left. Answers to orders have places of their own.
+    // each adopted attempt that found no slot, it holds four events: `started` and `finished` of one attempt, then
+    // `accepted` and, if the worker is stopped meanwhile, `finished` of the next one. When that `accepted` is
+    // confirmed, all events before it have left the queue. Answers to orders have their own reserved capacity.
     let concurrent = slots as usize + adopted.unfinished().count();
     let (sender, events) =
         mpsc::channel(1 + adopted.finished().count() + 1 + 4 * concurrent + ANSWERS_MAX + SANDBOX_EVENTS_MAX);
@@ -75,7 +75,7 @@ impl Reporter {
         self.push(Content::Event(Box::new(event)), Duration::ZERO).await
     }
 
-    /// The same for an event that no step waits for.
+    /// Queues an event that no step is waiting for, and that may be delayed by up to `linger`.
     pub(crate) async fn send_within(&self, event: Event, linger: Duration) {
         drop(self.push(Content::Event(Box::new(event)), linger).await);
     }
@@ -105,7 +105,7 @@ impl EventQueue {
     pub(crate) fn number<T>(&self, content: &Content, encode: impl FnOnce(u64) -> T) -> T {
         let number = self.shared.last_sent.load(Ordering::Relaxed) + 1;
         if matches!(content, Content::Records) {
-            // Before the records are read: a later sync needs another answer.
+            // Clear the flag before the records are read, because a later sync needs a new response.
             self.shared.records_queued.store(false, Ordering::Release);
         }
         let message = encode(number);

@@ -1,4 +1,4 @@
-//! What is retried: calls to the Engine, a few times; messages to the broker, until they are confirmed.
+//! Retry logic. Calls to the Engine are retried a few times, and messages to the broker until they are confirmed.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use longshore_protocol::broker::{Outgoing, PublishError};
 use super::context::Context;
 use crate::metrics::RETRIES;
 
-/// 0.2 + 0.4 + 0.8 s. After that the fleet is faster: it retries `infra` on another worker.
+/// The retries wait 0.2, 0.4 and 0.8 s. After that it is faster to report `infra`, so that the step is retried on
+/// another worker.
 const CALL_RETRIES_MAX: usize = 3;
 
 /// Long enough for a conflict in the Engine to pass, such as a removal that is still running.
@@ -36,7 +37,7 @@ impl<E: Engine> Context<E> {
         self.retrying_boxed(operation, &mut || call().boxed()).await
     }
 
-    /// As [`retrying`](Self::retrying), and compiled once for each type of answer instead of once for each call.
+    /// Like [`retrying`](Self::retrying), but compiled once for each type of result instead of once for each call.
     async fn retrying_boxed<'a, T: Send>(
         &self,
         operation: &'static str,

@@ -13,10 +13,10 @@ use crate::disk::records::AttemptKey;
 
 #[derive(Default)]
 pub(crate) struct Sandboxes {
-    /// `None` until it takes calls.
+    /// An entry is `None` until its sandbox is ready for calls.
     all: Mutex<BTreeMap<AttemptKey, Option<Arc<Served>>>>,
     changed: watch::Sender<()>,
-    /// Cancelled by the first one. A worker that never has any opens no link.
+    /// Cancelled when the first sandbox arrives. A worker that never has a sandbox opens no link.
     pub(crate) wanted: CancellationToken,
 }
 
@@ -24,9 +24,9 @@ pub(crate) struct Sandboxes {
 pub(crate) struct Served {
     pub(crate) container: ContainerName,
     pub(crate) calls: tokio::sync::Mutex<Calls>,
-    /// What the coordinator has said last. `None` until it has said anything to this incarnation.
+    /// The network access that the coordinator last granted. `None` until the coordinator has told this incarnation.
     pub(crate) reach: watch::Sender<Option<Reach>>,
-    /// Cancelled when it takes no more.
+    /// Cancelled when the sandbox no longer accepts calls.
     pub(crate) ended: CancellationToken,
 }
 
@@ -42,7 +42,8 @@ impl Sandboxes {
         self.changed.send_replace(());
     }
 
-    /// Waits while it is expected. `None`: it is not here.
+    /// Finds a sandbox, and waits for it if it is expected but not ready yet. Returns `None` if it is not on this
+    /// worker.
     pub(crate) async fn find(&self, key: AttemptKey) -> Option<Arc<Served>> {
         let mut changed = self.changed.subscribe();
         loop {
@@ -54,12 +55,12 @@ impl Sandboxes {
         }
     }
 
-    /// How many have given their slots back.
+    /// How many sandboxes are running, and have therefore released their slots.
     pub(crate) fn running(&self) -> usize {
         self.all.lock().values().flatten().count()
     }
 
-    /// It has ended, or is left to the next incarnation.
+    /// Removes a sandbox that has ended, or that is left to the next incarnation.
     pub(crate) fn remove(&self, key: AttemptKey) {
         self.all.lock().remove(&key).flatten().inspect(|served| served.ended.cancel());
         self.changed.send_replace(());

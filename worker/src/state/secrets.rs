@@ -9,20 +9,20 @@ use longshore_protocol::secret::{PrivateKey, PublicKey, SecretValue, SecretsAnsw
 /// The values of secrets by their names.
 pub(crate) type SecretValues = BTreeMap<String, SecretValue>;
 
-/// What an attempt has of its secrets.
+/// Whether an attempt has received its secrets.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Secrets {
-    /// It needs none.
+    /// The attempt needs no secrets.
     #[default]
     Unneeded,
-    /// Heartbeats ask for them.
+    /// The secrets have not arrived yet, and heartbeats are asking for them.
     Wanted,
     /// The values, or why there are none.
     Answered(Result<SecretValues, String>),
 }
 
 impl Secrets {
-    /// Before the coordinator has answered.
+    /// A job's initial state, before the coordinator has responded.
     pub(super) fn of(job: &Job) -> Self {
         if job.spec.features.secrets.is_empty() { Self::Unneeded } else { Self::Wanted }
     }

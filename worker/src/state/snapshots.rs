@@ -1,4 +1,4 @@
-//! The snapshots on the Engine, as far as the worker knows: heartbeats never wait for the Engine.
+//! A cached list of the Engine's snapshots, so that heartbeats never wait for the Engine.
 //! [`snapshot_watch`](crate::process::snapshot_watch) keeps the list up to date.
 
 use longshore_engine::SnapshotChange;
@@ -6,7 +6,7 @@ use longshore_protocol::SnapshotId;
 use longshore_protocol::heartbeat::SNAPSHOTS_MAX;
 use parking_lot::Mutex;
 
-/// The list.
+/// The list of known snapshots.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots(Mutex<State>);
 
@@ -14,7 +14,7 @@ pub(crate) struct Snapshots(Mutex<State>);
 struct State {
     /// Newest first.
     known: Vec<SnapshotId>,
-    /// During a listing: the changes since it began, which it may have missed.
+    /// While a listing is in progress, holds the changes since it began, which the listing may have missed.
     during_listing: Option<Vec<SnapshotChange>>,
 }
 
@@ -35,9 +35,9 @@ impl Snapshots {
         self.0.lock().during_listing = Some(Vec::new());
     }
 
-    /// A listing ended with these snapshots, newest first. `None`: it failed, and the old list stays. Changes during
-    /// the listing are applied again: if a new snapshot were missing from one heartbeat, the coordinator would count it
-    /// as lost.
+    /// A listing ended with these snapshots, newest first. `None` means that the listing failed, and the old list
+    /// stays. Changes during the listing are applied again: if a new snapshot were missing from one heartbeat, the
+    /// coordinator would count it as lost.
     pub(crate) fn end_listing(&self, found: Option<Vec<SnapshotId>>) {
         let mut state = self.0.lock();
         let changes = state.during_listing.take();

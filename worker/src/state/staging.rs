@@ -6,7 +6,7 @@ use longshore_engine::locks::{Locked, Locks};
 use longshore_protocol::SnapshotId;
 use parking_lot::Mutex;
 
-/// More than a worker's open runs have. One that is forgotten costs one more try.
+/// This is more staged snapshots than a worker's open runs have. Forgetting a failure only costs one more try.
 const FAILURES_MAX: usize = 256;
 
 #[derive(Default)]

@@ -5,14 +5,14 @@ use std::time::Duration;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::process::watch;
 
-/// How long a stopping worker still reads, then packs, and then uploads, before it hands back a step whose command has
-/// ended.
+/// How long a stopping worker spends on each of reading, packing and uploading the outputs of a command that has ended.
+/// After that it hands the step back.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 
 /// Why an attempt is stopped before its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StopReason {
-    /// It belongs to another worker: nothing is reported. Overrides the other reasons.
+    /// The attempt belongs to another worker, so nothing is reported. This overrides the other reasons.
     Abandoned,
     /// It was cancelled.
     Cancelled(CancelledBy),
@@ -23,15 +23,15 @@ pub(crate) enum StopReason {
 #[derive(Clone, Debug)]
 struct Request {
     reason: StopReason,
-    /// How long each part of collecting its outputs may still take. `None`: as long as without a stop.
+    /// How long each stage of collecting the outputs may still take. `None` means that the stop adds no time limit.
     grace: Option<Duration>,
 }
 
-/// The table's end.
+/// The sending end, which the table of attempts holds.
 #[derive(Debug, Default)]
 pub(super) struct Stopper(watch::Sender<Option<Request>>);
 
-/// The task's end.
+/// The receiving end, which the attempt's task holds.
 #[derive(Clone, Debug)]
 pub(crate) struct Stop(watch::Receiver<Option<Request>>);
 
@@ -70,7 +70,8 @@ impl Stop {
         self.wait(|request| Some(request.reason.clone())).await
     }
 
-    /// Waits until there is no more time to collect what a command has left. A first cancel leaves that time.
+    /// Waits until there is no more time to collect a command's outputs. The first cancellation does not limit that
+    /// time.
     pub(crate) async fn out_of_time(&mut self) -> StopReason {
         let (reason, grace) = self.wait(|request| Some((request.reason.clone(), request.grace?))).await;
         if !grace.is_zero() {

@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use longshore_protocol::event::Phase;
 use longshore_protocol::process::watch;
 
-/// Half of a message. The values of one step are less than a MiB, even if JSON must escape them all.
+/// Half of the broker's maximum message size. The values of one step are less than a MiB, even if JSON must escape them
+/// all.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Leaves room for the values of the steps that still run, so that they seldom wait.
 const CLAIMING_BYTES_MAX: usize = BYTES_MAX / 2;
 
-/// The size of those values, as JSON.
+/// The total size of the unsettled values, as JSON.
 #[derive(Default)]
 pub(crate) struct UnsettledValues(watch::Sender<usize>);
 

@@ -21,7 +21,7 @@ pub(super) async fn admit<E: Engine>(context: &Context<E>, task: &mut Task) -> R
         devices
     } else {
         task.note(&format!("waiting until other steps leave room on this host: it needs {size}")).await;
-        // A worker that stops has no time for a whole step, so another one should get it at once.
+        // A stopping worker has no time to run a whole step, so another worker should get the step immediately.
         let admitted = context.shutdown.stopping.run_until_cancelled(admitted);
         let admitted = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, admitted).await?;
         admitted.and_then(Result::ok).ok_or_else(|| End::stopped(StopReason::Shutdown, InfraStage::Prepare))?

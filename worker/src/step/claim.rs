@@ -55,7 +55,8 @@ async fn free_slot<E: Engine>(context: &Context<E>) -> OwnedSemaphorePermit {
     context.attempts.values.few_enough().await;
     let _ = context.draining.subscribe().wait_for(|draining| !*draining).await; // P30
     let _ = context.blobs.store.refused.subscribe().wait_for(|refused| !*refused).await;
-    // Last: the step that had the slot may have filled the disk. Cannot fail: the context holds the sender.
+    // Check the disk last, because the step that had the slot may have filled the disk. Cannot fail: the context holds
+    // the sender.
     let _ = context.host_disk.full.subscribe().wait_for(|full| !*full).await;
     slot.expect("INVARIANT: the slots are never closed")
 }
@@ -67,7 +68,7 @@ async fn consume<E: Engine>(
     last: &mut FromConsumer,
 ) -> Result<(), BrokerError> {
     let mut no_room = context.admission.is_full.subscribe();
-    // How many of the pool's jobs it may claim. Those of its own queue can go nowhere else.
+    // Work out how many of the pool's jobs the worker may claim. Jobs in its own queue cannot go to any other worker.
     let has_room = !*no_room.borrow_and_update();
     let free = || if has_room { context.slots.available_permits() + 1 } else { 0 };
     let mut consumers = Consumers::open(context, free()).await?;
@@ -122,7 +123,8 @@ async fn take<E: Engine>(
     let (claimed, ()) = tokio::join!(claim(&context, &delivery), cancelled);
     let (job, attempt) = match claimed {
         Claimed::Accepted(job, attempt) => {
-            // If the ack is lost, another worker gets the job too, and the coordinator tells it to abandon that (P5).
+            // If the ack is lost, another worker gets the job too, and the coordinator tells it to abandon the job
+            // (P5).
             log_lost_ack(delivery.ack().await);
             (job, attempt)
         }
@@ -146,7 +148,8 @@ async fn take<E: Engine>(
     run::spawn(&context, *job, attempt, Found::default(), (delivered, Some(slot)), in_use);
 }
 
-/// P27: notes the use of the snapshots that a job starts from, and protects them and its own from eviction.
+/// P27: notes the use of the snapshots that a job starts from, and protects them and the job's own snapshot from
+/// eviction.
 fn use_snapshots<E: Engine>(context: &Context<E>, job: &Job) -> InUse {
     let own = |execution, attempt| SnapshotId::ephemeral(&Fence { execution, attempt, owner: context.id.clone() });
     let mut held = vec![own(job.execution, job.attempt)];
@@ -180,7 +183,7 @@ enum Claimed {
     Unconfirmed(Box<Job>, AttemptHandle),
     /// This worker has or had the attempt.
     Duplicate,
-    /// P1
+    /// The job cannot be decoded (P1).
     Unreadable(wire::Unreadable),
     /// The record could not be written.
     Failed,
@@ -197,13 +200,14 @@ async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed 
         }
     };
     context.config.adapt(&mut job.spec);
-    // P33: the coordinator may have come back since this worker has asked.
+    // P33: the coordinator may have become reachable since this worker last asked for a pass.
     let needs_pass = !job.spec.features.secrets.is_empty() || job.spec.blobs().next().is_some();
     if needs_pass && context.blobs.store.pass.as_ref().is_some_and(|pass| !pass.was_answered()) {
         context.check_token_briefly().await;
     }
     let claim = attempt_id_of(&job);
-    // Its container is parked, or a child runs in it: the attempt ran here and was settled long ago.
+    // If the attempt's container is parked, or a child is running in it, then the attempt ran here and was settled long
+    // ago.
     let ran_here = context.pool.parked(AttemptKey::of(&claim)).is_some();
     if ran_here || context.containers.has(&ContainerName::of(&context.fence(&claim))) {
         count("duplicate");

@@ -8,21 +8,22 @@ use longshore_protocol::features::{SUMMARY_VARIABLE, VALUES_VARIABLE};
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{Attempt, Fence, RunId, StepName};
 
-/// P17: how much longer a supervisor lets a command run than its timeout and its grace. The worker, if it lives, ends
-/// the command first.
+/// P17: how much longer a supervisor lets a command run than its timeout and its grace period together. If the worker
+/// is alive, it stops the command first.
 const LIMIT_SLACK: Duration = Duration::from_secs(10);
 
 /// P18: the variable with the number of an exclusive attempt.
 pub(crate) const FENCE_VARIABLE: &str = "LONGSHORE_FENCE";
 
-/// Where a command appends what is read afterwards. `None`: nobody reads it.
+/// The paths of the files that a command appends to and the worker reads afterwards. `None` means that the file is not
+/// read.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Paths {
     pub(crate) values: Option<&'static str>,
     pub(crate) summary: Option<&'static str>,
 }
 
-/// Without a lease, and with nothing [`Provided`].
+/// Builds a command that has no lease and nothing [`Provided`].
 pub(crate) fn of(fence: &Fence, spec: &StepSpec, entrypoint: &Entrypoint, env: Vec<(String, String)>) -> CommandSpec {
     CommandSpec {
         attempt: fence.to_string(),
@@ -50,14 +51,14 @@ pub(crate) fn environment(
         ("LONGSHORE_STEP", step.to_string()),
         ("LONGSHORE_ATTEMPT", attempt.to_string()),
         ("LONGSHORE_POOL", spec.pool.to_string()),
-        // A script may write what nobody reads.
+        // Always set the variable, because a script may write values even if nothing reads them.
         (VALUES_VARIABLE, paths.values.unwrap_or("/dev/null").to_owned()),
         (SUMMARY_VARIABLE, paths.summary.unwrap_or("/dev/null").to_owned()),
     ];
     let mut all: IndexMap<String, String> = ours.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
     all.extend(spec.env.clone());
     if spec.exclusive {
-        // P18: last, so that the pipeline cannot replace the value that others trust.
+        // P18: set this last, so that the pipeline cannot override a value that other systems trust.
         all.insert(FENCE_VARIABLE.to_owned(), attempt.to_string());
     }
     all.into_iter().collect()

@@ -1,4 +1,4 @@
-//! The consumers of the queues from which a worker gets its jobs: its own, and the two of its pool (P28).
+//! The consumers of the queues from which a worker gets its jobs: its own queue, and its pool's two queues (P28).
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::state::context::Context;
 
 const SHARDS: usize = Shard::COUNT as usize;
 
-/// P4: a second job would wait for as long as the first is being claimed.
+/// P4: a second prefetched job would wait for as long as the first is being claimed.
 const PREFETCH: u16 = 1;
 
 /// How many jobs of one queue are claimed at once. A claim takes 3 ms, or 10 on a busy machine, so this is more than
@@ -20,18 +20,19 @@ const PREFETCH: u16 = 1;
 /// broker a channel.
 const CONSUMERS_MAX: usize = 16;
 
-/// While its own queue delivers, a worker reads it with one consumer for so many free slots. Rows come that way. Fewer
-/// than for the pool, because both may deliver for the same slots.
+/// While the worker's own queue is delivering jobs, it gets one consumer per this many free slots. Rows arrive through
+/// that queue. It gets fewer consumers than the pool's queue, because both may deliver jobs for the same slots.
 const SLOTS_PER_OWN_CONSUMER: usize = 4;
 
 /// All consumers of jobs. A queue may have several.
 pub(super) struct Consumers {
-    /// Read first: no other worker can take a job from the worker's own queue.
+    /// These consumers are polled first, because no other worker can take a job from the worker's own queue.
     own: Vec<Consumer>,
     pool: Vec<Consumer>,
-    /// P28. One for each shard is enough: preparing such a step takes much longer than its claim.
+    /// The consumers of the pool's second queue (P28). One per shard is enough, because its steps take much longer to
+    /// prepare than to claim.
     pool2: Vec<Consumer>,
-    /// One more consumer, of the worker's own queue or of the pool's.
+    /// A consumer that is being opened, for the worker's own queue or the pool's queue.
     opening: Option<BoxFuture<'static, Result<(Consumer, FromConsumer), BrokerError>>>,
 }
 
@@ -44,7 +45,7 @@ pub(super) enum FromConsumer {
 }
 
 impl Consumers {
-    /// Opens one consumer of the pool's queue per free slot. With `free` 0 it reads only the worker's own.
+    /// Opens one consumer of the pool's queue per free slot. If `free` is 0, only the worker's own queue is read.
     pub(super) async fn open<E: Engine>(context: &Arc<Context<E>>, free: usize) -> Result<Self, BrokerError> {
         let own: Vec<Queue> = (0..SHARDS).map(|n| own_queue(context, n)).collect();
         let pool: Vec<Queue> = (0..free.min(CONSUMERS_MAX)).map(|n| pool_queue(context, n)).collect();
@@ -59,8 +60,8 @@ impl Consumers {
         Ok(Self { own, pool, pool2, opening: None })
     }
 
-    /// The next delivery of any consumer: the worker's own queue first, then that of the pool which did not deliver
-    /// `last`, so that neither starves. `None` after the broker was closed.
+    /// Returns the next delivery from any consumer. The worker's own queue comes first, then the pool queue that did
+    /// not deliver `last`, so that neither pool queue starves. Returns `None` after the broker was closed.
     pub(super) async fn next(
         &mut self,
         last: &mut FromConsumer,
@@ -99,7 +100,8 @@ impl Consumers {
         }
     }
 
-    /// Fits the number of consumers to the free slots. Returns the one that just delivered, if that is one too many.
+    /// Adjusts the number of consumers to the free slots. Returns the consumer that just delivered, if it is now
+    /// surplus.
     pub(super) fn fit<E: Engine>(
         &mut self,
         context: &Arc<Context<E>>,
@@ -118,7 +120,8 @@ impl Consumers {
         }
         match delivered {
             FromConsumer::Pool(n) if self.pool.len() > of_pool => Some(self.pool.remove(n)),
-            // Not before they outnumber the free slots, which vary all the time.
+            // Keep these consumers until they outnumber the free slots, because the number of free slots changes
+            // constantly.
             FromConsumer::Own(n) if n >= SHARDS && self.own.len() > free => Some(self.own.remove(n)),
             FromConsumer::Pool(_) | FromConsumer::Pool2 | FromConsumer::Own(_) => None,
         }
@@ -127,13 +130,13 @@ impl Consumers {
     /// Cancels all consumers, and waits until the broker has confirmed it.
     pub(super) async fn cancel(self) {
         let Self { own, pool, pool2, opening } = self;
-        // If it has received a job already, dropping it gives that back.
+        // If the consumer that is being opened has already received a job, dropping it requeues the job.
         drop(opening);
         join_all(own.into_iter().chain(pool).chain(pool2).map(Consumer::cancel)).await;
     }
 }
 
-/// The shard of a queue's `n`-th consumer: each in turn.
+/// The shard of a queue's `n`-th consumer, assigned round-robin.
 fn shard(n: usize) -> Shard {
     Shard(u16::try_from(n % usize::from(Shard::COUNT)).unwrap_or_default())
 }

@@ -16,7 +16,7 @@ use crate::state::context::Context;
 use crate::state::lease::Lease;
 use crate::workspace::container;
 
-/// Refuses an exclusive step if nobody here could end it in time.
+/// Refuses an exclusive step if there is no supervisor to stop it in time.
 pub(super) async fn check_supported<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
     if !job.spec.exclusive {
         return Ok(());

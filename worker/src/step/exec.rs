@@ -24,21 +24,22 @@ use crate::state::sandboxes::Served;
 use crate::state::stop::StopReason;
 
 /// After a command was stopped, its exit and the end of its streams follow at once, behind output that is still being
-/// written. So this limits a dead connection, not the command.
+/// written. So this timeout guards against a dead connection, and does not limit the command.
 const AFTER_STOP_MAX: Duration = Duration::from_secs(10);
 
 /// How much time a stopping worker gives a step between TERM and KILL. Service managers kill the worker itself after 90
 /// s, orchestrators after 30.
 const SHUTDOWN_GRACE_MAX: Duration = Duration::from_secs(10);
 
-/// How long a step waits before it asks for a cache again. Doubles up to the maximum. The kernel keeps the lock, perhaps
-/// for another worker's step, and tells nobody when it is free.
+/// How long a step waits before it asks for a locked cache again. The wait doubles up to the maximum. The kernel keeps
+/// the lock, perhaps for another worker's step, and tells nobody when it is free.
 const BUSY_WAIT_FIRST: Duration = Duration::from_millis(20);
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// How long a `started` waits for the next event. A short command has ended by then, and both events take one publish,
 /// one confirm and one transaction. Sent at once, `started` would delay `finished` until it is confirmed, and the next
-/// step too. For rows the rate counts more than an exact start time: theirs is long enough for a test in Python.
+/// step too. For rows throughput matters more than an exact start time, so their delay is long enough for a test in
+/// Python.
 const LINGER: Duration = Duration::from_millis(10);
 const LINGER_OF_ROW: Duration = Duration::from_millis(50);
 
@@ -46,11 +47,12 @@ type ExitReceiver = oneshot::Receiver<Result<Exit, EngineError>>;
 
 /// How a command ended.
 enum Ended {
-    /// By itself.
+    /// The command ended by itself.
     Exited(Result<Exit, EngineError>),
-    /// The worker stopped it after its timeout. If it had ended just before, this has its exit.
+    /// The worker stopped the command after its timeout. If the command had ended just before, this holds its exit
+    /// status.
     TimedOut(Option<Exit>),
-    /// The worker stopped it for another reason. This has its exit, if that came.
+    /// The worker stopped the command for another reason. This holds the exit status, if one arrived.
     Stopped(StopReason, Option<Exit>),
 }
 
@@ -70,7 +72,7 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
     match started {
         Ok(running) => follow(context, task, running, Duration::ZERO, listeners).await,
         Err(EngineError::CannotStart { reason, exit: Some(exit) }) => {
-            // A shell would fail with this exit status: the user's failure, and the log says why.
+            // A shell would fail with this exit status, so this counts as the user's failure. The log gives the reason.
             let reason = task.mask_text(&format!("the command cannot be started: {reason}"));
             task.note(&reason).await;
             // A row that has not started gave no answer, and an error before the command is not scored.
@@ -96,8 +98,8 @@ async fn noted(task: &mut Task, end: End) -> End {
     end
 }
 
-/// Starts the command once it has its `go` (P18) and its caches. It waits for those as long as its timeout, and then
-/// still has the whole timeout to run.
+/// Starts the command once it has its `go` (P18) and its caches. The step may wait for these for as long as its
+/// timeout, and then still has the whole timeout to run.
 async fn start_when_free<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -123,10 +125,10 @@ async fn start_when_free<E: Engine>(
     }
 }
 
-/// Not retried: the command may have started although no answer came.
+/// This call is not retried, because the command may have started even though no response arrived.
 async fn start<E: Engine>(context: &Context<E>, task: &Task, command: &CommandSpec) -> Result<Running, EngineError> {
     if task.workspace.is_supervised() {
-        // Takes under 1 ms, and no work of the Engine.
+        // Starting a command through a supervisor takes under 1 ms, and does not involve the Engine.
         return context.engine.start(task.workspace.container(), command).await;
     }
     let _permit = context.call_limits.start.acquire().await;
@@ -141,7 +143,8 @@ pub(super) async fn resume<E: Engine>(context: &Context<E>, task: &mut Task, run
     }
 }
 
-/// Where the supervisor connects beside its link: for the command's proxy, and for the calls to a sandbox.
+/// The listeners for the supervisor's additional connections: one for the command's proxy, and one for calls to a
+/// sandbox.
 type Listeners = (Option<Proxy>, Option<Arc<Served>>);
 
 async fn listen<E: Engine>(context: &Context<E>, task: &Task) -> Result<Listeners, End> {
@@ -173,7 +176,7 @@ async fn follow<E: Engine>(
     };
     let followed = tokio::select! {
         biased;
-        // First, so that a sandbox which is left is not stopped too.
+        // This branch comes first, so that a sandbox that is left for the next incarnation is not also stopped.
         () = attended => None,
         followed = write_output_until_end(context, task, running, started, began + timeout) => Some(followed),
     };
@@ -230,7 +233,7 @@ async fn write_output_until_end<E: Engine>(
     let claim = task.attempt.claim.clone();
     let image = task.image;
     let linger = match &task.job.spec.features {
-        // Somebody waits for exactly this.
+        // A client is waiting for the sandbox's `started` event, so send it without delay.
         Features { sandbox: Some(_), .. } => Duration::ZERO,
         Features { row: Some(_), .. } => LINGER_OF_ROW,
         _ => LINGER,
@@ -322,7 +325,7 @@ impl Watcher {
     }
 
     /// Records why the command is stopped, so that after a crash its signal is not taken for the user's failure
-    /// (promise 2). Returns the grace to give it.
+    /// (promise 2). Returns the command's grace period.
     async fn record_stop<E: Engine>(&self, context: &Context<E>, ended: &Ended) -> Duration {
         match ended {
             Ended::Stopped(StopReason::Shutdown, _) => {
@@ -333,15 +336,15 @@ impl Watcher {
                 context.attempts.cancelled(&self.attempt.claim, by).await;
                 self.grace
             }
-            // Nobody reads its last output.
+            // Nobody will read the last output of an abandoned attempt.
             Ended::Stopped(StopReason::Abandoned, _) => Duration::ZERO,
             Ended::TimedOut(_) | Ended::Exited(_) => self.grace,
         }
     }
 }
 
-/// Waits until another step has noticed the loss of a layer that this container has too. Its command's result would not
-/// count, and the Engine takes no new copy of the layer while the container exists.
+/// Waits until another step has noticed the loss of a layer that this container has too. The command's result would not
+/// count, and the Engine cannot store a new copy of the layer while the container exists.
 async fn layer_is_lost<E: Engine>(context: &Context<E>, container: &ContainerName) -> EngineError {
     let mut news = context.host_disk.image_lost.subscribe();
     loop {
@@ -353,7 +356,7 @@ async fn layer_is_lost<E: Engine>(context: &Context<E>, container: &ContainerNam
     }
 }
 
-/// Stops a command: KILL comes after its grace, or at once when the worker is told to kill.
+/// Stops a command: KILL comes after its grace period, or at once when the worker is told to kill.
 async fn stop_command<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
@@ -412,8 +415,8 @@ fn started(task: &Task, ran: Duration) -> Started {
 fn end_of<E: Engine>(context: &Context<E>, ended: Ended, timeout: Duration) -> End {
     match ended {
         Ended::Exited(Ok(exit)) => End::of(outcome(exit, timeout)),
-        // The exit decides: if the command ended in time, it does not matter that its output was read or it was stopped
-        // late.
+        // The measured run time decides. A command that ended in time has not timed out, even if the worker was late to
+        // read its output or to stop it.
         Ended::TimedOut(Some(exit)) if exit.ran.is_some() => End::of(outcome(exit, timeout)),
         Ended::TimedOut(_) => End::of(Outcome::TimedOut),
         Ended::Exited(Err(EngineError::OutOfMemory { .. })) => End::of(Outcome::OomKilled),

@@ -1,4 +1,4 @@
-//! Reports how an attempt ended, once nothing of it runs any more (P11), and releases its workspace.
+//! Reports how an attempt ended, once all its processes have ended (P11), and releases its workspace.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use crate::state::handle::AttemptHandle;
 use crate::state::stop::StopReason;
 use crate::workspace::commit;
 
-/// How long an attempt waits for an Engine that went away, so that nothing of it runs any more when it is reported
-/// (P11): a restart of dockerd takes some seconds. After that the step should rather run on another host. If the Engine
-/// comes back, the fence makes the old command harmless and the sweep removes it.
+/// How long an attempt waits for an unreachable Engine, so that its processes can be stopped before its end is reported
+/// (P11). A restart of dockerd takes a few seconds. After this time it is better to run the step on another host. If
+/// the Engine comes back, the fence makes the old command harmless and the sweep removes it.
 const ENGINE_RETURN_MAX: Duration = Duration::from_secs(10);
 
 /// Reports the end of an attempt, and releases its workspace.
@@ -36,7 +36,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
         task.attempt.stop.reason().filter(|stop| !(hands_over_failed && matches!(stop, StopReason::Cancelled(_))));
     let abandoned = stop == Some(StopReason::Abandoned);
     if let Some(StopReason::Cancelled(by)) = &stop {
-        // Whatever the outcome would have been.
+        // The cancellation overrides any other outcome.
         end.outcome = Outcome::Cancelled { by: by.clone() };
     }
     if matches!(stop, Some(StopReason::Cancelled(_) | StopReason::Abandoned)) {
@@ -48,7 +48,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     if end.may_still_run || abandoned {
         exclusive::remove(context, &task.job, task.workspace.container()).await;
     }
-    // Before the coordinator learns that there is room.
+    // Release the attempt's share of the host before the coordinator learns that the capacity is free.
     task.room = None;
     if abandoned {
         return context.attempts.forget(task.attempt.key).await;
@@ -67,7 +67,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     }
 }
 
-/// After adoption only the recorded outcome may know of the cancel.
+/// After adoption, the recorded outcome may be the only evidence of the cancellation.
 fn cancelled_by(task: &Task, end: &End) -> Option<CancelledBy> {
     match (task.attempt.stop.reason(), &end.outcome) {
         (Some(StopReason::Cancelled(by)), _) => Some(by),
@@ -81,7 +81,7 @@ async fn finish_spool(task: &mut Task, end: &mut End) -> Offsets {
     match task.spool.finish().await {
         Ok(output) => output,
         Err(error) => {
-            // Without its whole log a step cannot have an outcome of its own: the fleet retries it.
+            // If part of its log is lost, the step's own outcome does not count, and the fleet retries the step.
             end.outcome = Outcome::infra(InfraStage::Exec, format!("the worker's disk: {error}"));
             task.spool.written()
         }

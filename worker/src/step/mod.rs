@@ -1,8 +1,8 @@
-//! The way of a step on its worker, one file per verb: [`claim`] → [`prepare`] → [`exec`] → [`snapshot`] → [`finish`].
-//! [`run`] shows it on one screen. Its container belongs to a [workspace](crate::workspace), which it gets once
-//! the host has room for it ([`admit`]).
+//! The phases of a step on its worker, with one file for each: [`claim`] → [`prepare`] → [`exec`] → [`snapshot`] →
+//! [`finish`]. [`run`] shows them on one screen. The step's container belongs to a [workspace](crate::workspace), which
+//! it gets once the host has room for it ([`admit`]).
 //!
-//! [`features`] join that way at named points, and the lease of an [`exclusive`] step spans its command (P18).
+//! [`features`] hook into these phases at named points, and the lease of an [`exclusive`] step spans its command (P18).
 
 mod admit;
 pub mod claim;

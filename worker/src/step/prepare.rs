@@ -20,7 +20,7 @@ use crate::state::stop::Stop;
 use crate::workspace::Inherited;
 use crate::workspace::commit;
 
-/// What the step has now.
+/// The result of preparing a step.
 pub(super) enum Prepared {
     /// A container with the sources in it, in which no command runs.
     Container,
@@ -32,7 +32,7 @@ pub(super) enum Prepared {
 pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Prepared, End> {
     let began = Instant::now();
     let prepared = prepare_container(context, task).await;
-    // Even after an error: other children must not wait for this one.
+    // Do this even after an error, so that the parent's other children do not wait for this child.
     context.attempts.stop_waiting_for_parent(task.attempt.key);
     end_phase(task, began, prepared).await
 }
@@ -83,7 +83,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             start_from(context, task, id.0, fork).await?;
         }
         Base::Parent { execution, attempt, snapshot, image: _ } => {
-            // Before the parent's container is taken.
+            // Check the cache before taking the parent's container.
             if let Some(id) = find_cached(context, task).await? {
                 return Ok(Prepared::Cached(id));
             }
@@ -131,7 +131,8 @@ async fn start_from_staged<E: Engine>(
     staged: StagedSnapshot,
     fork: Option<Fork>,
 ) -> Result<Prepared, End> {
-    // The cleanup reads every row that names a snapshot, and one row is enough.
+    // Only the row that created the snapshot reports it. Cleanup reads every row that names a snapshot, and one row is
+    // enough.
     if staged.is_new || task.job.spec.features.row.is_none() {
         task.staged = Some(Box::new(staged.id.clone()));
     }
@@ -157,7 +158,7 @@ async fn start_from<E: Engine>(
     Ok(())
 }
 
-/// The snapshot of the step's cache key, if the Engine has it and it stands for all that the step gives.
+/// The snapshot of the step's cache key, if the Engine has it and the step produces nothing but files.
 async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<SnapshotId>, End> {
     if !features::gives_only_files(&task.job) {
         return Ok(None);
@@ -186,10 +187,11 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
             Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.features.shape.is_empty() => {
                 return Err(End::wrong_shape(&reason));
             }
-            // The container may exist although no answer came.
+            // The container may exist although the Engine did not respond.
             Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
         };
-    // Only in the log of the step that starts from the image, and only if a child may miss these files.
+    // Warn about volumes only in the log of the step that starts from the image, and only if a child might need their
+    // files.
     let has_children = task.job.handover != Handover::Nothing && matches!(task.job.base, Base::Image { .. });
     if has_children && !volumes.is_empty() {
         let volumes = volumes.join(", ");
@@ -198,8 +200,8 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
     Ok(())
 }
 
-/// The step's image or snapshot is gone or damaged. Removes what is left of it under a name of Longshore's, so that it is
-/// fetched or rebuilt.
+/// The step's image or snapshot is gone or damaged. If it has one of Longshore's names, this removes what is left of
+/// it, so that it is fetched or rebuilt.
 async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: String, error: EngineError) -> End {
     context.host_disk.image_lost.send_replace(());
     let image = SnapshotId(image);
@@ -219,7 +221,7 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
     End::infra(InfraStage::Prepare, InfraCause::ImageMissing.with(error))
 }
 
-/// If this is dropped half-way, the container has only half of the files, and is removed.
+/// If the future is dropped halfway, the container has only some of the files, and is removed.
 async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) -> Result<(), End> {
     features::before_files(context, task, staged).await;
     let container = task.workspace.container();

@@ -56,7 +56,8 @@ async fn run<E: Engine>(
     let fence = context.fence(&attempt.claim);
     match open_spool(context, &job, &attempt, spool).await {
         Ok(spool) => {
-            // An adopted attempt has a supervisor. For a new one this waits until the Engine knows.
+            // An adopted attempt has a supervisor. For a new attempt, wait until the Engine has detected whether
+            // supervisors work.
             let supervised = !matches!(state, FoundState::Nothing) || context.supervised().await;
             let workspace = Workspace::new(&job, &fence, taken.as_deref(), supervised);
             let mut task = Task {
@@ -145,7 +146,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             if let Outcome::Infra { reason, .. } = &end.outcome {
                 task.note(reason).await;
             }
-            // Its container was removed, if the Engine answered.
+            // The attempt's container was removed, if the Engine answered.
             return End { may_still_run: task.job.spec.exclusive, ..end };
         }
     };
@@ -167,6 +168,7 @@ async fn unless_files_lost<E: Engine>(context: &Context<E>, task: &mut Task, end
     let Some(layer) = context.engine.lost_layer(task.workspace.container()).await else { return end };
     let reason = EngineError::LayerLost { layer }.to_string();
     task.note(&reason).await;
-    // The container goes before the retry comes: the Engine keeps its record of the layer until then.
+    // Remove the container before the retry, because the Engine keeps its record of the lost layer while the container
+    // exists.
     End { may_still_run: true, usage: end.usage, ..End::infra(InfraStage::Exec, reason) }
 }

@@ -11,7 +11,7 @@ use crate::policy::Cause;
 use crate::state::context::Context;
 use crate::state::stop::StopReason;
 
-/// The reason of the outcome when the Engine's disk is full. The log has the Engine's words.
+/// The reason of the outcome when the Engine's disk is full. The log has the Engine's error message.
 const DISK: &str = "disk";
 
 /// Commits the container if the job asks for it, or as a checkpoint: when losing it would repeat too much work
@@ -57,7 +57,7 @@ async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End
             }
             End { snapshot: Some(id), snapshot_bytes: committed.bytes, ..end }
         }
-        // Only a checkpoint, which the job did not ask for: the container still has the files.
+        // The commit was only a checkpoint, which the job did not ask for, and the container still has the files.
         Err(error @ (EngineError::DiskFull { .. } | EngineError::ReservedNames { .. }))
             if cause == Cause::Checkpoint =>
         {
@@ -78,7 +78,8 @@ async fn commit_failed(task: &mut Task, end: End, error: EngineError) -> End {
     // The user's failure stays the outcome: no step starts from its files.
     let usage = end.usage.clone();
     let end = if end.outcome.is_passed() { End::infra(InfraStage::Snapshot, reason) } else { end };
-    // The commit may still be running without an answer: the container is removed before the end is reported.
+    // A commit that got no response may still be running, so the container is removed before the attempt's end is
+    // reported.
     End { may_still_run: true, usage, ..end }
 }
 

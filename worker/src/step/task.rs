@@ -1,4 +1,5 @@
-//! What the verbs of a step work on: the [`Task`] of one attempt, what was [`Found`] of it, and how it [`End`]s.
+//! The types that all phases of a step share: the [`Task`] of one attempt, the state that was [`Found`] after a
+//! restart, and the attempt's [`End`].
 
 use std::time::Duration;
 
@@ -30,51 +31,52 @@ pub(crate) struct Task {
     pub(crate) attempt: AttemptHandle,
     pub(crate) fence: Fence,
     pub(crate) workspace: Workspace,
-    /// Its part of the host, from before it has a container until nothing of it runs.
+    /// The attempt's share of the host, held from before it has a container until all its processes have ended.
     pub(crate) room: Option<Room>,
-    /// The image that its files come from. `None` while that is not known, and if no worker knows it any more.
+    /// The image that the attempt's files come from. `None` while that is not known, and if no worker knows it any
+    /// more.
     pub(crate) image: Option<ImageHash>,
-    /// The images of its services and the bases of its builds, as far as this incarnation has found them.
+    /// The images of the step's services and the bases of its builds, as far as this incarnation has found them.
     pub(crate) other_images: ImageContents,
     /// The staged snapshot that its run must keep (P36).
     pub(crate) staged: Option<Box<SnapshotId>>,
-    /// A sandbox's slot, until it runs (P34).
+    /// The slot that a sandbox holds until it is running (P34).
     pub(crate) slot_to_start: Option<OwnedSemaphorePermit>,
-    /// It is a sandbox that runs on while this worker stops. Nothing more is done about it.
+    /// The attempt is a sandbox that keeps running while this worker stops. The worker does nothing more with it.
     pub(crate) is_left: bool,
     /// Whether its command was started.
     pub(crate) started: bool,
-    /// Its secrets, once they have come (P29).
+    /// The step's secrets, once they have arrived (P29).
     pub(crate) secrets: Vec<Secret>,
     /// The test reports that earlier steps have left in its container or in its caches.
     pub(crate) inherited_reports: Inherited,
-    /// Whether its supervisor has seen a summary.
+    /// Whether the supervisor reported that the command wrote a summary.
     pub(crate) wrote_summary: bool,
-    /// What its command is passed to. Empty unless the step asks for its image's.
+    /// The entrypoint that receives the command. It is empty unless the step asks for its image's entrypoint.
     pub(crate) entrypoint: Entrypoint,
     /// The service that did not get ready. The log has its last lines already.
     pub(crate) failed_service: Option<String>,
-    /// What it has handed out. The files are in the blob store.
+    /// The outputs that have been collected. The files are in the blob store.
     pub(crate) outputs: Option<Box<Outputs>>,
-    /// The limits that its command has hit, and the hosts that it has asked this incarnation for.
+    /// The limits that the command has hit, and the hosts that it has requested through this incarnation's proxy.
     pub(crate) observed: Observed,
-    /// Held for its values until they are in its record (P9).
+    /// Space reserved for the attempt's values until they are in its record (P9).
     pub(crate) values_room: Option<ValuesRoom>,
     pub(crate) spool: SpoolWriter,
     pub(crate) phases: Phases,
     pub(crate) delivered: Instant,
 }
 
-/// What the worker finds of an attempt when its task begins. Nothing, if it was just claimed.
+/// The existing state of an attempt when its task begins. It is empty for an attempt that was just claimed.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
-    /// The end of its spool, if it may have one.
+    /// The end of the attempt's spool, if a spool may exist.
     pub(crate) spool: Option<Position>,
-    /// Its parent's container, if it took that.
+    /// The parent's container, if the attempt took it.
     pub(crate) taken: Option<Box<ParkedContainer>>,
     /// The image that its files come from, if the record has it.
     pub(crate) image: Option<ImageHash>,
-    /// Its part of the host, unless it starts from the beginning.
+    /// The attempt's share of the host, unless the attempt starts from the beginning.
     pub(crate) room: Option<Room>,
     /// The test reports that its container had before it began.
     pub(crate) inherited_reports: Inherited,
@@ -84,14 +86,14 @@ pub(crate) struct Found {
 /// P10: how far an attempt had come when the worker was restarted.
 #[derive(Debug, Default)]
 pub(crate) enum FoundState {
-    /// It starts from the beginning.
+    /// The attempt starts from the beginning.
     #[default]
     Nothing,
-    /// It had taken its parent's container. No command was started there.
+    /// The attempt had taken its parent's container. No command was started there.
     TakenContainer,
     /// Its command was started.
     Command {
-        /// The time since its start.
+        /// The time since the command started.
         ran: Duration,
         running: Running,
     },
@@ -105,14 +107,14 @@ pub(crate) enum FoundState {
 #[derive(Debug)]
 pub(crate) struct End {
     pub(crate) outcome: Outcome,
-    /// It passed without running, because its cache key's snapshot was there.
+    /// The step passed without running, because a snapshot for its cache key existed.
     pub(crate) cached: bool,
     pub(crate) snapshot: Option<SnapshotId>,
     /// The size of the snapshot's own layer.
     pub(crate) snapshot_bytes: Option<u64>,
     /// Boxed, because many functions return an `End` as their error.
     pub(crate) usage: Option<Box<Usage>>,
-    /// Whether anything of it may still be running.
+    /// Whether any of the attempt's processes may still be running.
     pub(crate) may_still_run: bool,
     /// The image whose pull a registry refused with status 429.
     pub(crate) rate_limited_image: Option<Box<str>>,
@@ -152,7 +154,7 @@ impl End {
         Self::of(Outcome::Error { reason: reason.into() })
     }
 
-    /// The Engine refuses the settings of a step that has a shape. Its container may exist all the same.
+    /// The Engine rejected a step's custom container settings (its shape). The container may exist anyway.
     pub(crate) fn wrong_shape(reason: &str) -> Self {
         Self { may_still_run: true, ..Self::error(format!("the step cannot start with its settings: {reason}")) }
     }
@@ -168,7 +170,8 @@ impl End {
 }
 
 impl Task {
-    /// Whether it hands out what it has: not after `infra`, and not while anything of it may run.
+    /// Whether the attempt's outputs are collected. They are not collected after an `infra` outcome, or while any of
+    /// its processes may still be running.
     pub(crate) fn hands_out(&self, End { outcome, may_still_run, .. }: &End) -> bool {
         let was_cancelled = self.started && matches!(outcome, Outcome::Cancelled { .. });
         (outcome.is_passed() || outcome.is_users_failure() || was_cancelled) && !may_still_run
@@ -186,12 +189,12 @@ impl Task {
         self.workspace.add_run(self.phases.exec_ms);
     }
 
-    /// Writes a line of the worker's own to the step's log. If the disk fails here, finishing the spool fails too.
+    /// Writes a message from the worker to the step's log. If the disk fails here, finishing the spool fails too.
     pub(crate) async fn note(&mut self, text: &str) {
         let _ = self.spool.note(text).await;
     }
 
-    /// Users look in the log for why a step did not start.
+    /// Writes to the log why a step did not start, because that is where users look.
     pub(crate) async fn note_unprepared(&mut self, end: &End) {
         match &end.outcome {
             Outcome::Infra { reason, .. } => self.note(&format!("the step could not be prepared: {reason}")).await,

@@ -1,5 +1,5 @@
-//! Deletes the manifests of ephemeral snapshots that have left the Engine and that no run needs. One try each: many
-//! registries forbid it, and then their own retention rules must do it.
+//! Deletes the manifests of ephemeral snapshots that have left the Engine and that no run needs. Each deletion is tried
+//! only once. Many registries forbid deletion, and then their own retention rules must remove the manifests.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(super) async fn run<E: Engine>(shared: &Shared<E>) {
             if !released && at.elapsed() < UNRELEASED_FOR {
                 continue;
             }
-            // The list has only the newest ones.
+            // Ask the Engine too, because the worker's list has only the newest snapshots.
             if context.snapshots.has(&snapshot) || context.engine.snapshot_exists(&snapshot).await.unwrap_or(true) {
                 continue;
             }

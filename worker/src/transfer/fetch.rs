@@ -18,7 +18,8 @@ use crate::remote::{RemoteError, collect};
 use crate::state::context::Context;
 use crate::workspace::commit;
 
-/// Pieces of up to 1 MiB between the download and the Engine: enough that neither waits for the other's hiccups.
+/// How many pieces of up to 1 MiB are buffered between the download and the Engine. This is enough that a short stall
+/// on one side does not block the other.
 const PIECES_MAX: usize = 4;
 
 /// How many of the newest snapshots an Engine searches for layers that it cannot look up. Each costs it a call.
@@ -28,7 +29,7 @@ pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress
     let mut route = Route::Quick;
     let error = loop {
         let Err(error) = fetch_once(shared, order, route, progress).await else {
-            // P7: every heartbeat after the answer lists it.
+            // P7: every heartbeat after the response must list the snapshot.
             shared.context.snapshots.add(&order.snapshot);
             shared.context.host_disk.note_use(&order.snapshot);
             return TransferEnd::Fetched;
@@ -57,7 +58,7 @@ pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress
     TransferEnd::Failed { fault, reason }
 }
 
-/// Makes room for the next fetch: the Engine takes a lost layer again only when no image or container has it.
+/// Clears the way for the next fetch. The Engine stores a lost layer again only when no image or container has it.
 async fn remove_damaged<E: Engine>(context: &Context<E>) {
     context.host_disk.image_lost.send_replace(());
     for id in context.snapshots.all() {
@@ -102,7 +103,7 @@ async fn fetch_once<E: Engine>(
     let load = Load { snapshot, config: &config, layers: &layers, present: &present, scratch: context.disk.dir() };
     tokio::try_join!(download(&target, missing, &pieces), async { Ok(context.engine.load(load, received).await?) })?;
     progress.moved(missing.iter().map(|blob| blob.annotations.unpacked).sum());
-    // Before the layers are unlocked: it is a hint for those who wait.
+    // Add the snapshot before unlocking the layers, because waiting fetches use it as a hint.
     context.snapshots.add(snapshot);
     for (layer, blob) in layers[unpushed..].iter().zip(&blobs) {
         shared.remember(layer, blob).await;
@@ -133,7 +134,8 @@ async fn open<'a, E: Engine>(shared: &'a Shared<E>, from: &Location) -> Result<(
     }
 }
 
-/// Pulls the images below a snapshot before its layers come. One that no registry has comes with the snapshot.
+/// Pulls a snapshot's base images before its layers are loaded. A base image that no registry has is transferred with
+/// the snapshot.
 async fn pull_bases<E: Engine>(shared: &Shared<E>, order: &Fetch) -> Result<(), EngineError> {
     for base in bases(order) {
         if shared.is_not_pulled(&base).await {
@@ -193,7 +195,7 @@ async fn download(
             unpacked => unpacked?,
         }
     }
-    // A load that has stopped reading reports why by itself.
+    // If the load has stopped reading, it reports its own error.
     let _ = load.send(LayerPiece::End).await;
     Ok(())
 }

@@ -14,12 +14,14 @@ pub(super) const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar+gzip
 #[derive(Debug, Deserialize)]
 pub(super) struct Manifest {
     pub(super) config: Descriptor,
-    /// Lowest first. In the blob store, those of the base image may be left out; the configuration names all.
+    /// The layers, lowest first. In the blob store, the base image's layers may be left out, but the configuration
+    /// lists all layers.
     pub(super) layers: Vec<Descriptor>,
 }
 
 impl Manifest {
-    /// With the snapshot's name, so that deleting it never takes the manifest of an equal snapshot.
+    /// The manifest includes the snapshot's name, so that deleting it never deletes the manifest of another snapshot
+    /// with the same content.
     pub(super) fn encode(&self, snapshot: &SnapshotId) -> Bytes {
         let manifest = serde_json::json!({
             "schemaVersion": 2,
@@ -43,7 +45,7 @@ pub(super) struct Descriptor {
 }
 
 impl Descriptor {
-    /// Of a blob that is not compressed.
+    /// Describes an uncompressed blob.
     pub(super) fn of(media_type: &str, bytes: &[u8]) -> Self {
         let size = bytes.len() as u64;
         let annotations = Annotations { blake3: BlobHash::of(bytes), unpacked: size };
@@ -53,10 +55,11 @@ impl Descriptor {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Annotations {
-    /// Its name in the blob store. Downloads from a registry are checked by it too: it is faster than the digest.
+    /// The blob's name in the blob store. Downloads from a registry are also checked against this hash, which is faster
+    /// to compute than the digest.
     #[serde(rename = "longshore.blake3")]
     pub(super) blake3: BlobHash,
-    /// Its size without compression, which a streamed archive must state in advance.
+    /// The blob's uncompressed size, which a streamed archive must state in advance.
     #[serde(rename = "longshore.unpacked-size", with = "as_text")]
     pub(super) unpacked: u64,
 }

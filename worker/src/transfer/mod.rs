@@ -6,7 +6,7 @@
 //! ```
 //!
 //! 1. [`orders`] runs the coordinator's orders in the background, and answers them;
-//! 2. [`push`] and [`fetch`] do the work, with what all transfers have [`shared`]; [`expire`] cleans the registry;
+//! 2. [`push`] and [`fetch`] do the work, using the state in [`shared`]; [`expire`] cleans the registry;
 //! 3. [`pack`] and [`unpack`] convert one layer, [`upload`] sends it to a [`target`], and a [`manifest`] names it;
 //! 4. [`progress`] decides what is retried.
 

@@ -24,8 +24,8 @@ use crate::remote::Upload;
 /// How many chunks are compressed at once. Four threads keep up with the one that reads and hashes.
 const CHUNKS: usize = 4;
 
-/// A chunk is compressed only if samples of it shrink by a tenth. Archives and media do not, and storing them is many
-/// times faster.
+/// A chunk is compressed only if samples of it shrink by a tenth. Archives and media do not, and storing them
+/// uncompressed is many times faster.
 const SAMPLE_BYTES: usize = 2048;
 const SAMPLE_EVERY: usize = CHUNK_BYTES / 4;
 
@@ -35,8 +35,8 @@ const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 /// RFC 1951: the last block, stored and empty.
 const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
 
-/// Returns the work, and the bytes that it makes while it is polled. Unless the tar has this diff id, the work fails with
-/// [`TransferError::Damaged`] and the bytes end with an error.
+/// Returns a future that does the work, and a stream of the bytes that the future produces while it is polled. Unless
+/// the tar has this diff id, the future fails with [`TransferError::Damaged`] and the stream ends with an error.
 pub(super) fn pack(
     tar: LayerReader,
     diff_id: &Digest,
@@ -56,7 +56,7 @@ async fn compress(tar: LayerReader, diff_id: &Digest, mut output: Output) -> Res
     let mut plain = Vec::<Vec<u8>>::new();
     let mut packed = vec![HEADER.to_vec()];
     loop {
-        // Three stages at once, each on what the one before it gave in the last round.
+        // Three stages run concurrently. Each works on what the previous stage produced in the last round.
         let reading = blocking(move || input.read());
         let packing = join_all(plain.into_iter().map(|chunk| blocking(move || blocks(&chunk))));
         let read;
@@ -103,7 +103,7 @@ impl Input {
 }
 
 struct Output {
-    /// `None` ends a whole blob. A reader that has stopped reports why by itself.
+    /// `None` marks the end of a complete blob. If the reader has stopped, it reports its own error.
     out: mpsc::Sender<Option<Bytes>>,
     sha256: Sha256,
     blake3: Box<blake3::Hasher>,
@@ -127,7 +127,7 @@ impl Output {
     }
 }
 
-/// Deflate blocks that end on a byte, none of them marked as the last.
+/// Compresses a chunk into deflate blocks that end on a byte boundary. No block is marked as final.
 fn blocks(chunk: &[u8]) -> Vec<u8> {
     let samples = chunk.chunks(SAMPLE_EVERY).filter_map(|part| part[part.len() / 2..].get(..SAMPLE_BYTES));
     let sample = samples.collect::<Vec<_>>().concat();

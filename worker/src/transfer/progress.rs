@@ -9,7 +9,8 @@ use longshore_protocol::transfer::TransferFault;
 use crate::metrics::TRANSFER_RETRIES;
 use crate::remote::RemoteError;
 
-/// 0.2 + 0.4 + 0.8 + 1.6 s without progress. After that the coordinator knows better: it has other hosts.
+/// Retries without progress wait 0.2, 0.4, 0.8 and 1.6 s. After that the coordinator decides, because it can use other
+/// hosts.
 const RETRIES_MAX: u32 = 4;
 const WAIT_FIRST: Duration = Duration::from_millis(200);
 
@@ -17,7 +18,7 @@ const WAIT_FIRST: Duration = Duration::from_millis(200);
 /// so that the steps that wait for it end with the reason.
 const WAIT_MAX: Duration = Duration::from_mins(10);
 
-/// Enough for people, and keeps the event small.
+/// How many errors a transfer lists. This is enough for troubleshooting, and keeps the event small.
 const LISTED_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +29,7 @@ pub(super) enum TransferError {
     Remote(#[from] RemoteError),
     #[error("the worker's disk: {0}")]
     Disk(io::Error),
-    /// A layer or blob is not what its name says.
+    /// The content of a layer or blob does not match its hash.
     #[error("{0}")]
     Damaged(String),
     /// The coordinator must act.
@@ -39,10 +40,10 @@ pub(super) enum TransferError {
 /// What one transfer has done so far.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Before compression.
+    /// The bytes transferred, measured before compression.
     pub(super) bytes: u64,
     pub(super) retried: Vec<String>,
-    /// Since the last layer was moved.
+    /// The number of failures since a layer was last transferred.
     failures: u32,
 }
 

@@ -19,7 +19,7 @@ pub(super) async fn push<E: Engine>(shared: &Shared<E>, order: &Push, progress: 
     let error = loop {
         match push_once(shared, order, route, progress).await {
             Ok(to) => return TransferEnd::Pushed { to },
-            // The Engine itself may know better how to read it.
+            // Fall back to the Engine's own export, which may be able to read the layer correctly.
             Err(error @ TransferError::Damaged(_)) if route == Route::Quick => {
                 progress.note(&error);
                 route = Route::Slow;
@@ -91,7 +91,7 @@ async fn push_layers<E: Engine>(
             blobs.push(blob);
             continue;
         }
-        // Only now: this may save the whole image.
+        // Open the readers only when they are needed, because opening them may export the whole image.
         let readers = match &mut readers {
             Some(readers) => readers,
             none => {
@@ -122,7 +122,7 @@ async fn push_manifest<E: Engine>(
         let parts = [manifest.config].into_iter().chain(manifest.layers).map(|part| part.annotations.blake3);
         return Ok(Location::Blobs { manifest: blob.annotations.blake3, parts: parts.collect() });
     };
-    // Registries may collect manifests without a tag.
+    // Tag the manifest, because registries may garbage-collect untagged manifests.
     registry.put_manifest(&snapshot.as_str().trim_start_matches("longshore/").replace(':', "-"), &content).await?;
     if snapshot.owner().is_some() {
         let pushed = PushedManifest { digest: blob.digest.clone(), at: Instant::now(), released: false };

@@ -17,10 +17,11 @@ use crate::remote::RemoteError;
 use crate::remote::registry::{Address, Registry};
 use crate::state::context::Context;
 
-/// About 2 MB. A forgotten layer is packed again, and a large one is sent to the coordinator again.
+/// This many entries take about 2 MB. A forgotten layer is packed again, and a large one is sent to the coordinator
+/// again.
 const PACKED_MAX: usize = 4096;
 
-/// How long a client keeps its connections and its token. Then credentials and authorities are read anew.
+/// How long a client keeps its connections and its token. Then credentials and certificate authorities are read again.
 const CLIENT_FOR: Duration = Duration::from_mins(1);
 
 /// A host without a registry may wait long for each pull that fails.
@@ -36,11 +37,11 @@ pub(super) struct PushedManifest {
 
 pub(super) struct Shared<E> {
     pub(super) context: Arc<Context<E>>,
-    /// Where this worker pushes; `None`: to the blob store.
+    /// The registry that this worker pushes to. `None` means the blob store.
     pub(super) address: Option<Address>,
-    /// By diff id.
+    /// Locks on the layers that are being pushed, by diff id.
     pub(super) pushing: Locks<Digest>,
-    /// By chain id.
+    /// Locks on the layers that are being fetched, by chain id.
     pub(super) fetching: Locks<Digest>,
     /// The manifests of ephemeral snapshots that this incarnation has put into the registry.
     pub(super) manifests: Mutex<BTreeMap<SnapshotId, PushedManifest>>,
@@ -103,7 +104,7 @@ impl<E: Engine> Shared<E> {
         Ok(registry)
     }
 
-    /// After a failed transfer, so that a `docker login` counts at once.
+    /// Call after a failed transfer, so that a new `docker login` takes effect immediately.
     pub(super) async fn forget_credentials(&self) {
         *self.client.lock().await = None;
     }

@@ -1,4 +1,4 @@
-//! The blob store and a registry, as one kind of place for the blobs of a manifest.
+//! A common interface to the blob store and a registry, for the blobs of a manifest.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -17,7 +17,7 @@ use crate::remote::Download;
 /// Deflate's largest window.
 const WINDOW_BITS: u8 = 15;
 
-/// Sends a layer to a load. A load that has stopped reading reports why by itself.
+/// Sends a layer to a load that is in progress. If the load has stopped reading, it reports its own error.
 pub(super) async fn unpack(
     mut download: Download,
     blob: &Descriptor,
@@ -55,7 +55,8 @@ struct Unpacker {
 }
 
 impl Unpacker {
-    /// At most one chunk, however well the input was compressed. Gzip's trailer is consumed only after all output.
+    /// Returns at most one chunk, however well the input was compressed. Gzip's trailer is consumed only after all
+    /// output.
     fn next(&mut self) -> Result<Vec<u8>, DecompressError> {
         let mut output = Vec::with_capacity(self.input.len().saturating_mul(4).clamp(CHUNK_BYTES / 16, CHUNK_BYTES));
         let before = self.gzip.total_in();

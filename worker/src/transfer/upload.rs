@@ -1,7 +1,7 @@
 //! Packs a layer and uploads it. A blob's name is its hash, which is known only at its end.
 //!
-//! A small blob waits for that in memory. A large one goes to the coordinator while it is packed, and gets its name
-//! there. For other targets it waits in a temporary file.
+//! A small blob is kept in memory until its hash is known. A large one goes to the coordinator while it is packed, and
+//! gets its name there. For other targets a large blob is kept in a temporary file.
 
 use std::path::Path;
 

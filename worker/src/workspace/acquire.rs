@@ -31,8 +31,8 @@ pub(crate) enum Inherited {
 }
 
 impl Workspace {
-    /// Finds the parent's files: its parked container, else a spare container or a snapshot, under any name that it may
-    /// have. `log` is told why a parked container does not fit.
+    /// Finds the parent's files in its parked container, or else in a spare container or a snapshot, under any name
+    /// that it may have. `log` is told why a parked container does not fit.
     pub(crate) async fn inherit<E: Engine>(
         &mut self,
         context: &Context<E>,
@@ -53,7 +53,7 @@ impl Workspace {
                     context.pool.losses.extend(next.map(|next| next.lost(ContainerUse::FilesKept)));
                     self.set_baseline(context, job, fork_of(id)).await;
                 } else if let Some(next) = next {
-                    // The last step of a row gives the container to the first step of another.
+                    // The last step of a row gives the container to the first step of another row.
                     self.pass_on(context, job, *next);
                 }
                 return found("parked", Inherited::Container);
@@ -82,7 +82,8 @@ impl Workspace {
         found("lost", Inherited::Lost)
     }
 
-    /// Creates its container from an image or a snapshot that the Engine has. `command` is the first that it will run.
+    /// Creates the workspace's container from an image or a snapshot that the Engine has. `command` is the first
+    /// command that it will run.
     pub(crate) async fn create<E: Engine>(
         &self,
         context: &Context<E>,
@@ -95,7 +96,8 @@ impl Workspace {
         let hosts = job.spec.features.services.iter().map(|service| service.name.clone()).collect();
         let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
         let created = container::create(context, &spec).await?;
-        // The findings of an earlier worker were outdated, and the command was made for a supervisor. A retry knows.
+        // An earlier worker's findings were outdated, so the command was wrongly built for a supervisor. A retry will
+        // use the correct mode.
         if context.config.findings.is_some() && context.supervised().await != self.supervised {
             let reason = "supervisors no longer work here".to_owned();
             return Err(EngineError::Refused { operation: "create", status: 409, reason });
@@ -118,7 +120,7 @@ enum Taken {
     Snapshot(SnapshotId),
     /// The parent has no parked container.
     Nothing {
-        /// Why, if there is a reason for the child's log.
+        /// The reason, if there is one, for the child's log.
         because: Option<String>,
     },
 }
@@ -177,7 +179,7 @@ async fn take_parked<E: Engine>(
     locked.take();
     context.pool.forget(&locked.row);
     if let Err(error) = context.attempts.take_container(&child.claim, &parked).await {
-        // It belongs to nobody now but counts as in use, so the sweep would leave it.
+        // The container now has no owner but is still marked as in use, so the sweep would not remove it.
         tracing::error!(container = %parked.container, %error, "removes a parked container: cannot record who takes it");
         unpark(context, &locked.row, &parked).await;
         return Err(error.into());

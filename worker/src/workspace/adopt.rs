@@ -21,7 +21,8 @@ pub(crate) async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &
     let answer = context.retrying("adopt", || context.engine.adopt(container, Offsets::default())).await;
     let park = || context.pool.add(Waiting::Parked(Box::new(parked.clone())));
     let what = match answer {
-        // P19: that commit may still be running. So it is committed again, and no child may continue in it.
+        // P19: a commit from before the restart may still be running. So the container is committed again, and no child
+        // may continue in it.
         Ok(Adopted::Idle | Adopted::Command { .. }) if parked.committing => {
             let evicting = Arc::clone(context);
             let mut lock = park();

@@ -16,17 +16,17 @@ use crate::state::context::Context;
 /// A successful commit.
 pub(crate) struct Committed {
     pub(crate) bytes: Option<u64>,
-    /// Without earlier tries and the wait in line.
+    /// The commit's duration, excluding earlier tries and time spent in the queue.
     pub(super) took: Duration,
-    /// For the step's log.
+    /// A note for the step's log.
     pub(crate) note: Option<String>,
     /// An earlier try got no answer and may still be running: nobody may continue in the container.
     pub(super) in_doubt: bool,
 }
 
 impl Workspace {
-    /// Cleans and commits it. P16: call when the command's output and result are on disk, because the supervisor forgets
-    /// them.
+    /// Cleans and commits the container. P16: call when the command's output and result are on disk, because the
+    /// supervisor forgets them.
     pub(crate) async fn commit<E: Engine>(
         &mut self,
         context: &Context<E>,
@@ -46,8 +46,9 @@ impl Workspace {
         Ok(committed)
     }
 
-    /// An Engine's commit ignores sockets: if a step replaced a file by a socket, the old file would be in the snapshot.
-    /// A cleaned container has neither, parked or restored.
+    /// An Engine's commit ignores sockets: if a step replaced a file by a socket, the old file would be in the
+    /// snapshot. A cleaned container has neither the socket nor the old file, whether it is parked or restored from the
+    /// snapshot.
     async fn clean<E: Engine>(&mut self, context: &Context<E>) {
         match clean(context, &self.container).await {
             Ok(()) if self.condition == Condition::Used => self.condition = Condition::Clean,
@@ -57,7 +58,7 @@ impl Workspace {
     }
 }
 
-/// Cleans a container for a child. The error says why none can continue in it.
+/// Cleans a container for a child. The error says why no child can continue in it.
 pub(super) async fn clean<E: Engine>(context: &Context<E>, container: &ContainerName) -> Result<(), String> {
     let because = match context.engine.clean(container).await {
         Ok(Cleaned::Ready) => return Ok(()),
@@ -71,7 +72,7 @@ pub(super) async fn clean<E: Engine>(context: &Context<E>, container: &Container
     Err(because)
 }
 
-/// Commits a container in which no command runs, or a sandbox that is held (promise 6).
+/// Commits a container in which no command runs, or a sandbox whose processes are paused (promise 6).
 pub(crate) async fn commit<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
@@ -99,7 +100,7 @@ pub(crate) async fn commit<E: Engine>(
     Ok(Committed { bytes: committed.bytes, took, note: committed.note, in_doubt })
 }
 
-/// Removes a snapshot that nobody needs, and its spare containers. If that fails, it stays in the heartbeats.
+/// Removes a snapshot that nobody needs, and its spare containers. If that fails, heartbeats keep listing the snapshot.
 pub(crate) async fn remove_snapshot<E: Engine>(context: &Context<E>, id: &SnapshotId) {
     context.pool.discard_spares(|fork| fork.snapshot == *id).await;
     match context.retrying("remove_snapshot", || context.engine.remove_snapshot(id)).await {

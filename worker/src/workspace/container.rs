@@ -8,15 +8,16 @@ use tokio::time::Instant;
 use crate::metrics::PHASE_SECONDS;
 use crate::state::context::Context;
 
-/// Never dropped half-way: the Engine could create the container after it was removed.
+/// This future must not be dropped halfway, or the Engine could create the container after the worker has tried to
+/// remove it.
 pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, EngineError> {
     context.containers.add(&spec.name);
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;
         let began = Instant::now();
         match context.engine.create(spec).await {
-            // An earlier try created it without an answer, or an incarnation that is gone did. Only this attempt has a
-            // record with this name, so nothing in the container counts.
+            // The container was created by an earlier try that got no response, or by an earlier incarnation. Only this
+            // attempt has a record with this name, so nothing in the container needs to be kept.
             Err(EngineError::Exists { .. }) => {
                 context.engine.destroy(&spec.name).await?;
                 context.engine.create(spec).await

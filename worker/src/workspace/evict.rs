@@ -16,7 +16,7 @@ use crate::policy::{Cause, Kind};
 use crate::state::context::Context;
 use crate::state::pool::{Locked, Row, Waiting, WaitsFor};
 
-/// Evicts the oldest containers of a kind until no more wait than may.
+/// Evicts the oldest containers of a kind until their number is within the limit.
 pub(crate) async fn evict_surplus<E: Engine>(context: &Context<E>, kind: Kind) {
     while let Some(row) = context.pool.choose_surplus(kind, context.limit(kind)) {
         evict(context, row).await;
@@ -28,7 +28,7 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
     let mut pressure = context.host_disk.pressure.subscribe();
     let mut image_lost = context.host_disk.image_lost.subscribe();
     loop {
-        // Both before the look, so that no change after it is missed.
+        // Do both before checking the pool, so that no change after the check is missed.
         let changed = context.pool.changed();
         let was_stopping = context.shutdown.stopping.is_cancelled();
         while let Some(row) = context.pool.choose_expired(|kind| context.limit(kind)) {
@@ -41,7 +41,7 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
             biased;
             () = context.shutdown.stopped.cancelled() => return,
             () = context.shutdown.stopping.cancelled(), if !was_stopping => {}
-            // The Engine takes no new copy of a lost layer while a container has it.
+            // The Engine cannot store a new copy of a lost layer while a container still uses that layer.
             _ = image_lost.changed() => drop(context.pool.give_up(|it| matches!(it, WaitsFor::SessionOn(_)))),
             _ = pressure.changed() => {}
             () = changed => {}
@@ -50,11 +50,11 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
     }
 }
 
-/// The worker stops: empties the pool. As long as there is `time` it commits parked containers, those with the most
+/// Empties the pool when the worker stops. As long as there is `time` it commits parked containers, those with the most
 /// work first. Lost files are rebuilt from their lineage (P20).
 pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
     let deadline = Instant::now() + time;
-    // A debug session may hold the lock of a retired one for longer than there is time.
+    // A debug session may hold a retired container's lock for longer than the worker can wait.
     let (parked, others): (Vec<_>, Vec<_>) = context.pool.all().into_iter().partition(|row| row.kind() == Kind::Parked);
     let mut all = Vec::new();
     for row in parked {
@@ -77,7 +77,7 @@ pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
     join_all(others.into_iter().map(|row| evict(context, row))).await;
 }
 
-/// Nobody needs an attempt's files any more: removes its parked and spare containers, and its own snapshot.
+/// Removes an attempt's parked and spare containers and its own snapshot, once its files are no longer needed.
 pub(crate) async fn discard_files<E: Engine>(context: &Context<E>, claim: &AttemptId) {
     if let Some(row) = context.pool.parked(AttemptKey::of(claim)) {
         remove(context, row.lock().await).await;
@@ -167,7 +167,8 @@ pub(super) async fn remove<E: Engine>(context: &Context<E>, mut locked: Locked) 
             return;
         }
     };
-    // Its row stays until then: a snapshot is removed after the containers that were made from it.
+    // The row stays in the pool until the container is gone, because a snapshot is removed only after the containers
+    // that were created from it.
     context.pool.withdraw(&locked.row);
     let row = Arc::clone(&locked.row);
     drop(locked);
@@ -175,7 +176,7 @@ pub(super) async fn remove<E: Engine>(context: &Context<E>, mut locked: Locked) 
     context.pool.forget(&row);
 }
 
-/// The record goes first: a half-removed container must not be adopted.
+/// Deletes the record first, because a half-removed container must not be adopted.
 pub(super) async fn unpark<E: Engine>(context: &Context<E>, row: &Arc<Row>, parked: &ParkedContainer) {
     context.pool.append(Entry::Unparked { claim: parked.claim.clone() }).await;
     context.pool.forget(row);

@@ -7,9 +7,9 @@
 //!                                        └ commit ┘  └─ Remove ─────────────────────────────┘
 //! ```
 //!
-//! [`policy`] decides, and these act: [`acquire`] with [`siblings`], [`commit`], [`release`]; [`evict`] ends the wait in
-//! the [pool](crate::state::pool); [`adopt`] takes over parked containers after a restart. [`container`] creates and removes
-//! any container.
+//! [`policy`] makes the decisions, which [`acquire`], [`siblings`], [`commit`] and [`release`] carry out. [`evict`]
+//! removes containers from the [pool](crate::state::pool), and [`adopt`] takes over parked containers after a restart.
+//! [`container`] creates and removes any container.
 
 mod acquire;
 pub(crate) mod adopt;
@@ -40,22 +40,24 @@ pub(crate) struct Workspace {
     made_with: MadeWith,
     supervised: bool,
     condition: Condition,
-    /// The work in it that no commit holds.
+    /// The work in the container that has not been committed.
     chain: Chain,
-    /// Where its container came from, once it has one. A restart of the worker forgets why one was new.
+    /// Where the container came from, once the workspace has one. The reason for a new container is lost when the
+    /// worker restarts.
     origin: Option<ContainerUse>,
     /// Set if siblings share containers.
     next: Option<Next>,
 }
 
-/// Whether another command could follow the step's.
+/// Whether another command can run in the container after the step's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
-    /// After a cleaning.
+    /// Another command can run once the container has been cleaned.
     Used,
-    /// At once.
+    /// Another command can run immediately.
     Clean,
-    /// Never: cleaning has failed, or a commit may still be running without an answer (P19). It can still be committed.
+    /// No other command can run, because cleaning failed or a commit that got no response may still be running (P19).
+    /// The container can still be committed.
     Spent,
 }
 
@@ -93,22 +95,22 @@ impl Workspace {
         self.origin.filter(|_| job.spec.features.row.is_some())
     }
 
-    /// Counts a command that ran in it.
+    /// Counts a command that ran in the container.
     pub(crate) fn add_run(&mut self, ms: u64) {
         self.chain.add_run(ms);
     }
 
-    /// A commit may still be running without an answer, so no other command may run in it.
+    /// Records that a commit without a response may still be running, so that no other command runs in the container.
     pub(crate) fn doubt(&mut self) {
         self.condition = Condition::Spent;
     }
 
-    /// Why it must be committed now that nothing runs in it, if it must.
+    /// The reason, if any, why the container must be committed now that its command has ended.
     pub(crate) fn commit_cause<E: Engine>(&self, context: &Context<E>, job: &Job, outcome: &Outcome) -> Option<Cause> {
         policy::commit_cause(&self.facts(context, job, outcome))
     }
 
-    /// What becomes of it after its step.
+    /// Decides what happens to the container after its step.
     pub(crate) fn fate<E: Engine>(
         &self,
         context: &Context<E>,

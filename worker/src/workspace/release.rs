@@ -1,5 +1,6 @@
-//! Executes a workspace's [`Fate`], in two halves around the report of its step. Children and siblings start when
-//! `finished` arrives. So the container is announced before, and they wait while it is cleaned afterwards (P11).
+//! Carries out a workspace's [`Fate`] in two parts, before and after the step's result is reported. Children and
+//! siblings start when `finished` arrives, so the container is added to the pool before the report. It is cleaned after
+//! the report, while they wait (P11).
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::state::pool::{Locked, Next, Waiting};
 pub(crate) struct Release {
     claim: AttemptId,
     container: ContainerName,
-    /// `None`: it is removed.
+    /// `None` means that the container will be removed.
     in_pool: Option<Locked>,
     is_clean: bool,
 }
@@ -42,7 +43,7 @@ impl Workspace {
                 let since_ms = now_ms();
                 let parked =
                     ParkedContainer { claim, container, made_with, chain, committed, committing: false, since_ms };
-                // If it cannot be reset, siblings need not wait for the child to hear that.
+                // If the container cannot be reset, tell the siblings now rather than after the child has run.
                 let passed_on = next.take_if(|next| matches!(next, Next::Reset(_)));
                 Some(context.pool.add_with(Waiting::Parked(Box::new(parked)), passed_on))
             }
@@ -61,19 +62,20 @@ impl Workspace {
 }
 
 impl Release {
-    /// For the record of the step's result, if the container is parked.
+    /// The parked container, if there is one, to be recorded with the step's result.
     pub(crate) fn parked(&self) -> Option<&ParkedContainer> {
         let Waiting::Parked(parked) = &*self.in_pool.as_ref()?.container else { return None };
         Some(parked)
     }
 
-    /// Starts the rest in the background. P16: call when the step's result is on disk, because the supervisor forgets it.
-    /// If it was not `reported`, nobody will ask for the step's files.
+    /// Starts the rest of the release in the background. P16: call when the step's result is on disk, because the
+    /// supervisor forgets it. If the result was not `reported`, nobody will ask for the step's files.
     pub(crate) async fn complete<E: Engine>(self, context: &Arc<Context<E>>, reported: bool) {
         let Self { claim, container, in_pool, is_clean } = self;
         let shared = Arc::clone(context);
         let Some(locked) = in_pool else {
-            // Else it never existed, or was removed because something of the step might still have run.
+            // A container that is not in use either never existed, or was already removed because the step's processes
+            // might still have been running.
             if context.containers.has(&container) {
                 container::remove_later(context, container).await;
             }
@@ -97,7 +99,7 @@ impl Release {
                     evict::evict_surplus(&shared, kind).await;
                 };
                 match kind {
-                    // A sibling waits for it. The pool limits the number of these tasks.
+                    // A sibling is waiting for the container. The pool limits the number of these tasks.
                     Kind::Spare => context.cleanups.start_now(cleanup),
                     Kind::Parked | Kind::Retired => context.cleanups.start(cleanup).await,
                 }
@@ -106,7 +108,8 @@ impl Release {
     }
 }
 
-/// Prepares a container for whom it waits: cleans, resets or stops it. If that fails, it leaves the pool.
+/// Prepares a container for its next user by cleaning, resetting or stopping it. If that fails, the container is
+/// removed from the pool.
 pub(super) async fn make_ready<E: Engine>(context: &Context<E>, mut locked: Locked) {
     match &mut *locked.container {
         Waiting::Parked(parked) => {

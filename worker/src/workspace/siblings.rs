@@ -1,4 +1,5 @@
-//! Lets siblings take turns in one container (`docs/internals/decisions/siblings.md`), and says why one got a new one.
+//! Lets siblings take turns in one container (`docs/internals/decisions/siblings.md`), and records why a sibling needed
+//! a new container.
 
 use std::io;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use crate::state::fork::Fork;
 use crate::state::handle::AttemptHandle;
 use crate::state::pool::{Next, Spare};
 
-/// How long a step waits for a container that is being reset: about what a new one takes.
+/// How long a step waits for a container that is being reset. This is about as long as creating a new container takes.
 const RESET_WAIT: Duration = Duration::from_millis(150);
 
 impl Workspace {
@@ -48,7 +49,8 @@ impl Workspace {
         }
         // P19: recorded like a parked container, so a restart adopts it in the same way.
         let taken = ParkedContainer {
-            // Not the parent's: the entry ends the record of that claim's parked container.
+            // Use the child's claim, not the parent's, because the entry deletes the record of that claim's parked
+            // container.
             claim: child.claim.clone(),
             container: spare.container.clone(),
             made_with: fork.made_with.clone(),
@@ -57,14 +59,15 @@ impl Workspace {
             committing: false,
             since_ms: now_ms(),
         };
-        // First, so that the attempt's end removes the container after an error.
+        // Do this first, so that the attempt's end removes the container after an error.
         self.continue_in(&taken);
         context.attempts.take_container(&child.claim, &taken).await?;
         self.pass_on(context, job, Next::Reset(spare));
         Ok(true)
     }
 
-    /// Call when it has a new container with exactly the files of the fork's parent: before sources are injected.
+    /// Call when the workspace has a new container with exactly the files of the fork's parent: before sources are
+    /// injected.
     pub(crate) async fn join<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) {
         let lost = context.pool.losses.take(&fork);
         if lost.is_some() {
@@ -75,13 +78,14 @@ impl Workspace {
             _ if job.spec.features.fresh => ContainerUse::Fresh,
             _ if self.made_with.misfit(&job.tenant, &job.spec).is_some() => ContainerUse::Unshared,
             _ if !self.may_share(context) => ContainerUse::Disabled,
-            // The Engine had only not expected a reset yet.
+            // The earlier container was lost only because the Engine was not expecting resets yet.
             Some(ContainerUse::NoLayers) if has_baseline => ContainerUse::NoneWaiting,
             lost => lost.unwrap_or(ContainerUse::NoneWaiting),
         });
     }
 
-    /// Lets it return to the files that it has now, for a sibling. Returns whether it can.
+    /// Records the container's current files, so that it can be reset to them for a sibling. Returns whether a reset
+    /// will be possible.
     pub(super) async fn set_baseline<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) -> bool {
         let spare = Spare {
             fork,
@@ -105,7 +109,7 @@ impl Workspace {
         false
     }
 
-    /// Takes over what becomes of the container, as far as this step allows.
+    /// Takes over the plan for reusing the container, as far as this step allows reuse.
     pub(super) fn pass_on<E: Engine>(&mut self, context: &Context<E>, job: &Job, next: Next) {
         self.next = self.may_share(context).then_some(next);
         if !policy::leaves_container_to_sibling(job) {
@@ -113,7 +117,7 @@ impl Workspace {
         }
     }
 
-    /// It will not be reset.
+    /// Records that the container will not be reset.
     pub(super) fn lose(&mut self, why: ContainerUse) {
         self.next = self.next.take().map(|next| next.lost(why)).map(|(fork, why)| Next::Lost(fork, why));
     }
@@ -132,7 +136,8 @@ async fn fit<E: Engine>(context: &Context<E>, job: &Job, spare: &Spare) -> Resul
         return Err(ContainerUse::Irreversible);
     }
     let fit = async {
-        // A restart of the Engine ends all spare containers. Each would cost the step one of its attempts.
+        // Check that the container is still running. An Engine restart stops all spare containers, and each stopped
+        // container would cost the step one attempt.
         context.engine.ping(&spare.container).await?;
         context.engine.set_limits(&spare.container, &job.spec.resources).await
     };

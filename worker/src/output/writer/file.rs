@@ -20,7 +20,8 @@ pub(super) const FRAMES_OF_A_PIECE_BYTES_MAX: usize = 2 * (SEGMENT_BYTES_MAX + 6
 
 pub(super) struct SpoolFile {
     path: PathBuf,
-    /// Created with the first line: creating and removing an empty file took half of the time of a step without output.
+    /// The file is only created for the first line, because creating and removing an empty file would take half the
+    /// time of a step without output.
     pub(super) file: Option<Arc<File>>,
     pub(super) progress: watch::Sender<SpoolProgress>,
     /// INVARIANT: the end of the whole frames in the file.
@@ -29,7 +30,7 @@ pub(super) struct SpoolFile {
     ahead: Position,
     /// Pending: not in the file yet.
     frames: Vec<u8>,
-    /// A write failed, perhaps half-way: nothing may follow it.
+    /// A write failed, possibly halfway, so nothing more may be appended.
     broken: bool,
     /// How many bytes were written since the last sync.
     unsynced_bytes: u64,
@@ -99,7 +100,8 @@ impl SpoolFile {
         if self.broken {
             return Err(io::Error::other("an earlier write of the output failed"));
         }
-        // One frame for all bytes that were dropped since the last write, behind the output that was read before them.
+        // Write one frame for all bytes that were dropped since the last write, after the output that was read before
+        // them.
         for stream in [Stream::Stdout, Stream::Stderr] {
             let missing = self.ahead.missing.of(stream);
             if missing != self.written.missing.of(stream) {

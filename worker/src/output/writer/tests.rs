@@ -131,7 +131,7 @@ async fn p14_output_that_could_not_be_written_is_not_reported() {
     // The disk is full.
     writer.file.file = Some(Arc::new(File::options().write(true).open("/dev/full").unwrap()));
     write(&mut writer, vec![piece(Stream::Stdout, "lost\n")]).await.unwrap_err();
-    // It has space again, but nothing may follow the gap.
+    // The disk has space again, but nothing may follow the gap.
     writer.file.file = Some(Arc::new(File::options().append(true).open(&path).unwrap()));
     writer.note("never").await.unwrap_err();
     writer.finish().await.unwrap_err();

@@ -38,7 +38,7 @@ impl Address {
                 "a repository has lower-case letters and digits, joined by '.', '_', '-' or '/', and no tag",
             ));
         }
-        // Docker reads any other first part as a user of its default registry.
+        // Docker treats any other first component as a user name on its default registry.
         let is_host = host == "localhost" || host.contains(['.', ':']);
         if !is_host || !host.bytes().all(|b| b.is_ascii_alphanumeric() || b".-:[]".contains(&b)) {
             return Err(wrong("the host must be `localhost`, or a name with a dot or a port"));
@@ -49,7 +49,8 @@ impl Address {
         Ok(Self { host: host.to_owned(), repository: repository.to_owned(), origin: url(scheme.unwrap_or(default))? })
     }
 
-    /// Takes the scheme of `known` if that is on the same host: references have none.
+    /// Uses the scheme of `known` if that address is on the same host, because image references do not include a
+    /// scheme.
     pub(crate) fn reached_like(self, known: Option<&Self>) -> Self {
         match known.filter(|known| known.host == self.host) {
             Some(known) => Self { origin: known.origin.clone(), ..self },

@@ -12,7 +12,8 @@ use serde_json::Value;
 
 use crate::remote::{Content, RemoteError, collect, http};
 
-/// The `Authorization` for a `WWW-Authenticate`; `None` if there is nothing to answer with. `scope` replaces the challenge's.
+/// Builds the `Authorization` header for a `WWW-Authenticate` challenge, or returns `None` if there is nothing to
+/// answer with. `scope` overrides the challenge's scope.
 pub(super) async fn answer(
     client: &Client,
     registry: &Url,
@@ -63,7 +64,7 @@ async fn token(
         }
     };
     let body = match http::download(http::send(request, form.as_ref()).await?) {
-        // Says nothing about the blob that the caller wants.
+        // A "not found" from the token service does not mean that the caller's blob is missing.
         Err(RemoteError::Missing(reason)) => return Err(refused(&format!("at {reason}"))),
         body => collect(body?).await?,
     };
@@ -72,7 +73,7 @@ async fn token(
     token.map(str::to_owned).ok_or_else(|| refused("gives no token"))
 }
 
-/// `realm="https://…",scope="repository:a:pull,push"`
+/// Parses a challenge's parameters, such as `realm="https://…",scope="repository:a:pull,push"`.
 fn parameters(mut text: &str) -> BTreeMap<String, &str> {
     let mut found = BTreeMap::new();
     while let Some((name, rest)) = text.split_once('=') {

@@ -27,11 +27,12 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Sends nothing yet.
+    /// Creates the client without sending a request.
     pub(crate) async fn new(address: Address, access: RegistryAccess) -> Result<Self, RemoteError> {
         let RegistryAccess { login, authorities } = access;
         let unusable = |error: &dyn std::error::Error| RemoteError::Refused(format!("TLS for {address}: {error}"));
-        // Also for a registry without TLS, which may redirect to a storage with it.
+        // Set up TLS even for a registry that uses plain HTTP, because it may redirect to a storage server that uses
+        // TLS.
         let client = match blocking(move || longshore_protocol::http::with_tls(&authorities)).await {
             Ok(client) => client,
             Err(_) if address.origin.scheme() == "http" => longshore_protocol::http::plain(),
@@ -71,14 +72,14 @@ impl Registry {
         http::check(self.call(Method::PUT, url, Some((MANIFEST_TYPE, content))).await?).map(drop)
     }
 
-    /// Its blobs stay until the registry collects its garbage.
+    /// Deletes a manifest. Its blobs remain until the registry's garbage collection runs.
     pub(crate) async fn delete_manifest(&self, digest: &Digest) -> Result<(), RemoteError> {
         let url = self.address.url(&format!("manifests/{digest}"));
         http::exists(self.call(Method::DELETE, url, None).await?).map(drop)
     }
 
-    /// Sends a request, and once more if the registry challenges it. Other servers get no credentials, and their
-    /// challenges no answer.
+    /// Sends a request, and repeats it once if the registry challenges it. Other servers get no credentials, and their
+    /// challenges are not answered.
     async fn call(&self, method: Method, url: Url, body: Option<(&str, &Content)>) -> Result<Response, RemoteError> {
         let is_registry = |url: &Url| url.origin() == self.address.origin.origin();
         let send = |authorization: Option<HeaderValue>| {

@@ -1,11 +1,12 @@
-//! Directories that stay on the host. The Engine mounts them, and [`inputs`](super::inputs) writes no source into one.
+//! Cache directories, which stay on the host between runs. The Engine mounts them, and [`inputs`](super::inputs) writes
+//! no source into one.
 
 use longshore_engine::{CacheMount, Engine, HostCache};
 use longshore_protocol::job::Job;
 
 use crate::state::context::Context;
 
-/// The cleanup of the disk removes those that were not used for long.
+/// Records the use of a job's caches. Disk cleanup removes caches that have not been used for a long time.
 pub(super) fn note_use<E: Engine>(context: &Context<E>, job: &Job) {
     for cache in &job.spec.features.shape.caches {
         context.host_caches.note_use(&HostCache::volume(&job.tenant, &cache.key));

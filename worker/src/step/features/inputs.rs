@@ -13,8 +13,8 @@ use crate::files::select::{Selected, select};
 use crate::state::context::Context;
 use crate::step::task::End;
 
-/// Streams them from the blob store. After an error some of their files may be there. Returns a line for the log for
-/// each source of which a cache hides something.
+/// Streams the sources and inputs from the blob store. After an error, some of the files may have been written. Returns
+/// a log line for each source that is partly hidden by a cache.
 pub(crate) async fn inject_all<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,

@@ -9,7 +9,7 @@ use crate::limits::Limits;
 use crate::state::context::Context;
 use crate::step::task::{End, Task};
 
-/// Only a command that its supervisor has killed for a limit gets another outcome.
+/// The outcome changes only if the supervisor killed the command for exceeding a limit.
 pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End {
     let all = [
         (hit.memory, LimitKind::Memory, "a process was killed for lack of memory"),
@@ -30,7 +30,7 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
         };
         task.note(last.insert(text)).await;
     }
-    // It may have ended by itself, or been stopped, just before.
+    // The command may have ended by itself, or been stopped, just before the supervisor killed it.
     if !hit.killed || !matches!(end.outcome, Outcome::Signaled { .. }) {
         return end;
     }
@@ -64,7 +64,7 @@ pub(in crate::step) async fn unless_disk_was_full<E: Engine>(
     End { outcome: Outcome::infra(InfraStage::Exec, reason), ..end }
 }
 
-/// The log says by itself how much is missing.
+/// Records that the command hit its output limit. The log already says how much output is missing.
 pub(in crate::step) async fn report_output(task: &mut Task) {
     if let Some(value) = task.spool.exceeded_limit() {
         let limit = LimitHit { limit: LimitKind::OutputMax, value };

@@ -1,8 +1,8 @@
-//! What a step has beside its command: one module for each feature. They join its way at the points below, and nowhere
-//! else but where it needs an image ([`builds`]) or its files ([`sources`], [`inputs`]), and while its command runs ([`network`], [`limits`],
-//! [`sandboxes`]).
+//! The optional features of a step, with one module for each. Features hook into a step through the functions below.
+//! The only other hooks are where the step needs an image ([`builds`]), where it needs its files ([`sources`],
+//! [`inputs`]), and while its command runs ([`network`], [`limits`], [`sandboxes`]).
 //!
-//! The rare ones are boxed, so that they do not make the future of every step large.
+//! The futures of rarely used features are boxed, so that they do not make the future of every step large.
 
 pub(crate) mod builds;
 mod caches;
@@ -32,7 +32,7 @@ use super::snapshot::record_result;
 use super::task::{End, Task};
 use crate::state::context::Context;
 
-/// Before anything is created or taken, so that a step that cannot run leaves its parent's container alone.
+/// Called before any container is created or taken, so that a step that cannot run leaves its parent's container alone.
 pub(super) async fn before_workspace<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     support::check_needs(context, &task.job)?;
     support::check_allowed(context, &task.job).await?;
@@ -48,7 +48,7 @@ pub(super) async fn before_workspace<E: Engine>(context: &Context<E>, task: &mut
     Box::pin(prepare).await
 }
 
-/// Whether a cached snapshot stands for all that the step gives.
+/// Whether the step produces only files, so that a cached snapshot can replace running it.
 pub(super) fn gives_only_files(job: &Job) -> bool {
     let features = &job.spec.features;
     !features.values && !features.summary && features.outputs.is_empty() && features.junit.is_empty()
@@ -58,7 +58,7 @@ pub(super) fn gives_only_files(job: &Job) -> bool {
 pub(super) fn command_of(task: &Task) -> CommandSpec {
     let Job { run, step, attempt, spec, .. } = &task.job;
     let is_supervised = task.workspace.is_supervised();
-    // Without a supervisor the file costs two calls to the Engine, and stays in the snapshot.
+    // Without a supervisor the values file costs two calls to the Engine, and stays in the snapshot.
     let values = spec.features.values;
     let summary = is_supervised || spec.features.summary;
     let paths = Paths {
@@ -86,7 +86,7 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
     rows::give(network::give(sandboxes::give(command, spec), spec), spec, is_supervised)
 }
 
-/// The container is there, without the step's own sources and inputs, except for what is `staged`.
+/// Called when the container exists but does not have the step's sources and inputs yet, except for what is `staged`.
 pub(super) async fn before_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<sources::Staged>) {
     let features = &task.job.spec.features;
     let has_earlier_files = matches!(task.job.base, Base::Parent { .. }) || !features.shape.caches.is_empty();
@@ -95,12 +95,13 @@ pub(super) async fn before_files<E: Engine>(context: &Context<E>, task: &mut Tas
     }
 }
 
-/// The container is there, and has its files.
+/// Called when the container exists and has its files.
 pub(super) async fn before_command<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     if task.job.spec.features.services.is_empty() { Ok(()) } else { Box::pin(services::start(context, task)).await }
 }
 
-/// The container is not cleaned yet. `is_collected`: an earlier incarnation has recorded what the step hands out.
+/// Called after the command, before the container is cleaned. `is_collected` says that an earlier incarnation has
+/// already recorded the step's outputs.
 pub(super) async fn after_command<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -128,12 +129,13 @@ pub(super) async fn after_command<E: Engine>(
     end
 }
 
-/// The files are committed, if they had to be.
+/// Called after the files have been committed, if a commit was needed.
 pub(super) async fn after_snapshot<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
     if task.job.spec.features.services.is_empty() || end.may_still_run {
         return;
     }
-    // Their logs cannot be read again after a crash, so a record must name the outputs first. A commit wrote one.
+    // The logs of removed services cannot be read again after a crash, so the outputs must be recorded first. If there
+    // was a commit, it has already written that record.
     if (task.started || task.outputs.is_some())
         && end.snapshot.is_none()
         && let Err(error) = record_result(context, task, end).await

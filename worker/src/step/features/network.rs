@@ -13,7 +13,7 @@ use crate::egress::{self, Gate};
 use crate::state::context::Context;
 use crate::step::task::{End, Task};
 
-/// What resolvers and the usual tools say then, in lower case.
+/// The messages that resolvers and common tools print when a DNS lookup fails, in lower case.
 const FAILED_LOOKUPS: [&str; 17] = [
     "temporary failure in name resolution", // glibc
     "name or service not known",
@@ -50,7 +50,7 @@ impl Proxy {
         Ok(Some(Self { listener: listener.map_err(failed)?, gate }))
     }
 
-    /// Replaces what the step has asked for.
+    /// Replaces the list of destinations that the step asked for.
     pub(super) fn allow(&self, wanted: Egress) {
         self.gate.allow(wanted);
     }
@@ -62,10 +62,10 @@ impl Proxy {
         }
     }
 
-    /// The command has ended. Names can hold anything that it knew, so they are masked.
+    /// Call when the command has ended. The host names that it requested could contain its secrets, so they are masked.
     pub(in crate::step) async fn close(self, task: &mut Task) {
         let seen = self.gate.seen();
-        // A name has lost its capitals on the way.
+        // Host names have been converted to lower case, so mask the lower-case form of each secret too.
         let secrets: Vec<_> = task.secrets.iter().flat_map(|it| [it.value.clone(), it.value.to_lowercase()]).collect();
         let mut masker = Masker::new(secrets.iter().map(String::as_str));
         let mut mask = |text: &str| {
@@ -79,7 +79,8 @@ impl Proxy {
     }
 }
 
-/// Tells a command where its proxy is. No other one could be reached, so this replaces the step's own variables.
+/// Tells a command where its proxy is. No other proxy could be reached, so this replaces the step's own proxy
+/// variables.
 pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     if spec.features.egress.is_none() {
         return command;
@@ -91,14 +92,14 @@ pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     {
         command.env.extend([name.to_owned(), name.to_uppercase()].map(|name| (name, value.clone())));
     }
-    // Node's own `fetch` looks at them only with this.
+    // Node's built-in `fetch` ignores the proxy variables unless this is set.
     command.env.push(("NODE_USE_ENV_PROXY".to_owned(), "1".to_owned()));
     command.provided.proxy = true;
     command
 }
 
-/// Tells a step that failed on a name lookup why. Most other systems give a network unasked. Call it last: people look at
-/// a log's last line.
+/// Explains in the log why a step's DNS lookup failed, because most other systems provide network access by default.
+/// Call this last, since people look at a log's last line.
 pub(super) async fn explain_failure(task: &mut Task, outcome: &Outcome) {
     let has_failed = matches!(outcome, Outcome::Failed { .. } | Outcome::TimedOut);
     if !has_failed || !task.observed.refused.is_empty() || !names_a_failed_lookup(task.spool.tail()) {

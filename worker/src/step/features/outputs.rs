@@ -1,7 +1,8 @@
-//! Collects what a step hands out, and uploads its files: after the command, and before the container is cleaned.
+//! Collects a step's outputs and uploads the files. This happens after the command, and before the container is
+//! cleaned.
 //!
-//! Until then the supervisor keeps the command's exit (P16). So the next incarnation of a worker that dies half-way
-//! collects everything again, and gets the same tar.
+//! Until the container is cleaned, the supervisor keeps the command's exit (P16). So the next incarnation of a worker
+//! that dies half-way collects everything again, and gets the same tar.
 
 use std::time::Duration;
 
@@ -22,16 +23,16 @@ use crate::remote::{Content, RemoteError};
 use crate::state::context::Context;
 use crate::step::task::{End, Task, in_time};
 
-/// How long an upload is tried again. Longer than a change of leader or a restart of the coordinator takes: giving up
-/// runs the command again.
+/// How long an upload is retried. This is longer than a leader change or a coordinator restart takes, because giving up
+/// means running the command again.
 const UPLOAD_PATIENCE: Duration = Duration::from_mins(5);
 const UPLOAD_WAIT_FIRST: Duration = Duration::from_millis(200);
 const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
 const NOT_STORED: &str = "the outputs of the step could not be kept";
 
-/// Sets [`Task::outputs`]. A problem with them is the outcome of a step that passed; one that failed or was cancelled
-/// keeps its own.
+/// Sets [`Task::outputs`]. If the step passed, a problem with its outputs becomes its outcome. A step that failed or
+/// was cancelled keeps its outcome.
 pub(super) async fn collect<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
     if !task.hands_out(&end) {
         return end;
@@ -51,12 +52,13 @@ pub(super) async fn collect<E: Engine>(context: &Context<E>, task: &mut Task, en
     End { usage: end.usage.clone(), ..instead.unwrap_or(end) }
 }
 
-/// Writes all problems to the log. Returns the end for the first of the step's own, or else for the first of all.
+/// Writes all problems to the log. Returns the `End` for the first problem that the step itself caused, or else for the
+/// first problem of any kind.
 async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<End> {
     problems.sort_by_key(|problem| !problem.is_own());
     let mut first = None;
     for problem in problems {
-        // They name files, and the command chose those names.
+        // Mask the messages, because they contain file names that the command chose.
         let (Problem::Own(reason) | Problem::Values(reason) | Problem::Infra(reason)) = &problem;
         let reason = task.mask_text(reason);
         let (note, end) = match problem {
@@ -72,7 +74,7 @@ async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<En
     first
 }
 
-/// Hands out all that it can. `Err`: the attempt was stopped, and hands out nothing.
+/// Collects as many outputs as possible. `Err` means that the attempt was stopped, and has no outputs.
 async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Vec<Problem>, End> {
     let features = &task.job.spec.features;
     let mut outputs = Outputs::default();
@@ -97,7 +99,7 @@ async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result
     if problems.iter().any(Problem::is_own)
         && let Some(missing) = missing_secret(task).await?
     {
-        // They cannot be masked.
+        // Drop the other problems, because their messages cannot be masked without the secrets.
         problems = vec![missing];
     }
     task.outputs = (outputs != Outputs::default()).then(|| Box::new(outputs));
@@ -198,7 +200,7 @@ async fn begin_archive<E: Engine>(context: &Context<E>, logs: &[Log]) -> Result<
     Ok(archive)
 }
 
-/// The store takes a blob whole or not at all, so a try that broke off leaves nothing.
+/// The store saves a blob atomically, so an interrupted upload leaves nothing behind.
 async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Archive) -> Result<Stored, RemoteError> {
     let began = Instant::now();
     let mut pause = UPLOAD_WAIT_FIRST;

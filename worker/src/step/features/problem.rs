@@ -1,4 +1,4 @@
-//! Why a step cannot hand something out.
+//! Why an output of a step cannot be collected.
 
 pub(super) enum Problem {
     /// The step did something wrong.

@@ -15,12 +15,13 @@ use crate::reports::{self, Inherited, REPORTS_BYTES_MAX};
 use crate::state::context::Context;
 use crate::step::task::{End, Task, in_time};
 
-/// Files whose problems the log names. A wrong pattern may match thousands.
+/// The maximum number of files whose problems are listed in the log. A wrong pattern may match thousands.
 const NAMED_MAX: usize = 10;
 
 /// Notes the reports that earlier steps have left. If they cannot be read now, [`upload`] says why later.
 pub(super) async fn note_inherited<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) {
-    // A base that was staged on an image is there already, and its reports are the step's own.
+    // A source base that was staged on an image is already in the container, and reports in that base count as the
+    // step's own.
     let own_target = match (staged, &task.job.base) {
         (Some(Staged::Base(index)), Base::Image { .. }) => Some(task.job.spec.sources[index].target.clone()),
         _ => None,

@@ -1,4 +1,4 @@
-//! A row of a data set on its worker: its command gets it as a file, and may declare it unscored.
+//! Handles a row of a data set on the worker. The command gets the row as a file, and may declare the row unscored.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,12 @@ use longshore_protocol::outcome::InfraCause;
 
 use crate::step::task::{End, Task};
 
-/// An outcome is one line in tables, and travels in heartbeats. The values have the whole reason.
+/// The reason is shortened, because an outcome takes one line in tables and is sent in heartbeats. The step's values
+/// keep the full reason.
 const REASON_CHARS_MAX: usize = 500;
 
-/// Gives the command the row of its step, if that has one. The pipeline's own variables win, as over all of Longshore's.
+/// Gives the command its step's row, if the step has one. The pipeline's own variables take precedence, as they do over
+/// Longshore's other variables.
 pub(crate) fn give(mut command: CommandSpec, spec: &StepSpec, is_supervised: bool) -> CommandSpec {
     let Some(row) = &spec.features.row else { return command };
     let variables = [
@@ -23,7 +25,7 @@ pub(crate) fn give(mut command: CommandSpec, spec: &StepSpec, is_supervised: boo
     ];
     let variables = variables.into_iter().filter(|(name, _)| !spec.env.contains_key(*name));
     command.env.extend(variables.map(|(name, value)| (name.to_owned(), value)));
-    // A shell's `read` fails on a line without its end.
+    // A shell's `read` fails on a line without a trailing newline.
     command.provided.row = Some(format!("{}\n", row.json));
     command
 }

@@ -15,7 +15,8 @@ use crate::state::sandboxes::Served;
 use crate::state::stop::{Stop, StopReason};
 use crate::step::task::{End, Task};
 
-/// Its commands find none of a step's variables: `CI` alone changes what many tools do.
+/// A sandbox's commands get none of a step's environment variables, because even `CI` alone changes how many tools
+/// behave.
 pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     if spec.features.sandbox.is_some() {
         command.env.clear();
@@ -42,8 +43,8 @@ pub(in crate::step) async fn open<E: Engine>(context: &Context<E>, task: &Task) 
     })))
 }
 
-/// Serves its proxy by what the coordinator says now, which may be less than its job said. Until then it reaches nothing.
-/// Returns when the worker leaves it running.
+/// Serves the sandbox's proxy with the coordinator's current rules, which may allow less than the job did. Until those
+/// rules arrive, the sandbox can reach nothing. Returns when the worker stops and leaves the sandbox running.
 pub(in crate::step) async fn attend<E: Engine>(
     context: &Context<E>,
     served: &Served,
@@ -55,7 +56,7 @@ pub(in crate::step) async fn attend<E: Engine>(
         loop {
             let egress = reach.borrow_and_update().as_ref().and_then(|reach| reach.egress.clone());
             proxy.inspect(|proxy| proxy.allow(egress.unwrap_or(Egress::Allow(Vec::new()))));
-            // A change ends the connections that are open.
+            // A change of the rules closes all open connections.
             tokio::select! {
                 biased;
                 _ = reach.changed() => {}

@@ -1,4 +1,5 @@
-//! A step's secrets on its worker: it receives them before its container is touched, and masks them in what it hands out.
+//! Handles a step's secrets. The worker receives them before it touches the step's container, and masks them in the
+//! step's outputs.
 
 use longshore_engine::Secret;
 use longshore_protocol::InfraStage;
@@ -8,9 +9,10 @@ use longshore_supervisor::mask::Masker;
 use crate::state::secrets::Secrets;
 use crate::step::task::{End, Task, in_time, unless_stopped};
 
-/// P29: waits for the coordinator's answer, unless the task has it. Heartbeats ask for it meanwhile, so a lost one comes again.
+/// P29: waits for the secrets from the coordinator, unless the task already has them. Heartbeats keep asking in the
+/// meantime, so a lost response is sent again.
 pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), End> {
-    // They are received all at once.
+    // All of a step's secrets arrive together.
     let needs_none = task.job.spec.features.secrets.is_empty();
     let has_them = !task.secrets.is_empty();
     if needs_none || has_them {
@@ -19,7 +21,8 @@ pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), En
     let mut secrets = task.attempt.secrets.subscribe();
     let answered = async { secrets.wait_for(|secrets| !secrets.is_wanted()).await.map(|secrets| secrets.clone()) };
     let mut stop = task.attempt.stop.clone();
-    // After its command, an adopted attempt needs them to hand out anything, also if it is cancelled.
+    // After its command has ended, an adopted attempt needs its secrets to collect any outputs, even if it was
+    // cancelled.
     let answered = match stage {
         InfraStage::Snapshot => in_time(&mut stop, answered).await,
         _ => unless_stopped(&mut stop, stage, answered).await,
@@ -40,12 +43,12 @@ pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), En
 }
 
 impl Task {
-    /// Finds its secrets, in every form.
+    /// A masker that finds the task's secrets in all their forms.
     pub(crate) fn masker(&self) -> Masker {
         Masker::new(self.secrets.iter().map(|secret| secret.value.as_str()))
     }
 
-    /// Hides its secrets in what did not pass its supervisor.
+    /// Masks the task's secrets in data that did not go through the supervisor.
     pub(crate) fn mask(&self, bytes: &[u8]) -> Vec<u8> {
         if self.secrets.is_empty() {
             return bytes.to_vec();
@@ -54,7 +57,7 @@ impl Task {
         [masker.push(bytes), masker.finish()].concat()
     }
 
-    /// As [`mask`](Self::mask).
+    /// Like [`mask`](Self::mask), for text.
     pub(crate) fn mask_text(&self, text: &str) -> String {
         String::from_utf8_lossy(&self.mask(text.as_bytes())).into_owned()
     }

@@ -1,11 +1,11 @@
-//! Tells a step whose `sudo` has failed what it lacks.
+//! Explains in the log what a step is missing when its `sudo` has failed.
 
 use crate::step::task::Task;
 
-/// What sudo says without its privileges, in newer and in older versions.
+/// The messages that newer and older versions of sudo print when they cannot gain privileges.
 const COMPLAINTS: [&str; 2] = ["\"no new privileges\" flag is set", "sudo: effective uid is not 0"];
 
-/// Also if the step has passed: scripts go on after `sudo … || true`.
+/// This applies even if the step passed, because a script continues after `sudo … || true`.
 pub(super) async fn explain_failure(task: &mut Task) {
     let tail = task.spool.tail();
     let complains = COMPLAINTS.iter().any(|words| memchr::memmem::find(tail, words.as_bytes()).is_some());

@@ -16,14 +16,14 @@ use crate::step::task::{End, Task, in_time};
 
 /// Longer than a change of leader takes. The step's result waits meanwhile.
 const UPLOAD_MAX: Duration = Duration::from_secs(15);
-/// A slow line, for which a large upload gets more time.
+/// The speed of a slow connection. It is used to extend the timeout for a large upload.
 const UPLOAD_BYTES_PER_SECOND: u64 = 1_000_000;
 const UPLOAD_WAIT_FIRST: Duration = Duration::from_millis(200);
 const UPLOAD_RETRIES: usize = 6;
 
 /// Adds the summary to [`Task::outputs`], or says in the log why not. Call before the container is cleaned.
 pub(super) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
-    // Without a supervisor nothing tells whether the command wrote one.
+    // Without a supervisor, the worker is not told whether the command wrote a summary.
     if !(task.wrote_summary || task.started && !task.workspace.is_supervised() && task.job.spec.features.summary) {
         return;
     }
@@ -38,7 +38,7 @@ pub(super) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end
     }
 }
 
-/// `None` if it is blank.
+/// Returns `None` if the summary is blank.
 async fn store<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<BlobHash>, String> {
     let read = || context.engine.read_file(task.workspace.container(), StepFile::Summary, SUMMARY_BYTES_MAX);
     let file = context.retrying("read_summary", read).await.map_err(|error| error.to_string())?;
@@ -54,7 +54,7 @@ async fn store<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<Bl
     put(context, task, text.into_bytes()).await.map(Some)
 }
 
-/// Uploads something that the step can do without. The error is for its log.
+/// Uploads a blob that is not essential to the step. The error is a message for the step's log.
 pub(super) async fn put<E: Engine>(context: &Context<E>, task: &Task, bytes: Vec<u8>) -> Result<BlobHash, String> {
     let patience = UPLOAD_MAX + Duration::from_secs(bytes.len() as u64 / UPLOAD_BYTES_PER_SECOND);
     let blob = BlobHash::of(&bytes);

@@ -41,7 +41,8 @@ pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result
     }
 }
 
-/// P9: waits until the task's values fit into the worker's messages. If it is stopped first, it hands out nothing.
+/// P9: waits until the task's values fit into the worker's messages. If the task is stopped first, it reports no
+/// outputs.
 pub(super) async fn wait_for_room<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
     let Some(outputs) = task.outputs.take() else { return end };
     let room = || context.attempts.values.room_for(&outputs.values);
@@ -65,7 +66,7 @@ fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
     if text.contains('\0') {
         return Err("it has a NUL character".to_owned());
     }
-    // In a file with other line ends, a CR is part of its value.
+    // CR counts as a line ending only in a file without LF. Otherwise a CR is part of the value.
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     let mut values = BTreeMap::new();
     let mut lines = (1..).zip(text.lines());
@@ -91,7 +92,8 @@ fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
     Ok(values)
 }
 
-/// An API's answer of several lines spoils the file. That must not turn an unscored row into a wrong answer.
+/// Recovers only the unscored marker from an invalid file. A multi-line API response written as a value makes the file
+/// invalid, and that must not turn an unscored row into a wrong answer.
 fn only_unscored(file: &[u8]) -> Option<BTreeMap<String, String>> {
     let text = String::from_utf8_lossy(file);
     let reason = text.lines().find_map(|line| line.strip_prefix(UNSCORED_VALUE)?.strip_prefix('='))?;

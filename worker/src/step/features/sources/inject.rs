@@ -31,13 +31,13 @@ pub(super) struct Destination<'a> {
     pub(super) caches: &'a [CacheDir],
 }
 
-/// Decides by an entry's name in its source. `None` copies all.
+/// Decides what to do with an entry, given its name in the source. `None` copies all entries.
 type Chooser<'a> = Option<&'a (dyn Fn(&[u8]) -> Choice + Sync)>;
 
 /// The tars of a source. Layer 0 is its base, and layer n its n-th delta.
 pub(super) struct Layers<'a> {
     source: &'a Source,
-    /// For each name in a delta: what the last such delta says.
+    /// For each name that appears in a delta, the change from the last delta that has the name.
     pub(super) changes: BTreeMap<Name, Change>,
     /// Nothing is needed from the base, so it is not even read.
     pub(super) skips_base: bool,
@@ -103,7 +103,8 @@ impl<'a> Layers<'a> {
         for (layer, tar) in tars.into_iter().enumerate().skip(self.skips_base.into()) {
             let tar = Source::whole(tar, &source.target);
             let choose = |name: &[u8]| match self.changes.get(name) {
-                // A directory comes before its content in each layer. The last one sets its mode and time.
+                // A directory comes before its content in each layer. The last layer sets the directory's mode and
+                // time.
                 Some(change) if change.layer != layer && change.kind != Kind::Directory => Choice::Skip,
                 _ => choose.map_or(Choice::Copy, |choose| choose(name)),
             };
@@ -113,7 +114,7 @@ impl<'a> Layers<'a> {
             copied.map_err(io::Error::other)?;
             filtered?;
         }
-        // The reader may stop after the first half of the mark.
+        // The reader may stop after the first half of the end-of-archive marker.
         let _ = sink.write_all(&END_MARK).await;
         Ok(())
     }

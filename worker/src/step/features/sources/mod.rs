@@ -1,7 +1,8 @@
 //! Gives a step the sources of its own run (P36).
 //!
-//! [`inject`] writes a source from its base and deltas. [`update`] brings a cached parent's sources up to date, by the
-//! [`survey`] that its worker made. [`stage`] keeps either result as a snapshot, where many steps would repeat the work.
+//! [`inject`] writes a source from its base and deltas. [`update`] brings a cached parent's sources up to date, using
+//! the [`survey`] that the parent's worker made. [`stage`] keeps either result as a snapshot, where many steps would
+//! repeat the work.
 
 mod inject;
 pub(crate) mod stage;
@@ -30,8 +31,8 @@ pub(crate) enum Staged {
     Base(usize),
 }
 
-/// Updates the parent's sources, then adds the step's own. It may be repeated after a failure. Returns a line for the log for
-/// each source of which a cache hides something.
+/// Updates the parent's sources, then adds the step's own. It may be repeated after a failure. Returns a log line for
+/// each source that is partly hidden by a cache.
 pub(super) async fn inject_all<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
@@ -74,7 +75,7 @@ pub(super) async fn inject_all<E: Engine>(
     Ok(notes)
 }
 
-/// Reads a manifest or a survey, and tries as often as for a tar.
+/// Reads a manifest or a survey, with the same number of retries as for a tar.
 async fn read<E: Engine>(context: &Context<E>, blob: Blob) -> Result<Vec<u8>, String> {
     let call = || async { context.blobs.read(blob.clone()).await.map_err(|reason| EngineError::Input { reason }) };
     Box::pin(context.retrying("inject", call)).await.map_err(|error| error.to_string())

@@ -1,7 +1,8 @@
 //! Staged snapshots: an image or a cached snapshot with sources already in it (P36).
 //!
-//! A worker stages the update of a parent that has several children, and the base of a large source that has deltas. That only
-//! saves work. If it fails or does not apply, the step gets the same files written into its own container.
+//! A worker stages the update of a parent that has several children, and the base of a large source that has deltas.
+//! Staging is only an optimization. If it fails or does not apply, the step gets the same files written into its own
+//! container.
 
 use std::collections::BTreeSet;
 
@@ -25,14 +26,14 @@ use crate::workspace::{commit, container};
 /// A smaller base is unpacked in less time than a container takes to start.
 const BASE_BYTES_MIN: u64 = 4 << 20;
 
-/// The Engine mounts something at or below these, and no commit has what is written there.
+/// The Engine mounts something at or below these paths, so a commit does not include files that are written there.
 const MOUNTED: [&str; 4] = ["/dev", "/etc", "/proc", "/sys"];
 
-/// A staged snapshot that the Engine has. It is not evicted while this exists.
+/// A staged snapshot that the Engine has. It is not evicted while this value exists.
 pub(crate) struct StagedSnapshot {
     pub(crate) id: SnapshotId,
     pub(crate) has: Staged,
-    /// Whether this attempt has made it.
+    /// Whether this attempt created the snapshot.
     pub(crate) is_new: bool,
     _in_use: InUse,
 }
@@ -71,7 +72,8 @@ async fn stage<E: Engine>(context: &Context<E>, task: &Task, from: &str, has: St
         if content.has_new_deletions() || context.staging.has_failed(&id) {
             return None;
         }
-        // Not the attempt's own container: a restarted worker must not adopt this one.
+        // Use a different name from the attempt's own container, because a restarted worker must not adopt this
+        // container.
         let fence = Fence { execution: ExecutionId(ordered_id()), ..task.fence.clone() };
         let made = make(context, task, &scratch_container(&task.job, &fence, image), &content, &id).await;
         container::remove(context, &ContainerName::of(&fence)).await;
@@ -92,11 +94,12 @@ enum Content {
     /// The update that the job names.
     Update,
     Base {
-        /// Without its deltas.
+        /// The source, without its deltas.
         source: Source,
-        /// The entries that the deltas delete. They are left out, because a step cannot take them back.
+        /// The entries that the deltas delete. They are left out, because a step cannot have them removed once they are
+        /// written.
         deleted: BTreeSet<Name>,
-        /// Whether the newest delta deletes some.
+        /// Whether the newest delta deletes any entries.
         has_new_deletions: bool,
     },
 }
@@ -134,7 +137,7 @@ impl Content {
     }
 }
 
-/// No command runs in it, so it has nothing of the step but its limits.
+/// No command runs in this container, so it takes only the resource limits from the step.
 fn scratch_container(job: &Job, fence: &Fence, image: String) -> ContainerSpec {
     let mut command = command::of(fence, &job.spec, &Entrypoint::default(), Vec::new());
     command.workdir = None;
@@ -166,7 +169,7 @@ async fn make<E: Engine>(
         let Content::Base { source, deleted, .. } = content else {
             return update::apply(context, to, &spec.features.tracked_sources.clone().unwrap_or_default()).await;
         };
-        // Any of them: a link in the image may lead from the target into one.
+        // Any volume prevents staging, because a symbolic link in the image may lead from the target into the volume.
         if !volumes.is_empty() {
             return Err(unprepared("the image declares VOLUMEs, which no snapshot has".to_owned()));
         }

@@ -43,7 +43,7 @@ async fn store<E: Engine>(context: &Context<E>, task: &Task, sources: &[Source])
     let extracted = async move { context.engine.extract(task.workspace.container(), &request, &mut writer).await };
     let surveyed = survey::read(BufReader::with_capacity(CHUNK_BYTES, reader), &mut surveyor);
     let (extracted, has_times) = tokio::join!(extracted, surveyed);
-    // The reason would name a file of the command's, which may contain a secret.
+    // Leave out the reason. It would include a file name that the command chose, which may contain a secret.
     if !matches!(extracted.map_err(|error| error.to_string())?, Extracted::Packed { .. }) {
         return Err("a file among its sources cannot be read".to_owned());
     }

@@ -1,4 +1,5 @@
-//! Brings the sources in a container up to date, when its cached snapshot was made with those of another run (P36).
+//! Brings the sources in a container up to date, when its cached snapshot was made with the sources of another run
+//! (P36).
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -19,8 +20,9 @@ use crate::files::filter::Choice;
 use crate::state::context::Context;
 use crate::step::task::End;
 
-/// Times have whole seconds, so an update right after the build waits for the next one. A longer wait means that the clocks
-/// of two hosts differ. The files then get a time in the future, which at worst rebuilds them twice.
+/// Modification times are in whole seconds, so an update right after the build waits for the next second. A longer wait
+/// means that the clocks of two hosts differ. The files then get a time in the future, which at worst rebuilds them
+/// twice.
 const WAIT_MAX_MS: u64 = 2000;
 
 /// The kernel gives files the time of its last tick, which is behind the clock.
@@ -69,7 +71,8 @@ pub(super) async fn time_after(built_at: u64) -> u64 {
     mtime
 }
 
-/// The time for all of a step's own sources, if its parent had `only_files`: later than anything that exists now.
+/// The modification time for all of a step's own sources, if its parent had `only_files`: later than anything that
+/// exists now.
 pub(super) async fn time_of_withheld(tracked: Option<&TrackedSources>) -> Option<u64> {
     if tracked?.completes_parent { Some(time_after(now_ms() / 1000).await) } else { None }
 }
