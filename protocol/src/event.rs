@@ -43,8 +43,8 @@ pub enum Event {
     /// `records` does not list as lost.
     Hello(Hello),
     /// The worker claims a job. It writes the record to its disk before it sends this, and acks the job to the broker
-    /// after this is confirmed (P4). The coordinator makes the first sender the owner and answers every other with
-    /// [`Abandon`](crate::control::Control::Abandon) (P5).
+    /// after this is confirmed (P4). The coordinator makes the first sender the owner and answers every later sender
+    /// with [`Abandon`](crate::control::Control::Abandon) (P5).
     Accepted(AttemptId),
     /// The command's process has started.
     Started(Started),
@@ -54,7 +54,7 @@ pub enum Event {
     /// The answer to [`Control::Sync`](crate::control::Control::Sync): every record that the worker has. It closes any
     /// gap in the numbers before it (P9).
     Records {
-        /// All of them.
+        /// All of the worker's records.
         records: Vec<AttemptRecord>,
     },
     /// A push or a fetch has ended (P23).
@@ -63,9 +63,9 @@ pub enum Event {
     Resolved {
         /// The run that asked.
         run: RunId,
-        /// As the user wrote it.
+        /// The image reference as the user wrote it.
         reference: String,
-        /// Its content on the sender's Engine; `None` if the Engine cannot get it.
+        /// The image's content on the sender's Engine; `None` if the Engine cannot get it.
         image: Option<ImageHash>,
         /// The image's digest in its registry, if it was pulled from there.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,35 +82,36 @@ pub enum Event {
 /// What a worker says about itself when it starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Hello {
-    /// The Engine beside the worker.
+    /// The Docker Engine that the worker uses.
     pub engine: EngineId,
-    /// The pool whose queue it consumes, besides its own queue.
+    /// The pool whose queue the worker consumes, besides its own queue.
     pub pool: PoolName,
-    /// How many steps it runs at once.
+    /// How many steps the worker runs at once.
     pub slots: u32,
     /// The worker's version, for people: `0.3.0+1a2b3c4`. Workers of 0.2.0 say `0.1.0`.
     pub version: String,
     /// The host's name, for people.
     pub host: String,
-    /// Whether it understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
+    /// Whether the worker understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub transfers: bool,
     /// The key to which this incarnation's secrets are sealed (P29). Workers of 0.1.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PublicKey>,
-    /// What it can do (P28). Workers before 0.3.0 send no list.
+    /// What the worker can do (P28). Workers before 0.3.0 send no list.
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub capabilities: Capabilities,
-    /// What it has for its steps. Workers before 0.3.0 send none.
+    /// The resources that the worker has for its steps. Workers before 0.3.0 send none.
     #[serde(default, skip_serializing_if = "Capacity::is_unknown")]
     pub capacity: Capacity,
-    /// How long its containers live without it, in seconds (P17). Workers before 0.3.0 do not say.
+    /// How long the worker's containers keep running without the worker, in seconds (P17). Workers before 0.3.0 do not
+    /// say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub orphan_secs: Option<u64>,
     /// The worker's pull policy for steps that set none. Workers before 0.4.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull: Option<PullPolicy>,
-    /// The attempts that it adopted from its last incarnation, and those that had ended but were not settled.
+    /// The attempts that the worker adopted from its last incarnation, and those that had ended but were not settled.
     pub records: Vec<AttemptRecord>,
 }
 
@@ -127,10 +128,10 @@ impl Hello {
 pub struct Started {
     /// Which attempt.
     pub claim: AttemptId,
-    /// From the job's delivery to the start of the process.
+    /// The time from the job's delivery to the start of the process.
     pub prepare_ms: u64,
-    /// From the coordinator's dispatch to the start of the process, measured with two clocks; 0 if the difference is
-    /// negative.
+    /// The time from the coordinator's dispatch to the start of the process, measured with two clocks; 0 if the
+    /// difference is negative.
     pub queue_to_start_ms: u64,
     /// The container's name, for people who want to inspect it.
     pub container: String,
@@ -149,18 +150,19 @@ pub struct Finished {
 /// The outcome of an attempt, and its files for the step's children. The coordinator's journal stores it unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AttemptResult {
-    /// How it ended.
+    /// How the attempt ended.
     pub outcome: Outcome,
     /// Whether a cached snapshot was found, so that the command did not run.
     pub cached: bool,
     /// The length of each output stream (P14).
     pub output: Offsets,
-    /// The committed snapshot of its files, if there is one. It is on the sender's Engine.
+    /// The committed snapshot of the attempt's files, if there is one. It is on the sender's Engine.
     pub snapshot: Option<SnapshotId>,
-    /// The size of the snapshot's own layer, if the Engine said it. Placement estimates a transfer from it (P23).
+    /// The size of the snapshot's own layer, if the Engine reported it. Placement estimates the cost of a transfer from
+    /// this size (P23).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_bytes: Option<u64>,
-    /// Whether its container is parked, so that one child on this Engine can continue in it (P19).
+    /// Whether the attempt's container is parked, so that one child on this Engine can continue in it (P19).
     #[serde(default)]
     pub parked: bool,
     /// How long each phase took.
@@ -168,25 +170,26 @@ pub struct AttemptResult {
     /// What the command used, if a supervisor could measure it.
     #[serde(default)]
     pub usage: Option<Usage>,
-    /// The image that its files started from. Older workers send `None`.
+    /// The image that the attempt's files started from. Older workers send `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageHash>,
-    /// What its [other images](crate::features::Features::other_images) were on its Engine. Older workers send none.
+    /// The contents of the step's [other images](crate::features::Features::other_images) on the worker's Engine. Older
+    /// workers send none.
     #[serde(default, skip_serializing_if = "ImageContents::is_empty")]
     pub other_images: ImageContents,
     /// The image whose pull a registry refused with status 429, as the job names it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate_limited_image: Option<Box<str>>,
-    /// The files and values that it handed out, if any.
+    /// The files and values that the attempt produced, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Box<Outputs>>,
-    /// Of a row: where its container came from.
+    /// For a row: where its container came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_use: Option<ContainerUse>,
-    /// The limits that it hit, and the hosts that it asked for.
+    /// The limits that the attempt hit, and the hosts that it asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed: Option<Box<Observed>>,
-    /// The [staged](SnapshotId::staged) snapshot that it started from. Its run keeps that (P27).
+    /// The [staged](SnapshotId::staged) snapshot that the attempt started from. Its run keeps that snapshot (P27).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged: Option<Box<SnapshotId>>,
 }
@@ -217,14 +220,14 @@ impl AttemptResult {
 /// What a command and its child processes used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Usage {
-    /// Processor time in user mode, ms.
+    /// CPU time in user mode, ms.
     pub user_ms: u64,
-    /// Processor time in the kernel, ms.
+    /// CPU time in the kernel, ms.
     pub system_ms: u64,
     /// The largest resident set of any one process, bytes.
     pub max_rss_bytes: u64,
-    /// The most that all its processes and its files in memory used together, bytes; sampled at least every 100 ms.
-    /// `None` from older workers, and without a memory cgroup.
+    /// The peak memory use of all the command's processes and in-memory files together, in bytes. It is sampled at
+    /// least every 100 ms. `None` from older workers, and without a memory cgroup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peak_memory_bytes: Option<u64>,
 }
@@ -232,11 +235,11 @@ pub struct Usage {
 /// How long each phase of an attempt took.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Phases {
-    /// Image, container, sources.
+    /// The time to prepare the image, the container and the sources.
     pub prepare_ms: u64,
-    /// The command.
+    /// The time that the command ran.
     pub exec_ms: u64,
-    /// The commit.
+    /// The time to commit the snapshot.
     pub snapshot_ms: u64,
 }
 
@@ -245,7 +248,7 @@ pub struct Phases {
 pub struct AttemptRecord {
     /// Which attempt.
     pub claim: AttemptId,
-    /// Its phase.
+    /// The attempt's phase.
     pub phase: Phase,
 }
 

@@ -24,11 +24,11 @@ pub struct Job {
     pub step: StepName,
     /// The execution that the attempt belongs to.
     pub execution: ExecutionId,
-    /// Which attempt of it.
+    /// The number of the attempt within the execution.
     pub attempt: Attempt,
     /// The shard to whose queues the worker sends events and output.
     pub shard: Shard,
-    /// The term in which it was dispatched, for logs only.
+    /// The term in which the job was dispatched, for logs only.
     pub epoch: Epoch,
     /// The tenant to whom the run is charged.
     pub tenant: String,
@@ -43,13 +43,13 @@ pub struct Job {
     /// the attempt's ephemeral name.
     #[serde(rename = "keep_failed", default, skip_serializing_if = "std::ops::Not::not")]
     pub hands_over_failed: bool,
-    /// What its run needs of a worker, if that is more than the pool's second queue stands for (P28).
+    /// The capabilities that the run needs, if the pool's second queue does not guarantee them (P28).
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub needs: Capabilities,
     /// How the worker gets the step's images. Workers before 0.4.0 ignore this.
     #[serde(default, skip_serializing_if = "ImageRules::is_empty")]
     pub images: ImageRules,
-    /// When the coordinator dispatched it, ms since the Unix epoch, for the latency from queue to start.
+    /// When the coordinator dispatched the job, ms since the Unix epoch, for the latency from queue to start.
     pub dispatched_at_ms: u64,
 }
 
@@ -59,10 +59,10 @@ pub struct Job {
 pub enum Base {
     /// An image that the Engine has, or pulls from a registry.
     Image {
-        /// As the user wrote it; the worker normalises it.
+        /// The image reference as the user wrote it; the worker normalises it.
         reference: String,
-        /// The content that the run has resolved the name to (P24). If `reference` is something else on its Engine, the
-        /// worker uses [`SnapshotId::of_image`]. Without that too, it answers with
+        /// The content that the run has resolved the name to (P24). If `reference` has other content on the worker's
+        /// Engine, the worker uses [`SnapshotId::of_image`]. If that is missing too, the worker answers with
         /// [`InfraCause::ImageMissing`](crate::outcome::InfraCause::ImageMissing).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pinned: Option<ImageHash>,
@@ -74,7 +74,7 @@ pub enum Base {
     Parent {
         /// The parent's execution.
         execution: ExecutionId,
-        /// Which attempt of it.
+        /// The number of the attempt within the execution.
         attempt: Attempt,
         /// The committed snapshot, as far as the coordinator knows. The worker may have committed a parked container
         /// since, under the attempt's own [`SnapshotId::ephemeral`].
@@ -99,19 +99,19 @@ impl Base {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Handover {
-    /// No step needs them: remove the container.
+    /// No step needs the files: remove the container.
     Nothing,
-    /// One child continues with them on this host: park the container. Also commit it, under the ephemeral name, if the
-    /// worker's checkpoint rule, its limits on parked containers or a missing supervisor require it.
+    /// One child continues with the files on this host: park the container. Also commit it, under the ephemeral name,
+    /// if the worker's checkpoint rule, its limits on parked containers or a missing supervisor require it.
     Live,
-    /// Commit them under the attempt's ephemeral name ([`SnapshotId::ephemeral`]), for several children or for one that
-    /// may be retried. The container may also be parked, for the first of them.
+    /// Commit the files under the attempt's ephemeral name ([`SnapshotId::ephemeral`]), for several children or for one
+    /// that may be retried. The container may also be parked, for the first of them.
     Snapshot,
-    /// Commit them whatever the command's outcome was (passed, failed, timed out, …), so that people can inspect a
+    /// Commit the files whatever the command's outcome was (passed, failed, timed out, …), so that people can inspect a
     /// failed step (`snapshot: always`). The snapshot outlives the run. The container is never parked, so a child
     /// always starts from the snapshot.
     Always,
-    /// Commit them under a cache key. If the Engine has that snapshot already, the step passes without running.
+    /// Commit the files under a cache key. If the Engine has that snapshot already, the step passes without running.
     Cached {
         /// See [`SnapshotId::cached`]. The worker adds the hash of the image, which only the Engine knows.
         id: SnapshotId,
@@ -126,10 +126,11 @@ pub struct StepSpec {
     /// The environment of pipeline and step, in order. The worker puts `CI` and `LONGSHORE_*` before it.
     #[serde(default)]
     pub env: IndexMap<String, String>,
-    /// Absolute; created if missing. `None`: the image's.
+    /// The working directory, as an absolute path. It is created if missing. `None` means the image's working
+    /// directory.
     #[serde(default)]
     pub workdir: Option<String>,
-    /// Name or id, with `:group` or without. `None`: the image's.
+    /// The user's name or id, optionally with `:group`. `None` means the image's user.
     #[serde(default)]
     pub user: Option<String>,
     /// Directories that are copied into the container before the command runs.
@@ -139,12 +140,12 @@ pub struct StepSpec {
     pub timeout_ms: u64,
     /// The time between TERM and KILL, ms.
     pub grace_ms: u64,
-    /// How many bytes of its output (both streams) are kept. The rest is only counted (P15). `None`: the worker's
-    /// limit.
+    /// How many bytes of the step's output (both streams) are kept. The rest is only counted (P15). `None`: the
+    /// worker's limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output_max: Option<u64>,
-    /// Whether it must never run twice at once (P18). It starts only after the coordinator's `go`, and ends with its
-    /// worker's lease.
+    /// Whether the step must never run twice at once (P18). It starts only after the coordinator's `go`, and ends with
+    /// its worker's lease.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exclusive: bool,
     /// Limits of the container.
@@ -153,16 +154,16 @@ pub struct StepSpec {
     /// What the command can reach.
     #[serde(default)]
     pub network: Network,
-    /// The workers that may run it.
+    /// The workers that may run the step.
     #[serde(default)]
     pub pool: PoolName,
-    /// What it has beside its command.
+    /// The step's optional features, such as services and outputs.
     #[serde(rename = "extras", default, skip_serializing_if = "Features::is_empty")]
     pub features: Features,
 }
 
 impl StepSpec {
-    /// The blobs that a worker reads for it.
+    /// The blobs that a worker reads for the step.
     pub fn blobs(&self) -> impl Iterator<Item = &BlobHash> {
         let contexts =
             self.features.builds().flat_map(Build::with_parents).filter_map(|build| Some(&build.blob.as_ref()?.0));
@@ -171,7 +172,7 @@ impl StepSpec {
         self.sources.iter().flat_map(Source::blobs).chain(contexts).chain(inputs).chain(tracked)
     }
 
-    /// Whether it can reach anything but its own services.
+    /// Whether the step can reach anything but its own services.
     pub fn has_network(&self) -> bool {
         self.network != Network::None || self.features.egress.is_some()
     }
@@ -188,7 +189,7 @@ pub enum Command {
         /// Program and flags, without the `-c`.
         shell: Vec<String>,
     },
-    /// Executed as it is.
+    /// A program and its arguments, executed without a shell.
     Argv(Vec<String>),
 }
 
@@ -209,7 +210,7 @@ pub struct Source {
     pub blob: BlobHash,
     /// The size of the tar.
     pub bytes: u64,
-    /// The directory in the container that receives it: absolute; created if missing.
+    /// The directory in the container that receives the files, as an absolute path. It is created if missing.
     pub target: String,
     /// The manifest of the tar. Only in runs whose cached snapshots may need an update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -245,7 +246,7 @@ impl Source {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Network {
-    /// Only its own loopback.
+    /// Only the container's own loopback.
     #[default]
     None,
     /// Whatever the Engine's default bridge allows.
@@ -253,7 +254,7 @@ pub enum Network {
 }
 
 impl Size {
-    /// The limits of a step and of its services. A sandbox mostly waits, so its processors do not count.
+    /// The limits of a step and of its services. A sandbox mostly waits, so its CPUs do not count.
     pub fn of(step: &StepSpec) -> Self {
         if let Some(sandbox) = &step.features.sandbox {
             return Self { memory_bytes: sandbox.reserved_bytes, ..Self::NONE };

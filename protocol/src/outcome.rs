@@ -18,7 +18,7 @@ pub enum Outcome {
     Passed,
     /// The command's own exit status, 1 to 255. Without a supervisor, `128 + n` may also be signal n.
     Failed {
-        /// As the kernel reported it.
+        /// The exit status as the kernel reported it.
         exit: u8,
     },
     /// A signal ended the command, and Longshore did not send it.
@@ -32,26 +32,26 @@ pub enum Outcome {
     OomKilled,
     /// The step is wrong in a way that shows only when it runs: an output that does not exist, a missing secret.
     Error {
-        /// For its author.
+        /// An error message for the pipeline's author.
         reason: String,
     },
-    /// Ended, or never started, because it is no longer wanted.
+    /// The attempt was cancelled, before or after it started.
     Cancelled {
-        /// Who or what cancelled it.
+        /// Who or what cancelled the attempt.
         by: CancelledBy,
     },
-    /// Never started, because another step did not pass, or its `when` is false.
+    /// The step never started, because another step did not pass, or its `when` is false.
     Skipped {
-        /// That step, or [`Outcome::CONDITION`].
+        /// The name of the step that did not pass, or [`Outcome::CONDITION`].
         because: String,
     },
-    /// The fleet failed, not the user's command. The fleet retries it.
+    /// The infrastructure failed, not the user's command. The step is retried automatically.
     Infra {
-        /// The phase in which it failed.
+        /// The phase in which the attempt failed.
         stage: InfraStage,
-        /// For people. Starts with the word of the cause, if there is one.
+        /// A message for the user. It starts with the name of the cause, if there is one.
         reason: String,
-        /// For the coordinator. Read it with [`Outcome::cause`], which also understands earlier versions.
+        /// The machine-readable cause. Read it with [`Outcome::cause`], which also understands earlier versions.
         #[serde(default, deserialize_with = "known_cause", skip_serializing_if = "Option::is_none")]
         cause: Option<InfraCause>,
     },
@@ -89,13 +89,14 @@ pub enum InfraStage {
     Lease,
 }
 
-/// A cause that a newer version added is unknown here, and no reason to reject a whole message.
+/// Reads an unknown cause as `None`, so that a cause from a newer version does not make the whole message invalid.
 fn known_cause<'de, D: Deserializer<'de>>(from: D) -> Result<Option<InfraCause>, D::Error> {
     let word = Option::<Cow<'_, str>>::deserialize(from)?;
     Ok(word.and_then(|word| InfraCause::of_text(&word)))
 }
 
-/// A cause of `infra` that the coordinator handles specially. Any other is charged to the fleet's retries.
+/// A cause of `infra` that the coordinator handles specially. Any other cause counts against the limit on
+/// infrastructure retries.
 #[derive(
     Clone,
     Copy,
@@ -117,16 +118,18 @@ pub enum InfraCause {
     /// The Engine lacks the step's image and cannot pull it, or has another one than the run uses: the retry goes to a
     /// host that has it (P24).
     ImageMissing,
-    /// The Engine cannot get the run's content for a service or the base of a build, or has an image for which the run
-    /// has found none: that image moves, or is resolved again, before the retry (P24).
+    /// The Engine cannot get the pinned content of a service image or build base, or it has an image that the run
+    /// failed to resolve. Before the retry, that image is transferred or resolved again (P24).
     ImageDiffers,
-    /// A registry refused a pull with status 429: the step waits for the registry, and is retried without charge (P24).
+    /// A registry refused a pull with status 429: the step waits for the registry, and is retried without counting
+    /// against any limit (P24).
     RateLimited,
     /// The parent's files were lost and could not be rebuilt (P20), or must not be (P18).
     Lineage,
-    /// The worker shut down and returned the attempt: retried without charge.
+    /// The worker shut down and returned the attempt: retried without counting against any limit.
     HandedBack,
-    /// No `go` came in time for an exclusive attempt, so it never started (P18): retried without charge.
+    /// No `go` came in time for an exclusive attempt, so it never started (P18): retried without counting against any
+    /// limit.
     GoVoid,
     /// The step wrote files that no snapshot can hold: not retried, because a retry would write them again.
     ReservedNames,
@@ -134,7 +137,8 @@ pub enum InfraCause {
     Poison,
     /// A row declared itself unscored: retried after a longer pause, and counted apart from the fleet's faults.
     Unscored,
-    /// A row's command passed, but its values cannot be read. That is a fault of the harness and no wrong answer: not retried.
+    /// A row's command passed, but its values cannot be read. That is a fault of the harness rather than a wrong
+    /// answer. The row is not retried.
     InvalidValues,
 }
 
@@ -195,7 +199,7 @@ impl Outcome {
         matches!(self, Self::Passed)
     }
 
-    /// Whether the fleet retries it, without charge to the user's `retry` rule (promise 5).
+    /// Whether the fleet retries the step, without counting that against the user's `retry` rule (promise 5).
     pub fn is_infra(&self) -> bool {
         matches!(self, Self::Infra { .. })
     }
@@ -256,7 +260,7 @@ impl fmt::Display for CancelledBy {
 }
 
 impl fmt::Display for Outcome {
-    /// As the documentation writes them: `failed{1}`, `infra{prepare, snapshot_lost}`.
+    /// Formats an outcome as the documentation does: `failed{1}`, `infra{prepare, snapshot_lost}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failed { exit } => write!(f, "failed{{{exit}}}"),

@@ -14,11 +14,11 @@ pub const DEFAULT_REGISTRY: &str = "docker.io";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PullPolicy {
-    /// Once for each run.
+    /// Pull once for each run.
     Always,
-    /// When the worker's last pull was at least this many milliseconds ago.
+    /// Pull when the worker's last pull was at least this many milliseconds ago.
     OlderThanMs(u64),
-    /// Only when the Engine lacks the image.
+    /// Pull only when the Engine lacks the image.
     Missing,
 }
 
@@ -26,10 +26,11 @@ pub enum PullPolicy {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ImageRules {
-    /// `None`: the worker's default.
+    /// The pull policy. `None` means the worker's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<PullPolicy>,
-    /// Whether the pipeline itself asks for a pull. A failed pull is then an error even if the Engine has an older copy.
+    /// Whether the pipeline itself asks for a pull. A failed pull is then an error even if the Engine has an older
+    /// copy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub required: bool,
     /// The names that the run has resolved.
@@ -52,16 +53,16 @@ impl ImageRules {
 pub struct PinnedImage {
     /// The hash of the content.
     pub image: ImageHash,
-    /// The digest by which the registry serves this content, also after the tag has moved.
+    /// The digest by which the registry serves this content, even after the tag has moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// The image's id on the Engine that has resolved it, which outlasts a new build under its name.
+    /// The image's id on the Docker Engine that resolved it. The id stays valid when a new build takes over the name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
 }
 
-/// Splits an image reference into its registry and the rest. By Docker's rule, the first part is a host if it has a dot,
-/// a colon or a capital, or is `localhost`.
+/// Splits an image reference into its registry and the rest. By Docker's rule, the first part is a host if it has a
+/// dot, a colon or a capital, or is `localhost`.
 pub fn split_registry(reference: &str) -> (&str, &str) {
     let is_host = |part: &str| {
         part == "localhost" || part.contains(['.', ':']) || part.bytes().any(|byte| byte.is_ascii_uppercase())

@@ -1,4 +1,4 @@
-//! The core's bounds, each with its reason, and the backoff that follows from them.
+//! The core's limits, the reasons for their defaults, and the backoff between retries.
 
 use std::collections::BTreeMap;
 
@@ -6,34 +6,37 @@ use longshore_protocol::{Attempt, ExecutionId};
 
 use super::journal::Millis;
 
-/// How long the core waits, and how often it retries. A tick is a second that came back through the broker (P8).
+/// How long the core waits, and how often it retries. A tick is a message that the coordinator sends to itself through
+/// the broker once a second (P8).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoreConfig {
-    /// Ticks without a heartbeat that end a worker's lease (P8). 30: six heartbeats, so that five lost ones, or
-    /// a restart of the broker (10 to 20 s), cost nobody a step.
+    /// How many ticks without a heartbeat end a worker's lease (P8). The default of 30 covers six heartbeats, so no
+    /// step is lost because of five missed heartbeats or a broker restart (10 to 20 s).
     pub lease_ticks: u32,
-    /// Ticks after which an unclaimed job counts as gone (P6). 30, as the lease: a live worker that took it has published
-    /// `accepted` by then.
+    /// Ticks after which an unclaimed job counts as gone (P6). The default is 30, like the lease: a live worker that
+    /// took the job has published `accepted` by then.
     pub accept_deadline_ticks: u32,
-    /// Retries of a step after the fleet's own faults (promise 5). 3: the first one gets away from a broken host, and an
-    /// outage of the broker or registry is usually over within the backoff of three.
+    /// How often a step is retried after infrastructure failures (promise 5). The default is 3: the first retry avoids
+    /// a broken host, and a broker or registry outage usually ends within three backoff periods.
     pub infra_retries: u32,
-    /// Workers lost on one step before it counts as poison (promise 5). 3: two may be bad luck.
+    /// How many workers may be lost while running one step before the step is blamed and ends as `poison` (promise 5).
+    /// The default is 3, because two losses may be bad luck.
     pub lost_max: u32,
-    /// Rebuilds of one step's files (P20). 3, as the fleet's retries: each failure of a child in a parked container costs
-    /// one, and files that are lost more often are lost for a reason.
+    /// How often one step's files may be rebuilt (P20). The default is 3, like `infra_retries`. Each failure of a child
+    /// in a parked container costs one rebuild, and more frequent losses point to a lasting problem.
     pub rebuilds_max: u32,
-    /// Wait before the first retry, ms; it doubles each time. 1 s: a restarting daemon takes longer than less.
+    /// The delay before the first retry, in ms. It doubles with each retry. The default is 1 s, because a daemon needs
+    /// at least that long to restart.
     pub infra_backoff_ms: Millis,
-    /// The longest backoff, ms. 30 s, a lease: waiting longer gains nothing.
+    /// The longest backoff, in ms. The default is 30 s, the length of a lease, because waiting longer gains nothing.
     pub infra_backoff_max_ms: Millis,
-    /// Ticks without progress after which missing events or output are requested (again). 10: two heartbeats; under load
-    /// the answer to the last request may take that long.
+    /// Ticks without progress after which missing events or output are requested (again). The default of 10 covers two
+    /// heartbeats, because under load the answer to the last request may take that long.
     pub resend_ticks: u32,
-    /// Shares of slot-time by tenant: while both have steps waiting, weight 3 gets three times what weight 1 gets.
-    /// Others have 1.
+    /// Each tenant's share of slot-time. While two tenants have steps waiting, a tenant with weight 3 gets three times
+    /// as much as a tenant with weight 1. Tenants that are not listed have weight 1.
     pub weights: BTreeMap<String, u32>,
-    /// Whether further workers may join. If not, a step does not wait for one with more GPUs.
+    /// Whether further workers may join. If not, a step does not wait for a worker with more GPUs.
     pub may_grow: bool,
 }
 
@@ -54,7 +57,7 @@ impl Default for CoreConfig {
     }
 }
 
-/// The longest backoff of a user's `retry` rule, ms. An hour: by then a person should look.
+/// The longest backoff of a user's `retry` rule, in ms. After an hour, a person should look at the failure.
 const USERS_BACKOFF_MAX_MS: Millis = 3_600_000;
 
 impl CoreConfig {
@@ -62,15 +65,15 @@ impl CoreConfig {
         self.weights.get(tenant).copied().unwrap_or(1)
     }
 
-    /// The wait after `attempt`, the `n`-th (from 1) that the fleet failed: doubling, capped, and spread by ±25 %, so that a
-    /// thousand steps failed by one host do not return at once. The spread is a hash, since the core draws no random
-    /// number.
+    /// The delay after `attempt`, which was the step's `n`-th infrastructure failure (counted from 1). The delay
+    /// doubles up to a cap. It has ±25 % of jitter, so that a thousand steps that failed on one host are not retried at
+    /// once. The jitter comes from a hash, because the core uses no random numbers.
     pub(crate) fn backoff(&self, execution: ExecutionId, attempt: Attempt, n: u32) -> Millis {
         spread(doubled(self.infra_backoff_ms, n).min(self.infra_backoff_max_ms), execution, attempt)
     }
 }
 
-/// The same for the `n`-th retry under a user's rule, which sets the `first` wait.
+/// The delay before the `n`-th retry under a user's `retry` rule. The rule sets the `first` delay.
 pub(crate) fn users_backoff(first: Millis, execution: ExecutionId, attempt: Attempt, n: u32) -> Millis {
     spread(doubled(first, n).min(USERS_BACKOFF_MAX_MS), execution, attempt)
 }

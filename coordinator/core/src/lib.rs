@@ -16,7 +16,7 @@
 //! | `view` | what people are shown |
 //! | `why` | explains from the journal why a step is in its state |
 //!
-//! An input costs what it changes: only a new leader scans everything.
+//! The work for an input is proportional to what the input changes. Only a new leader scans the whole state.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)] // pure: see clippy.toml
 

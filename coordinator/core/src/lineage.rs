@@ -20,7 +20,8 @@ pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Res
     if run.has_uncompared_sources(index) {
         step.snapshot = None;
     }
-    // P36: a hit with other sources is opened like a child of itself, which gets the update and nothing else.
+    // P36: a cache hit that was made with other sources is opened through an extra child step, which only updates the
+    // sources.
     if let Some(survey) = run.survey_of_outdated_files(index) {
         ancestors.push(index);
         step.snapshot = None;
@@ -77,11 +78,12 @@ fn find(state: &State, id: RunId, step: ExecutionId) -> Result<(&Run, usize), &'
 fn past_step(run: &Run, index: usize) -> Result<PastStep, String> {
     let step = &run.steps[index];
     let last = step.attempts.last();
-    // A rebuild or an eviction may have committed the files of a pass later. Those of a failure are its last attempt's.
+    // A rebuild or an eviction may have committed the files of a pass later. A failed step's files come from its last
+    // attempt.
     let of_pass = step.files.as_deref().filter(|_| step.has_passed()).map(StepFiles::name);
     Ok(PastStep {
         name: run.planned(index).name.clone(),
-        // By that, workers of every version know not to run it again.
+        // `exclusive` tells workers of every version not to run the step again.
         spec: StepSpec { exclusive: run.planned(index).runs_once(), ..spec_of(run, index)? },
         attempt: AttemptId { run: run.id, execution: step.execution, attempt: step.last() },
         worker: last.and_then(|attempt| attempt.owner.clone()),

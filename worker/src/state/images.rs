@@ -22,7 +22,7 @@ pub(crate) struct RunImages<'a, E> {
 
 /// An image that the Engine has.
 pub(crate) struct LocalImage {
-    /// The Engine's name for it. For a pinned image whose tag has moved, this is not the run's name.
+    /// The Engine's name for the image. For a pinned image whose tag has moved, this is not the name that the run uses.
     pub(crate) reference: String,
     pub(crate) image: Image,
 }
@@ -32,7 +32,7 @@ impl<'a, E: Engine> RunImages<'a, E> {
         Self { context, run: job.run, rules: job.images.clone() }
     }
 
-    /// Finds or pulls an image. If the run has pinned a content, this returns no other.
+    /// Finds or pulls an image. If the run has pinned the image, this returns only the pinned content.
     pub(crate) async fn get(&self, name: &str) -> Result<LocalImage, EngineError> {
         if let Some(PinnedImage { image: hash, id: Some(id), .. }) = self.rules.pinned.get(name)
             && let Some(image) = self.context.find_image(id).await?.filter(|image| image.hash == *hash)
@@ -53,7 +53,7 @@ impl<'a, E: Engine> RunImages<'a, E> {
         self.context.note_pulls();
         match &mut found {
             Ok(found) => self.context.host_caches.note_image(found.image.hash),
-            // The coordinator knows the image by the run's name.
+            // The coordinator knows the image by the name that the run uses for it.
             Err(EngineError::RateLimited { reference, .. }) => name.clone_into(reference),
             Err(_) => {}
         }
@@ -89,7 +89,8 @@ impl<'a, E: Engine> RunImages<'a, E> {
         self.rules.policy.or(self.context.config.pull).unwrap_or(PullPolicy::Missing)
     }
 
-    /// Looks under every name before it pulls: an image that came from another host may be in no registry.
+    /// Looks for the pinned content under every local name before pulling, because an image that came from another host
+    /// may be in no registry.
     async fn get_pinned(&self, tag: String, pinned: &PinnedImage) -> Result<LocalImage, EngineError> {
         let hash = pinned.image;
         if let Some(image) = self.context.find_image(&tag).await?.filter(|image| image.hash == hash) {
@@ -170,7 +171,8 @@ impl<'a, E: Engine> RunImages<'a, E> {
         wall_ms().checked_sub(blocking(move || fs::read_to_string(file)).await.ok()?.parse().ok()?)
     }
 
-    /// An Engine does not record when it last checked a tag. A lost time costs one more pull.
+    /// Saves the time of a pull, because Docker Engine does not record when it last checked a tag. Losing this time
+    /// costs only one more pull.
     async fn save_pull_time(&self, reference: &str) {
         if !matches!(self.policy(), PullPolicy::OlderThanMs(_)) {
             return;
@@ -188,7 +190,8 @@ impl<'a, E: Engine> RunImages<'a, E> {
     }
 }
 
-/// Why a pull brought no image. An error that says nothing about the image stays an error.
+/// Why a pull brought no image. An unreachable Engine or a rate limit says nothing about the image, and is returned as
+/// an error.
 fn why_lacking(error: EngineError) -> Result<String, EngineError> {
     match error {
         EngineError::Unreachable { .. } | EngineError::RateLimited { .. } => Err(error),

@@ -9,7 +9,8 @@ use super::task::End;
 use crate::metrics::IMAGE_PULLS;
 use crate::state::images::RunImages;
 
-/// Pulls the image if the run's rules demand it. P24: if the run has `pinned` a content, no other one will do.
+/// Pulls the image if the run's rules demand it. P24: if the run has `pinned` the image's content, no other content is
+/// accepted.
 pub(crate) async fn find<E: Engine>(
     mut images: RunImages<'_, E>,
     reference: &str,
@@ -31,7 +32,8 @@ pub(crate) async fn find<E: Engine>(
     })
 }
 
-/// P24: the Engine has an image of this name. If the run has found none, other hosts may have other ones.
+/// P24: fails if the run could not resolve an image that this Engine has. Other hosts may have different content under
+/// that name.
 pub(super) fn check_resolved(rules: &ImageRules, name: &str) -> Result<(), End> {
     if !rules.unresolved.contains(name) {
         return Ok(());
@@ -39,7 +41,7 @@ pub(super) fn check_resolved(rules: &ImageRules, name: &str) -> Result<(), End> 
     Err(End::infra(InfraStage::Prepare, InfraCause::ImageDiffers.with(has_appeared(name))))
 }
 
-/// Why an attempt does not use an image for which its run has found none.
+/// The message for an attempt that found an image which its run had failed to resolve.
 pub(super) fn has_appeared(name: &str) -> String {
     format!("image {name}: it was missing when the run asked for it, and is here now; a retry asks again")
 }

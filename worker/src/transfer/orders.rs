@@ -26,8 +26,8 @@ use crate::state::reporter::ANSWERS_MAX;
 /// How many orders may be unanswered. Further ones are dropped, and the coordinator repeats them.
 const ORDERS_MAX: usize = 256;
 
-/// How many pushes run at once, and how many fetches. One fills a disk or a network; the others let small layers pass
-/// a large one. Each takes up to 24 MiB of memory.
+/// How many pushes run at once, and how many fetches. One transfer saturates a disk or a network, but the others let
+/// small layers pass a large one. Each takes up to 24 MiB of memory.
 const RUNNING_MAX: usize = 4;
 
 /// What the coordinator asks for.
@@ -49,7 +49,7 @@ pub(crate) struct Orders<E> {
 }
 
 impl<E: Engine> Orders<E> {
-    /// Its tasks join `tasks`, and end when the worker sends no more events.
+    /// The tasks that run the orders join `tasks`, and end when the worker sends no more events.
     pub(crate) fn new(context: &Arc<Context<E>>, tasks: &Tasks) -> Arc<Self> {
         let orders = Arc::new(Self {
             shared: Shared::new(Arc::clone(context)),
@@ -71,7 +71,7 @@ impl<E: Engine> Orders<E> {
             return;
         }
         unanswered.push(order.clone());
-        // Here, so that an `evict` behind this order sees it.
+        // Hold the snapshot before the task starts, so that an `evict` that follows this order sees that it is in use.
         let in_use = self.shared.context.host_disk.hold(match &order {
             Order::Push(Push { snapshot, .. }) | Order::Fetch(Fetch { snapshot, .. }) => vec![snapshot.clone()],
             Order::Resolve { .. } => Vec::new(),
@@ -81,13 +81,13 @@ impl<E: Engine> Orders<E> {
             let event = Box::pin(this.execute(&order)).await;
             drop(in_use);
             let _permit = this.answers.acquire().await;
-            // Before the answer, to which the coordinator may reply with the same order.
+            // Remove the order before answering, because the coordinator may reply with the same order.
             this.unanswered().retain(|other| *other != order);
             let _ = this.shared.context.reporter.send(event).await.await;
         });
     }
 
-    /// No run needs this snapshot any more, so its manifest may leave the registry.
+    /// No run needs this snapshot any more, so its manifest may be deleted from the registry.
     pub(crate) async fn release(&self, snapshot: &SnapshotId) {
         if let Some(pushed) = self.shared.manifests.lock().await.get_mut(snapshot) {
             pushed.released = true;
@@ -106,7 +106,7 @@ impl<E: Engine> Orders<E> {
         let _permit = permits.acquire().await;
         let began = Instant::now();
         let mut progress = Progress::default();
-        // The name comes from outside: no other image of the host is read or replaced.
+        // The name comes from a message, so check it. No other image on the host may be read or replaced.
         let is_ours = snapshot.as_str().starts_with("longshore/");
         let end = match order {
             Order::Push(order) if is_ours => push::push(&self.shared, order, &mut progress).await,
@@ -170,6 +170,6 @@ async fn describe<E: Engine>(
     } else if images.rules.required && images.is_pull_due(&reference).await? {
         return Ok(None);
     }
-    // Also after a pull, which does not repair an image that lost a layer.
+    // Check the image even after a pull, because a pull does not repair an image that lost a layer.
     images.context.retrying("find_image", || images.context.engine.find_image(&reference)).await
 }

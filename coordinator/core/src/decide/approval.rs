@@ -1,4 +1,5 @@
-//! A step with `approval` waits for a person, once nothing else keeps it. To refuse is to cancel it.
+//! A step with `approval` waits for a person once it is otherwise ready. To refuse approval, the person cancels the
+//! step.
 
 use longshore_protocol::{ExecutionId, RunId};
 

@@ -9,7 +9,8 @@ use super::{Core, Decision};
 use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis, Verdict};
 use crate::state::{AttemptKey, Stage, is_of_row};
 
-/// A heartbeat that arrives so soon after a record was made may have been written before the commit.
+/// A heartbeat that arrives within this time after a record was made may have been written before the snapshot was
+/// committed.
 const LISTING_DELAY_MS: Millis = 2000;
 
 impl Core {
@@ -64,12 +65,14 @@ impl Core {
         let planned = run.planned(index);
         let has_children = run.steps[index].children > 0;
         let has_failed = !record.shared.result.outcome.is_passed();
-        // No record has the files of a failure. If only the passes of such rows were hits, each run would raise the score.
+        // Cache records never hold the files of a failed step. If only the passing rows were cache hits, only failures
+        // would run again, and each run would raise the score.
         let needs_failed_files = is_of_row(index) && run.hands_over_failed_files(index);
         if needs_failed_files || (has_failed && run.retries_failure(index)) {
             return false;
         }
-        // A row keeps its result without its snapshot: an eviction would otherwise repeat only the passes.
+        // A row's cached result stays valid without its snapshot. Otherwise an eviction would make only the passing
+        // rows run again.
         let keeps_snapshot = planned.snapshot == SnapshotRule::Always && !is_of_row(index);
         let has_files = if keeps_snapshot || (has_children && planned.runs_once()) {
             self.has_snapshot(record) // nothing would rebuild it
@@ -94,7 +97,8 @@ impl Core {
             || self.slots.beside(&record.shared.engine).any(unlisted)
     }
 
-    /// An attempt's log is whole. If it passed under a cache key, or is a row's final failure, the record of that key learns of it.
+    /// Called when an attempt's log is complete. Updates the cache record if the attempt passed under a cache key or is
+    /// a row's final failure.
     pub(super) fn update_record(&self, key: AttemptKey, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&key.run];
         let attempt = self.state.attempt(key);
@@ -131,7 +135,7 @@ impl Core {
         out.cache.push((cache_key, change));
     }
 
-    /// Whether an attempt of a row has failed by its own fault, and its `retry` rule gives it no other.
+    /// Whether an attempt of a row has failed by its own fault, and its `retry` rule allows no further attempt.
     pub(super) fn is_final_failure_of_row(&self, key: AttemptKey) -> bool {
         let attempt = self.state.attempt(key);
         is_of_row(key.step)

@@ -1,4 +1,4 @@
-//! Someone wants a run, a step or an attempt to end (P13).
+//! Cancels runs, steps and attempts (P13).
 
 use longshore_protocol::control::Control;
 use longshore_protocol::outcome::CancelledBy;
@@ -35,7 +35,7 @@ impl Core {
         }
     }
 
-    /// A new run ends the others of its kind in its concurrency group, if it says so.
+    /// Cancels the older runs of the same kind in a new run's concurrency group, if the new run asks for that.
     pub(super) fn cancel_older_runs(&mut self, id: RunId, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let cancels = run.pipeline.group.as_ref().is_some_and(|group| group.cancel);

@@ -1,4 +1,4 @@
-//! Which snapshots hosts may remove (P27): never one that an open run needs.
+//! Decides which snapshots hosts may delete (P27). A snapshot that an open run needs is never deleted.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,8 @@ use super::{Core, Decision};
 use crate::state::{AttemptKey, Worker};
 
 impl Core {
-    /// Notes that a step's files are in use, if it has children. A rebuild may need them after those have settled.
+    /// Notes that a step's files are in use, if it has children. A rebuild may need the files after the children have
+    /// settled.
     pub(super) fn use_files(&mut self, id: RunId, step: usize) {
         let run = &self.state.runs[&id];
         if let Some(files) = run.available_files(step).filter(|_| run.graph.children[run.node(step)] > 0) {
@@ -45,7 +46,7 @@ impl Core {
         self.fleet.transfers.pushed().flat_map(Location::blobs).collect()
     }
 
-    /// A host needs room: tells it which of its least recently used snapshots may go.
+    /// Tells a host that is short of disk space which of its least recently used snapshots it may delete.
     pub(super) fn evict(&self, heartbeat: &Heartbeat, out: &mut Decision) {
         let Heartbeat { worker, evictable, .. } = heartbeat;
         if evictable.is_empty() {
@@ -65,8 +66,8 @@ impl Core {
         }
     }
 
-    /// The names that unfinished attempts on a worker's Engine may commit. Heartbeats overtake `finished`, and even
-    /// `accepted`.
+    /// The snapshot names that unfinished attempts on a worker's Engine may commit. A heartbeat can list such a
+    /// snapshot before `finished` arrives, and even before `accepted`.
     fn being_committed(&self, heartbeat: &Heartbeat) -> Vec<SnapshotId> {
         let beside = self.slots.beside(&self.state.workers[&heartbeat.worker].hello.engine);
         let owned = beside.flat_map(|worker| self.state.workers[worker].owned.keys().map(move |key| (worker, *key)));

@@ -1,9 +1,9 @@
-//! Timeouts that the coordinator keeps: of a whole run, and of a step that waits for a worker (`queue_timeout`). A worker
-//! keeps the timeout of a command.
+//! The timeouts that the coordinator enforces: the run's timeout, and the `queue_timeout` of a step that is waiting for
+//! a worker. The worker enforces a command's timeout.
 //!
-//! Both follow from the journal: a run's time counts from its submission or last retry, a step's from when it was ready.
-//! A row opens long before its turn, so its time counts from when a row of its run last had a worker.
-//! Time that the clock skips does not count.
+//! Both follow from the journal: a run's time counts from its submission or last retry, a step's from when it was
+//! ready. A row opens long before its turn, so its time counts from when a row of its run last had a worker. Time that
+//! the clock skips does not count.
 
 use longshore_pipeline::duration_text;
 use longshore_protocol::RunId;
@@ -32,7 +32,7 @@ impl Run {
         if step.blockers > 0 || step.rebuild_of.is_some() || self.lacks_approval(index) {
             return None;
         }
-        // Time in which its parent's files are rebuilt does not count.
+        // Time in which the step's parent's files are rebuilt does not count.
         let parent = self.parent(index);
         if parent.is_some_and(|parent| self.open_rebuild(parent).is_some()) {
             return None;
@@ -44,7 +44,8 @@ impl Run {
 }
 
 impl Core {
-    /// Journals a jump of the clock for each open run that has a timeout, so that a later leader knows it too.
+    /// Journals a jump of the clock for each open run that has a timeout, so that a later leader knows about the jump
+    /// too.
     pub(super) fn on_clock_jump(&mut self, by_ms: u64, now: Millis, out: &mut Decision) {
         let has_timeout = |run: &Run| {
             run.pipeline.timeout_ms.is_some() || run.pipeline.steps.iter().any(|step| step.queue_timeout_ms.is_some())
@@ -55,7 +56,8 @@ impl Core {
         }
     }
 
-    /// Sets a run's timers anew after a jump of the clock. A step's old timer is harmless: `expire` checks the deadline.
+    /// Sets a run's timers anew after a jump of the clock. A step's old timer is harmless: `expire` checks the
+    /// deadline.
     pub(super) fn postpone_timeouts(&mut self, id: RunId, by_ms: u64) {
         let run = &self.state.runs[&id];
         if let Some(at) = run.deadline()
@@ -71,21 +73,22 @@ impl Core {
         self.timers.extend(self.state.runs[&id].queue_deadline(step).map(|at| (at, id, step)));
     }
 
-    /// A step is settled. A million rows must not leave a timer each.
+    /// Removes the timer of a settled step, so that a million rows do not leave a million timers.
     pub(super) fn end_queue_timeout(&mut self, id: RunId, step: usize) {
         if let Some(at) = self.state.runs[&id].queue_deadline(step) {
             self.timers.remove(&(at, id, step));
         }
     }
 
-    /// For a row: until when it may wait because other rows of its run have had a worker.
+    /// A row's queue deadline, extended because other rows of its run have had a worker.
     fn deadline_behind_rows(&self, run: &Run, index: usize, now: Millis) -> Option<Millis> {
         let is_claimed = |step: &Step| step.attempts.last().is_some_and(|it| it.owner.is_some() && it.end.is_none());
         let last = if run.steps.of_rows.values().any(is_claimed) { now } else { *self.row_ended_at.get(&run.id)? };
         Some(run.time_after(last, run.planned(index).queue_timeout_ms?))
     }
 
-    /// Until when a step may wait because a worker has pulled its images. That is work, unlike a wait for a rate limit.
+    /// A step's queue deadline, extended because a worker was pulling its images. Pulling counts as work, but waiting
+    /// for a rate limit does not.
     fn deadline_after_pulls(&self, run: &Run, index: usize, now: Millis) -> Option<Millis> {
         let is_pulling = self.awaited_image(run.id, index).is_some() && self.awaited_registry(run, index).is_none();
         let resolved = run.pulled_images(index).filter_map(|name| Some(run.image_named(index, &name)?.resolved_at));
@@ -132,7 +135,7 @@ impl Core {
         true
     }
 
-    /// For people, with a hint.
+    /// Explains to the user why a step exceeded its `queue_timeout`, with a hint.
     fn why_expired(&self, id: RunId, index: usize) -> String {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);

@@ -10,14 +10,15 @@ use super::{Core, Decision};
 use crate::journal::{End, Entry, JobQueue, JournaledBase, Millis};
 use crate::state::{AttemptKey, Run, Stage, is_of_row, member_of};
 
-/// Each of them may fill the window. A matrix may have thousands, and each that ends would wake all.
+/// How many steps with `for_each` are woken at once. Any of them may fill the window of open rows. A matrix may have
+/// thousands, and without a limit each one that ends would wake all the others.
 const HEADS_WOKEN: usize = 8;
 
-/// What people see differently after an entry.
+/// Which user-visible views a journal entry has changed.
 pub(super) enum Shown {
     Nothing,
     Run(RunId),
-    /// By its index in the run.
+    /// One step, identified by its index in the run.
     Step(RunId, usize),
     Steps(RunId, Vec<usize>),
     RunAndSteps(RunId, Vec<usize>),
@@ -43,7 +44,8 @@ impl Shown {
 }
 
 impl Core {
-    /// Follows an entry that the state accepted, live or on replay. This is the one place that knows what an entry leads to.
+    /// Updates the derived data after the state has accepted an entry, live or on replay. This is the one place that
+    /// knows what an entry leads to.
     pub(super) fn update_derived(&mut self, entry: &Entry, at: Millis) -> Shown {
         match entry {
             Entry::Submitted { run, .. } => self.submitted(*run),
@@ -182,7 +184,8 @@ impl Core {
         }
     }
 
-    /// Something changed about the rows of a head. `row`: the first step of the one that opened or closed.
+    /// Called when the rows of a step with `for_each` have changed. `row` is the first step of the row that opened or
+    /// closed.
     fn rows_changed(&mut self, id: RunId, head: &ExecutionId, row: Option<&ExecutionId>) -> Shown {
         let run = &self.state.runs[&id];
         let head = run.index(head);
@@ -191,7 +194,8 @@ impl Core {
         let shown = run.rows.sets[&head].members.iter().copied().chain(of_row).collect();
         self.changed.insert((id, head));
         if let Some(first) = first.filter(|first| self.state.step(id, *first).outcome.is_none()) {
-            // Also those that wait for the first: their member may be cancelled.
+            // Include the steps that wait for the row's first step, because their pipeline step may have been
+            // cancelled.
             self.changed.extend(run.steps_of_row(first).map(|step| (id, step)));
             self.start_queue_timeout(id, first);
         }
@@ -220,7 +224,8 @@ impl Core {
         Shown::Nothing
     }
 
-    /// It may have files that steps wait for, or be able to rebuild them.
+    /// Called when a lost worker returns. The worker may have files that steps are waiting for, or be able to rebuild
+    /// them.
     fn worker_returned(&mut self, worker: &WorkerId) -> Shown {
         self.update_slots(worker);
         self.changed.append(&mut self.stranded);
@@ -319,7 +324,7 @@ impl Core {
 
     fn started(&mut self, key: AttemptKey, at: Millis) -> Shown {
         if let Some(owner) = self.is_live_sandbox(key).then(|| self.state.attempt(key).owner.clone()).flatten() {
-            // P34: its tenant no longer pays for a slot either.
+            // P34: the sandbox's tenant no longer pays for a slot either.
             self.shares.ended((key.run, key.step), at);
             self.update_slots(&owner);
         }
@@ -393,7 +398,7 @@ impl Core {
         self.changed.extend(is_of_row(step).then_some((id, step)));
         let run = &self.state.runs[&id];
         if run.rows.sets.contains_key(&step) && run.rows.open() > 0 {
-            // The others can have its share of the window.
+            // The other steps with `for_each` can now use this step's share of the window of open rows.
             self.changed.extend(
                 run.rows.sets.iter().filter(|(_, set)| set.open > 0).take(HEADS_WOKEN).map(|(head, _)| (id, *head)),
             );
@@ -424,7 +429,7 @@ fn waiting_for_files(run: &Run, step: usize) -> impl Iterator<Item = usize> {
     })
 }
 
-/// A step was settled: the rebuild of its parent's files, if no other step waits for them.
+/// The rebuild of a settled step's parent, if no other step is waiting for the rebuilt files.
 fn unneeded_rebuild(run: &Run, step: usize) -> Option<usize> {
     let parent = run.parent(step)?;
     if run.steps[parent].children > 0 { None } else { run.open_rebuild(parent) }

@@ -1,4 +1,4 @@
-//! Puts a step's next attempt on a queue: what its job says.
+//! Builds the job for a step's next attempt and puts it on a queue.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ use crate::journal::{CacheLook, Effect, Entry, JobQueue, JournaledBase, LARGE_RO
 use crate::state::{Run, Stage, is_of_row};
 
 impl Core {
-    /// Dispatches the next step of a lane. If no queue has room for it any more, takes it out of the lane and decides again
-    /// where it can run.
+    /// Dispatches the next step of a lane. If no queue has room for it any more, takes it out of the lane and decides
+    /// again where it can run.
     pub(super) fn dispatch(
         &mut self,
         id: RunId,
@@ -26,7 +26,8 @@ impl Core {
         now: Millis,
         out: &mut Decision,
     ) {
-        // P24: a registry may have begun to refuse pulls, or the first worker may have joined, while the step was ready.
+        // P24: a registry may have begun to refuse pulls, or the first worker may have joined, since the step became
+        // ready.
         let waits_for_images = self.waits_for_images(id, index, out);
         let run = &self.state.runs[&id];
         let placed = match self.place(run, index) {
@@ -86,9 +87,9 @@ impl Core {
         out.effects.push(Effect::Dispatch { queue, job });
     }
 
-    /// For the journal: who could have the step's cached files. Explains a cache miss later.
+    /// Lists the workers that could have the step's cached files, so that the journal can explain a cache miss later.
     fn who_has_cache(&self, run: &Run, index: usize) -> Option<CacheLook> {
-        /// Enough to recognise the fleet by; a journal entry is no list of workers.
+        /// Enough names for a person to recognise the fleet, while the journal entry stays small.
         const NAMED: usize = 8;
         let planned = run.planned(index);
         let cached = &run.local_cache_name(index)?;
@@ -132,8 +133,9 @@ fn handover_of(run: &Run, index: usize) -> Handover {
     }
 }
 
-/// Whether a step's one child can continue in its parked container. Not if it may go to another worker (another pool), does
-/// not fit the container, stands for several, or may need the files again (a `retry` rule). Other limits are changed in place.
+/// Whether a step's only child can continue in its parked container. It cannot if it may go to another worker (another
+/// pool), does not fit the container, expands to several steps, or may need the files again (a `retry` rule). Other
+/// limits are changed in place.
 fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
     let Some(child) = children.next() else { return false };
@@ -142,12 +144,14 @@ fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
     let misfit = MadeWith::of(&run.tenant, &from.spec).misfit(&run.tenant, &to.spec);
     let fits = from.spec.features.shares_containers() && misfit.is_none();
-    // A row's step would get a snapshot after a cache hit or an eviction, and must not end differently for that.
+    // After a cache hit or an eviction, a row's step starts from a snapshot. Its result must not depend on that, so it
+    // always starts from one.
     let needs_snapshot = to.is_placeholder() || run.rows.head_of(child).is_some() || is_of_row(child);
     once && fits && !needs_snapshot && from.spec.pool == to.spec.pool
 }
 
-/// The step with its packed sources, and what it took from other steps. The error is for people.
+/// The step's specification, with its packed sources and the values and files from other steps. The error is a message
+/// for the user.
 pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     let planned = run.planned(index);
     let mut spec = planned.whole_spec();
@@ -168,7 +172,7 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     let is_unmounted = |path: &&String| planned.spec.features.shape.mount_points().all(|own| own != *path);
     spec.features.unmounted = of_parent.filter(is_unmounted).cloned().collect();
     if run.steps[index].rebuild_of.is_some() {
-        // P20: what the step handed out stays. A row may still declare itself unscored.
+        // P20: a rebuild does not replace the step's outputs. A row may still declare itself unscored.
         spec.features.outputs.clear();
         spec.features.junit.clear();
         spec.features.values &= spec.features.row.is_some();
@@ -176,7 +180,8 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     Ok(spec)
 }
 
-/// Adds the step's row, if it has one. A large row is an input, which every worker that knows rows can fetch.
+/// Adds the step's row, if it has one. A large row is passed as an input file, which every worker that supports rows
+/// can fetch.
 fn give_row(run: &Run, index: usize, spec: &mut StepSpec) {
     let Some(open) = run.rows.row_of(index) else { return };
     let json = if let Some(files) = open.file.clone() {

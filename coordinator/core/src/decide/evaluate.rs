@@ -1,4 +1,5 @@
-//! A step that uses the results of others is ready: whether it runs, with which values and files, or as which instances.
+//! Evaluates a ready step that uses the results of other steps. Decides whether it runs, which values and files it
+//! gets, and which matrix instances it expands to.
 
 use longshore_pipeline::{
     ComputedMatrix, Deferred, PlannedInput, STEPS_MAX, Scope, StepResult, TEXT_BYTES_MAX, When, instance_target,
@@ -11,14 +12,15 @@ use super::{Core, Decision};
 use crate::journal::{End, Entry, Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
 use crate::state::{Run, is_of_row};
 
-/// What the inputs of one step may take in its job: twice those of a fan-in from the largest matrix.
+/// The maximum size of the list of inputs in one job. This is twice what a step needs to collect outputs from the
+/// largest matrix.
 const INPUTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Why a step does not run.
 enum Refusal {
-    /// Because of this step, or [`Outcome::CONDITION`].
+    /// The step is skipped. Holds the name of the step that caused this, or [`Outcome::CONDITION`].
     Skipped(String),
-    /// For its author.
+    /// An error message for the pipeline's author.
     Error(String),
 }
 
@@ -43,7 +45,8 @@ impl Core {
         }
     }
 
-    /// A placeholder's instances are settled. It does not fail itself, so that each failure counts once.
+    /// Settles a placeholder once its instances are settled. The placeholder itself never fails, so that each failure
+    /// counts once.
     pub(super) fn settle_placeholder(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let not_passed = run.instances_of(index).filter(|instance| !run.counts_as_passed(*instance));
@@ -74,7 +77,8 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     if let Some(parent) = run.parent(index)
         && !run.steps[parent].has_passed()
         && run.available_files(parent).is_none()
-        // Skipped after an allowed failure, it would count as passed. So lost files end it as `infra` later.
+        // A step that is skipped after an allowed failure would count as passed. So if the parent's files are lost, the
+        // step is not skipped here, and ends as `infra` later.
         && !(run.is_allowed_failure(parent) && run.steps[parent].files.is_some())
     {
         return Err(Refusal::Skipped(run.planned(parent).name.to_string()));
@@ -143,7 +147,7 @@ fn instances(
     planned.collect()
 }
 
-/// A step that did not pass gives what it has, if anything.
+/// Adds the outputs of other steps as inputs. A step that did not pass contributes whatever outputs it has.
 fn add_inputs(
     run: &Run,
     index: usize,
@@ -164,21 +168,21 @@ fn add_inputs(
     Ok(())
 }
 
-/// What a name means to a step: the step with this name, its instances if its matrix was computed, or the one of the same
-/// row.
+/// The steps that a name refers to, seen from the step at `index`: the named step, the instances of its computed
+/// matrix, or its instance in the same row.
 fn ran_for(run: &Run, index: usize, name: &StepName) -> std::ops::Range<usize> {
     let named = run.named(name).map(|node| run.seen_from(index, node));
     named.map_or(0..0, |step| run.graph.instances.get(&step).cloned().unwrap_or(step..step + 1))
 }
 
-/// Of several steps, the worst outcome counts.
+/// The combined result of the named steps. The worst outcome counts.
 fn result_of<'a>(run: &'a Run, index: usize, names: &[StepName]) -> StepResult<'a> {
     let mut steps = names.iter().flat_map(|name| ran_for(run, index, name));
     let outcome = steps.clone().map(|step| severity(run, step)).min().map_or("passed", |(_, word)| word);
     StepResult { outcome, values: steps.next().and_then(|step| run.outputs(step)).map(|outputs| &outputs.values) }
 }
 
-/// A rank, the worst first, and the word by which expressions know the step's outcome.
+/// The rank of a step's outcome (the worst comes first), and the outcome's name in expressions.
 fn severity(run: &Run, step: usize) -> (u8, &'static str) {
     match &run.steps[step].outcome {
         Some(Outcome::Passed) => (4, "passed"),

@@ -29,7 +29,7 @@ impl Core {
         }
     }
 
-    /// P10: the same start with another nonce.
+    /// P10: refuses a worker that reports a known start number with a different nonce.
     pub(super) fn refuse(sender: Sender, out: &mut Decision) {
         out.fenced.push(Fenced::Incarnation);
         Self::reply(sender, Control::Refused { reason: COPIED.to_owned() }, out);
@@ -91,7 +91,8 @@ impl Core {
         let hello = Hello { records: Vec::new(), ..hello.clone() };
         self.append(Entry::Joined { worker: worker.clone(), incarnation, hello }, now, out);
         self.append_heard(sender, now, out);
-        // P28: an older version may have replaced it. Its claim of such a job is stale then.
+        // P28: the worker may have restarted with an older version. Its claim of a job that it can no longer run is
+        // then stale.
         for key in self.fleet.queues.of_worker(worker) {
             if !self.can_run(worker, self.needs(&self.state.runs[&key.run], key.step).at_least()) {
                 self.job_gone(key, "its worker was replaced by one that cannot run it", now, out);
@@ -121,7 +122,7 @@ impl Core {
         })
     }
 
-    /// P9: an event is missing, so asks the worker for its records; again after some ticks.
+    /// P9: asks the worker for its records because an event is missing. Repeats the request after some ticks.
     pub(super) fn ask_sync(&mut self, worker: &WorkerId, out: &mut Decision) {
         let tick = self.fleet.tick;
         let resend_ticks = self.config.resend_ticks;
@@ -130,7 +131,8 @@ impl Core {
         }
     }
 
-    /// P9: the same for a worker whose `hello` is missing. It may only be late, since heartbeats overtake events.
+    /// P9: asks a worker whose `hello` is missing for its records. The `hello` may just be late, because heartbeats can
+    /// overtake events.
     pub(super) fn ask_hello(&mut self, sender: Sender, out: &mut Decision) {
         let tick = self.fleet.tick;
         let resend_ticks = self.config.resend_ticks;
@@ -150,7 +152,8 @@ impl Core {
         unjoined
     }
 
-    /// P5: the first claim makes the owner. Later claims by other workers are answered with `abandon`.
+    /// P5: the first worker to claim an attempt becomes its owner. Later claims by other workers are answered with
+    /// `abandon`.
     fn on_accepted(&mut self, sender: Sender, claim: &AttemptId, now: Millis, out: &mut Decision) {
         match self.state.ownership(sender.worker, claim) {
             Ownership::Unowned(key) => {
@@ -210,7 +213,7 @@ impl Core {
         }
     }
 
-    /// P9: all records of a worker. It has lost every attempt of its own that is not listed.
+    /// P9: handles the full list of a worker's records. An attempt that the worker owns but does not list is lost.
     fn on_all_records(&mut self, sender: Sender, records: &[AttemptRecord], now: Millis, out: &mut Decision) {
         for record in records {
             self.on_record(sender, record, now, out);
@@ -218,7 +221,7 @@ impl Core {
         self.end_unlisted(sender, sender.number, records, now, out);
     }
 
-    /// One record, from a hello, a sync or a heartbeat.
+    /// Handles one record, from a hello, a sync or a heartbeat.
     pub(super) fn on_record(&mut self, sender: Sender, record: &AttemptRecord, now: Millis, out: &mut Decision) {
         let claim = &record.claim;
         let finished = match &record.phase {
@@ -239,7 +242,7 @@ impl Core {
         if let Some(finished) = finished {
             self.end_finished(key, &finished.result, now, out);
         } else if let Some(by) = self.attempt_cancelled_by(key) {
-            // Said before, but a restarted worker has forgotten it.
+            // The cancel was sent before, but a restarted worker has forgotten it.
             Self::reply(sender, self.cancel_message(key, by), out);
         } else if record.phase == Phase::Preparing {
             // P18
@@ -274,8 +277,8 @@ impl Core {
         }
     }
 
-    /// Appends a result. An impossible one becomes `infra`: cancelled unasked, skipped, or passed without the files
-    /// that a child needs.
+    /// Appends a result. A result becomes `infra` if it is impossible: cancelled without a request, skipped, or passed
+    /// without the files that a child needs.
     fn end_finished(&mut self, key: AttemptKey, result: &AttemptResult, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&key.run];
         let needed = run.steps[run.original(key.step)].children > 0;
@@ -319,15 +322,15 @@ impl Core {
         Self::reply(sender, Control::Abandon { claim: claim.clone() }, out);
     }
 
-    /// A result of a run that is settled and forgotten: a restart missed its `settled`. The files may be kept for people, so
-    /// the attempt is not abandoned.
+    /// Acknowledges a result whose run is settled and no longer in memory. The worker missed the `settled` message
+    /// while it restarted. The attempt is not abandoned, because its files may be kept for users to inspect.
     fn settle_forgotten(sender: Sender, claim: &AttemptId, fenced: Fenced, out: &mut Decision) {
         out.fenced.push(fenced);
         Self::reply(sender, Control::Settled { claim: claim.clone() }, out);
     }
 }
 
-/// Whether to ask for a sync now, and notes that: the first time, and again after some ticks.
+/// Whether to request a sync now: true the first time, and again after `resend_ticks`. Records the time of the request.
 fn may_ask(asked: &mut Option<u64>, tick: u64, resend_ticks: u32) -> bool {
     let due = asked.is_none_or(|then| then + u64::from(resend_ticks) <= tick);
     if due {

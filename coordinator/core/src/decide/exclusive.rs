@@ -1,5 +1,5 @@
-//! Exclusive steps (P18): when their owners may start them, and how long their leases last. Two more rules stand where they
-//! apply: their files are always committed (`dispatch`), and never rebuilt (`rebuild`).
+//! Exclusive steps (P18): when their owners may start them, and how long their leases last. Two more rules are
+//! implemented elsewhere: their files are always committed (`dispatch`), and never rebuilt (`rebuild`).
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Phase;
@@ -15,8 +15,8 @@ impl Core {
         self.state.runs[&key.run].planned(key.step).spec.exclusive
     }
 
-    /// Lets the owner start an exclusive attempt that it just said it has. Renews the owner's lease, counted from when it sent
-    /// this message.
+    /// Lets the owner start an exclusive attempt that it just said it has. Renews the owner's lease, counted from when
+    /// it sent this message.
     pub(super) fn send_go(&mut self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         let cancelled = self.attempt_cancelled_by(key).is_some();
         if !self.is_exclusive(key) || cancelled || self.state.attempt(key).started_at.is_some() {

@@ -16,7 +16,7 @@ use crate::schedule::{GroupMember, GroupName, Lane, ReadyStep, WorkerSlots, is_b
 use crate::state::Run;
 
 impl Core {
-    /// A step can begin: it waits for a place in its group, then for room on a queue.
+    /// Makes a step ready. It then waits for a place in its concurrency group, and after that for room on a queue.
     pub(super) fn make_ready(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         if self.ready.lane_of(id, index).is_some() {
             return;
@@ -68,7 +68,7 @@ impl Core {
                 break;
             }
             if self.yields(&lane, &step) {
-                // Without a free slot, the lane is looked at when there is one.
+                // If no slot is free, the lane is checked again when one becomes free.
                 if self.has_free_slot(&lane) {
                     self.yielding.entry(lane.pool().clone()).or_default().insert(lane.clone());
                 }
@@ -77,7 +77,8 @@ impl Core {
             dispatched = true;
             self.dispatch(step.run, step.step, sized.as_ref(), now, out);
         }
-        // Only now: a lane whose turn has come fills all the room there is, and then goes to the end of the line.
+        // This is done last, so that a lane fills all available room in its turn before it moves to the end of the
+        // line.
         if dispatched {
             self.release_room(&lane);
         }
@@ -93,15 +94,15 @@ impl Core {
         true
     }
 
-    /// A lane of the whole pool moved on: the lanes that waited for it are looked at again.
+    /// Called when a pool-wide lane has advanced. The lanes that yielded to it are checked again.
     pub(super) fn stop_yielding(&mut self, pool: &PoolName) {
         for lane in self.yielding.remove(pool).unwrap_or_default() {
             self.ready.mark_changed(lane);
         }
     }
 
-    /// Whether a step lets one of another lane go first. Both want the same slots, and a worker takes jobs from its own
-    /// queue first, so the fair order must be kept here.
+    /// Whether a step lets a step from another lane go first. Both want the same slots, and a worker takes jobs from
+    /// its own queue first, so the fair order must be kept here.
     fn yields(&mut self, lane: &Lane, step: &ReadyStep) -> bool {
         let pool = lane.pool();
         if self.ready.able_lanes(pool).iter().any(|able| able != lane && self.leaves_slot_to(able, lane, step)) {
@@ -122,7 +123,7 @@ impl Core {
             || self.shares.less_is_queued(pool, &step.tenant, step.run)
     }
 
-    /// Whether another lane to the same host can go on, and would if both were one lane.
+    /// Whether another lane for the same host can dispatch a step that would go first if both steps were in one lane.
     fn has_turn_before(&mut self, other: &Lane, step: &ReadyStep) -> bool {
         self.ready.first(other, &self.shares).is_some_and(|first| {
             first.turn(other.pool(), &self.shares) < step.turn(other.pool(), &self.shares)
@@ -130,8 +131,8 @@ impl Core {
         })
     }
 
-    /// P28: steps that need further capabilities take only free slots, like those with a size. While it is their turn, no
-    /// other lane takes one, or queues a job ahead: then no slot would ever be free.
+    /// P28: steps that need further capabilities take only free slots, like those with a size. While it is their turn,
+    /// no other lane takes a free slot or queues a job in advance. Otherwise no slot would ever be free.
     fn leaves_slot_to(&mut self, able: &Lane, lane: &Lane, step: &ReadyStep) -> bool {
         let Lane::Able(pool, needs, _) = able else { return false };
         let is_ahead = match lane {
@@ -141,7 +142,7 @@ impl Core {
         let competes = if is_ahead {
             self.slots.able(pool, *needs).any(|(_, slots)| slots.slots > 0)
         } else {
-            // The pool's lane is looked at after those.
+            // The pool's lane is checked after the lanes that need further capabilities.
             !matches!(lane, Lane::Pool(_)) && self.lane_has_room(able, None)
         };
         let Some(first) = competes.then(|| self.ready.first(able, &self.shares)).flatten() else { return false };
@@ -178,7 +179,7 @@ impl Core {
         }
     }
 
-    /// For this step with a size, or as far as slots go.
+    /// Whether a lane has room for the `sized` step. Without such a step, only slots are considered.
     fn lane_has_room(&self, lane: &Lane, sized: Option<&SizedStep>) -> bool {
         match lane {
             Lane::Pool(pool) => self.pool_has_room(pool),
@@ -198,8 +199,8 @@ impl Core {
         }
     }
 
-    /// The unclaimed jobs in a pool's queues. P28: those for newer workers count only up to these workers' slots, so that
-    /// they do not keep older workers idle.
+    /// The unclaimed jobs in a pool's queues. P28: jobs for newer workers count only up to these workers' slots, so
+    /// that they do not keep older workers idle.
     pub(crate) fn queued_in(&self, pool: &PoolName) -> usize {
         let second = self.fleet.queues.len(&JobQueue::Pool2(pool.clone())).min(self.slots.of_pool(pool).pool2_slots);
         second + self.fleet.queues.len(&JobQueue::Pool(pool.clone()))
@@ -219,7 +220,7 @@ impl Core {
         self.run_groups.runs(&run_group(&self.state.runs[&id])?).next().filter(|first| *first != id)
     }
 
-    /// A job was put on a queue or taken from it.
+    /// Called when a job was put on a queue or taken from it.
     pub(super) fn queue_changed(&mut self, queue: &JobQueue) {
         match queue {
             JobQueue::Pool(pool) | JobQueue::Pool2(pool) => {
@@ -230,7 +231,7 @@ impl Core {
         }
     }
 
-    /// A step no longer waits for room.
+    /// Called when a step no longer waits for room.
     pub(super) fn leave_lane(&mut self, id: RunId, index: usize) {
         self.demands.remove((id, index));
         if self.ready.lane_of(id, index).is_none() {
@@ -244,7 +245,8 @@ impl Core {
         }
     }
 
-    /// Decides again where the steps of a lane can run, and those of other sizes.
+    /// Decides again where the steps of a lane can run, including the steps of other sizes that wait for the same
+    /// workers.
     pub(super) fn place_again(&mut self, lane: &Lane) {
         let steps: Vec<_> = self.ready.alike(lane).iter().flat_map(|lane| self.ready.steps_in(lane)).collect();
         for (run, step) in steps {
@@ -286,14 +288,15 @@ impl Core {
         if let Some((pool, engine)) = before.as_ref().map(place)
             && (closes || is_resized || now.as_ref().map(place) != Some((pool.clone(), engine.clone())))
         {
-            // It left, moved, has another capacity or takes no steps: what waits for it is placed again.
+            // The worker has left, moved, changed its capacity or stopped taking steps, so the steps that wait for it
+            // are placed again.
             self.drop_reservations(id);
             self.pulls.release(id);
             self.place_again(&Lane::Worker(pool.clone(), id.clone(), Size::NONE));
             self.place_again(&Lane::Engine(pool, engine, Size::NONE));
         }
         if let Some(WorkerSlots { pool, .. }) = before.filter(|_| closes) {
-            // Steps that only it could hold now go to smaller hosts.
+            // Steps that only the worker could hold now go to smaller hosts.
             self.ready.mark_pool_changed(&pool);
         }
         self.look_at_lanes_of(id);

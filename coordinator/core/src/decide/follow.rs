@@ -1,5 +1,5 @@
-//! Equal steps run once (P26). The first one that is dispatched leads; the others get an attempt without a job, a copy
-//! of its log, and its result.
+//! Equal steps, which have the same cache key, run only once (P26). The first one that is dispatched leads; the others
+//! get an attempt without a job, a copy of its log, and its result.
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::event::{AttemptId, AttemptResult, Phases};
@@ -22,14 +22,16 @@ impl Core {
         out: &mut Decision,
     ) -> bool {
         let Some(leader) = self.equal.running(key) else { return false };
-        // P36: whether the leader's snapshot can be updated is known only at its end, and its failure may be due to its sources.
+        // P36: whether the leader's snapshot can be updated is known only at its end, and its failure may be due to its
+        // sources.
         let sources = self.state.runs[&id].required_sources(index);
         if sources.is_some() && sources != self.state.runs[&leader.run].required_sources(leader.step) {
             return false;
         }
         let attempt = self.state.attempt(leader);
         let origin = self.state.runs[&leader.run].origin(leader.run, leader.step, attempt);
-        // An attempt with a result for the cache leads until its log is whole and its record is made.
+        // Other steps can follow an attempt with a cacheable result until its log is complete and its cache record
+        // exists.
         let shared = self.shared_result(leader);
         let goes_on = attempt.end.is_none() && self.attempt_cancelled_by(leader).is_none();
         let run = &self.state.runs[&id];
@@ -69,11 +71,12 @@ impl Core {
         }
     }
 
-    /// What equal steps may take of an attempt: a pass or an exit code. Any other end depends on its limits or its host.
+    /// The result that equal steps may reuse from an attempt: a pass or an exit code. Any other outcome depends on the
+    /// attempt's limits or host.
     pub(super) fn shared_result(&self, key: AttemptKey) -> Option<SharedResult> {
         self.result_for_key(key).filter(|shared| match shared.result.outcome {
             Outcome::Passed | Outcome::Failed { .. } => true,
-            // A row's key has its limits.
+            // A row's cache key includes its resource limits, so these outcomes can be shared too.
             Outcome::TimedOut | Outcome::OomKilled | Outcome::Signaled { .. } => is_of_row(key.step),
             Outcome::Error { .. } | Outcome::Cancelled { .. } | Outcome::Skipped { .. } | Outcome::Infra { .. } => {
                 false
@@ -107,7 +110,7 @@ impl Core {
         })
     }
 
-    /// An attempt ended: its followers take its result, or the next of them runs.
+    /// Called when an attempt ended: its followers take its result, or the next of them runs.
     pub(super) fn end_followers(&mut self, leader: AttemptKey, now: Millis, out: &mut Decision) {
         for follower in self.equal.followers(&self.state.attempt_id(leader)).collect::<Vec<_>>() {
             if let Some(shared) = self.shared_result(leader) {
@@ -122,7 +125,7 @@ impl Core {
         }
     }
 
-    /// A follower ended without a result. A detached attempt ends when its last follower has left.
+    /// Called when a follower ended without a result. A detached attempt ends when its last follower has left.
     pub(super) fn leave_leader(&mut self, follower: AttemptKey, now: Millis, out: &mut Decision) {
         let Some(key) = self.leader_of(follower) else { return };
         let leader = self.state.attempt(key);
@@ -131,7 +134,7 @@ impl Core {
         {
             self.tell(owner, self.cancel_message(key, by), out);
         }
-        // It waits only for the rest of a log whose command has ended.
+        // The follower waits only for the rest of a log whose command has ended.
         if leader.end.is_none() || leader.owner.is_none() {
             self.close_log(follower, LogGap::None, now, out);
         }
@@ -147,7 +150,7 @@ impl Core {
         followers.any(|follower| self.state.runs[&follower.run].cancelled_by(follower.step).is_none())
     }
 
-    /// Who wants an attempt's command to end. Nobody, while it has followers.
+    /// Who has cancelled an attempt's command. Returns `None` while the attempt has followers.
     pub(super) fn attempt_cancelled_by(&self, key: AttemptKey) -> Option<CancelledBy> {
         let detached = self.state.attempt(key).detached.then_some(CancelledBy::User);
         self.state.runs[&key.run].cancelled_by(key.step).or(detached).filter(|_| !self.is_followed(key))

@@ -25,7 +25,7 @@ impl Core {
         }
     }
 
-    /// The worker's `hello` is still on its way, or lost.
+    /// Handles a heartbeat from a worker whose `hello` is delayed or lost.
     fn on_early_heartbeat(&mut self, sender: Sender, heartbeat: &Heartbeat, out: &mut Decision) {
         let tick = self.fleet.tick;
         let unjoined = self.unjoined(sender);
@@ -44,8 +44,8 @@ impl Core {
         }
         self.note_status(sender.worker, heartbeat, now, out);
 
-        // P7: heartbeats overtake events. Until all events sent before this one are processed, a new attempt in it is no
-        // news, and a missing one proves nothing.
+        // P7: heartbeats can overtake events. Until all events sent before this heartbeat are processed, nothing can be
+        // concluded from an attempt that it adds or omits.
         if heartbeat.last_event <= processed {
             for record in &heartbeat.attempts {
                 self.on_record(sender, record, now, out);
@@ -63,7 +63,7 @@ impl Core {
         let tick = self.fleet.tick;
         let since = *self.fleet.status(sender.worker).behind_since.get_or_insert(tick);
         if since + u64::from(self.config.resend_ticks) <= tick {
-            // The last event before it may be lost, and no later event shows the gap (P9).
+            // The last event before the heartbeat may be lost, and no later event shows the gap (P9).
             self.ask_sync(sender.worker, out);
         }
     }
@@ -97,13 +97,13 @@ impl Core {
             for key in self.fleet.queues.of_worker(worker) {
                 self.job_gone(key, &reason, now, out);
             }
-            // Another host may have room by now to rebuild the files of its parked containers.
+            // Another host may now have room to rebuild the files that are in this worker's parked containers.
             self.place_again(&Lane::Worker(heartbeat.pool.clone(), worker.clone(), Size::NONE));
         }
     }
 
-    /// P8: a tick came back through the heartbeat queue. Ends the leases of silent workers, gives up jobs that no worker
-    /// claimed (P6), and asks for missing output.
+    /// P8: a tick came back through the heartbeat queue. Ends the leases of silent workers, gives up jobs that no
+    /// worker claimed (P6), and asks for missing output.
     pub(super) fn on_tick(&mut self, epoch: Epoch, now: Millis, out: &mut Decision) {
         if epoch != self.epoch {
             return; // sent by an earlier leader
@@ -133,8 +133,8 @@ impl Core {
         self.repeat_transfers(out);
     }
 
-    /// P8, P11: the worker's attempts are lost, except for its sandboxes (P34), and the jobs in its queue are dispatched
-    /// again (P6).
+    /// P8, P11: the worker's attempts are lost, except for its sandboxes (P34), and the jobs in its queue are
+    /// dispatched again (P6).
     fn end_lease(&mut self, worker: &WorkerId, now: Millis, out: &mut Decision) {
         self.append(Entry::LeaseEnded { worker: worker.clone() }, now, out);
         let known = &self.state.workers[worker];

@@ -1,8 +1,9 @@
 //! Resolves an image's name once for a run, or for a row that names it (P24).
 //!
-//! One worker is asked, and pulls the image if it must. It is the same one each time for a name, so that cache keys do
-//! not depend on which host is free. If it fails or takes long, the others are asked what they have. If no
-//! host has the image, attempts run on none of that name, and the run asks again after each that could not start.
+//! One worker is asked, and pulls the image if it must. The same worker is always asked for a given name, so that cache
+//! keys do not depend on which host is free. If that worker fails or is slow, the other workers are asked for their
+//! local copies. If no host has the image, no attempt may use an image of that name, and the run asks again after each
+//! attempt that could not start.
 
 use std::collections::BTreeSet;
 
@@ -16,16 +17,17 @@ use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
 use crate::schedule::WorkerSlots;
 use crate::state::AttemptKey;
 
-/// Ticks after which the first worker is pulling the image, or dead: a look at its Engine takes milliseconds.
+/// After this many ticks, the first worker must be pulling the image or dead, because a local lookup takes
+/// milliseconds.
 const FIRST_TICKS: u64 = 2;
 
-/// Other workers that are asked. A fleet with more has a registry.
+/// The maximum number of other workers to ask. A larger fleet is assumed to have a registry.
 const OTHERS_MAX: usize = 256;
 
-/// What an image's name stands for in a run.
+/// Identifies a request to resolve an image name for a run.
 pub(super) type Question = (RunId, ImageName);
 
-/// An open question.
+/// The state of an unanswered request to resolve an image name.
 #[derive(Debug)]
 pub(super) struct Resolving {
     steps: BTreeSet<usize>,
@@ -39,7 +41,7 @@ pub(super) struct Resolving {
     pub(super) pulling: Pulling,
 }
 
-/// Whether the first worker of a question may pull.
+/// Whether the first worker that is asked may pull the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pulling {
     Allowed,
@@ -60,7 +62,8 @@ impl Resolving {
         Self { asked_others: true, silent: BTreeSet::new(), pulling: Pulling::Held, ..Self::new(worker, rules, since) }
     }
 
-    /// The registry gives no fresh copy, so any host's will do unless the pipeline has asked for a fresh one.
+    /// Records that the registry gave no fresh copy. Any host's copy is then accepted, unless the pipeline requires a
+    /// fresh one.
     pub(super) fn note_no_pull(&mut self) {
         if !self.rules.required && self.wants_fresh_copy() {
             self.rules.policy = Some(PullPolicy::Missing);
@@ -92,7 +95,7 @@ impl Core {
         let own = run.parent(index).is_none() && run.image(index).is_some_and(|image| !image.resolved);
         let others = run.other_images(index).filter(|name| run.images.get(name).is_some_and(|image| !image.resolved));
         open.extend(own.then(|| run.image_name(index)).into_iter().chain(others).map(|name| (id, name)));
-        // All at once, because each may be pulled.
+        // Resolve all images in parallel, because each may need a pull.
         let mut waits = false;
         for question in open {
             waits |= self.waits_for_answer(&question, index, out);
@@ -171,7 +174,7 @@ impl Core {
         (run, ImageName { reference: reference.to_owned(), pool: self.state.workers[worker].hello.pool.clone() })
     }
 
-    /// The first worker that has the image decides.
+    /// Handles a worker's answer to `resolve`. The first worker that has the image determines its content.
     pub(super) fn on_resolved(
         &mut self,
         worker: &WorkerId,
@@ -213,7 +216,8 @@ impl Core {
         }
     }
 
-    /// A name of a run gets content, which changes the cache keys of steps and where they can run.
+    /// Reconsiders a run's steps after a missing image was found, because that changes their cache keys and where they
+    /// can run.
     fn decide_ready_steps_again(&mut self, id: RunId) {
         for step in self.state.runs[&id].unsettled().collect::<Vec<_>>() {
             self.leave_lane(id, step);
@@ -237,7 +241,8 @@ impl Core {
         }
     }
 
-    /// Drops the content of one of a step's images. The run resolves the name anew; a row leaves it to its worker.
+    /// Unpins one of a step's images. The run then resolves the name again. If a row names the image, the row's worker
+    /// resolves it instead.
     pub(super) fn give_up_image(&mut self, id: RunId, index: usize, name: ImageName, now: Millis, out: &mut Decision) {
         let row = self.state.runs[&id].row_that_names(index, &name);
         if row.is_none() {
@@ -247,7 +252,7 @@ impl Core {
         self.changed.insert((id, index));
     }
 
-    /// Who still needs an answer: rows that name the image, and as `None` the run.
+    /// The rows that name the image and still need an answer. `None` in the set stands for the run itself.
     fn askers(&self, question @ (id, name): &Question) -> BTreeSet<Option<ExecutionId>> {
         let run = &self.state.runs[id];
         let steps = self.resolving[question].steps.iter().copied().filter(|step| run.steps.get(*step).is_some());

@@ -1,4 +1,4 @@
-//! When a log is complete, and what is requested until then (P14, P15).
+//! Decides when a log is complete, and requests missing output until then (P14, P15).
 
 use longshore_protocol::WorkerId;
 use longshore_protocol::control::Control;
@@ -11,7 +11,7 @@ use crate::journal::{End, Entry, LogGap, Millis};
 use crate::state::AttemptKey;
 
 impl Core {
-    /// Output is stored up to here.
+    /// Called when an attempt's output has been stored up to `offsets`.
     pub(super) fn on_stored(&mut self, claim: &AttemptId, offsets: Offsets, now: Millis, out: &mut Decision) {
         let Some(key) = self.state.key(claim) else { return };
         let grown = self.fleet.logs.stored(key, offsets, self.fleet.tick);
@@ -19,7 +19,7 @@ impl Core {
         self.tell_stored(key, if grown { StoredNotice::Grown } else { StoredNotice::Repeat }, out);
     }
 
-    /// Output arrived that does not continue what is stored.
+    /// Called when output arrived that does not continue what is stored.
     pub(super) fn on_gap(&mut self, claim: &AttemptId, stored: Offsets, now: Millis, out: &mut Decision) {
         let Some(key) = self.state.key(claim) else { return };
         self.fleet.logs.stored(key, stored, self.fleet.tick);

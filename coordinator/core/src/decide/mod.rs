@@ -4,15 +4,16 @@
 //! `deadlines` end steps, and `retry` reopens a run for the user. They append entries. `derived` says what each entry
 //! changes beside the state, and `next` looks at every step that changed, until nothing is left to decide.
 //!
-//! `evaluate` looks at the results that a ready step uses, `approval` lets it wait for a person, `secrets` says who may have which (P29).
+//! `evaluate` looks at the results that a ready step uses, `approval` lets it wait for a person, `secrets` says which
+//! worker may read which secrets (P29).
 //!
 //! `fill_queues` chooses whose turn it is, `placement` where a step can run, `room` where it fits, and `dispatch`
 //! writes the job. `settle` retries, settles and skips. `rebuild` restores lost files (P20), `logs` closes logs (P14),
 //! `exclusive` starts exclusive steps (P18).
 //!
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
-//! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32),
-//! and `pull_ahead` has their images pulled in time. `sources` says whether a snapshot with other sources is a hit (P36).
+//! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32), and
+//! `pull_ahead` has their images pulled in time. `sources` says whether a snapshot with other sources is a hit (P36).
 //! `pull_policy` says which copy of an image a run accepts, and `rate_limits` waits for a registry that answers 429.
 
 mod approval;
@@ -98,13 +99,14 @@ pub struct Core {
     sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
     pulls: Pulls,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
-    /// Names for which a run has found no image, and asks again before the next attempt: a worker that has one by now,
-    /// if any has said so. A new leader learns them from the next attempt, which runs on no such image (P24).
+    /// The image names that a run could not resolve and will resolve again before the next attempt. The value is a
+    /// worker that has reported having the image since, if any. A new leader starts without this map and refills it
+    /// when the next attempt fails, because that attempt may not use such an image (P24).
     to_resolve_again: BTreeMap<(RunId, ImageName), Option<WorkerId>>,
     /// The registries that refuse pulls with status 429, by host.
     rate_limits: BTreeMap<String, RateLimit>,
-    /// By pool: lanes of a worker or an Engine that have a free slot and still wait, because a step in the pool's lane goes
-    /// first.
+    /// By pool: lanes of a worker or an Engine that have a free slot and still wait, because a step in the pool's lane
+    /// goes first.
     yielding: BTreeMap<PoolName, BTreeSet<Lane>>,
     /// The steps that wait for the answer to a [`RowsWanted`].
     reading_rows: BTreeSet<(RunId, ExecutionId)>,
@@ -116,15 +118,15 @@ pub struct Core {
 /// What one input led to.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Decision {
-    /// To be saved in this order. The core's state includes them already.
+    /// The journal entries to save, in this order. The core's state includes them already.
     pub entries: Vec<Entry>,
-    /// To be published once the entries are saved.
+    /// The messages to publish once the entries are saved.
     pub effects: Vec<Effect>,
-    /// To be sealed, and published with the effects (P29).
+    /// The secrets to encrypt and publish with the effects (P29).
     pub secrets: Vec<SecretsWanted>,
-    /// To be read once the entries are saved (P32).
+    /// The rows to read once the entries are saved (P32).
     pub rows_wanted: Vec<RowsWanted>,
-    /// Each must be answered with [`Input::Compared`].
+    /// Requests to compare sources. Each must be answered with [`Input::Compared`].
     pub comparisons: Vec<Comparison>,
     /// Changes of cache records, to be saved with the entries (P25).
     pub cache: Vec<(CacheKey, CacheChange)>,
@@ -148,7 +150,7 @@ pub enum Fenced {
     Started,
     /// The result of an attempt that the sender does not own (P11).
     Finished,
-    /// A record of such an attempt, in a heartbeat, a hello or a sync.
+    /// A record of an attempt that the sender does not own, in a heartbeat, a hello or a sync.
     Record,
     /// A message of an incarnation that is not the worker's last (P10).
     Incarnation,
@@ -164,9 +166,9 @@ impl Fenced {
 /// What to do with output that arrived (P12).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutputCheck {
-    /// The owner sent it, and the log is open: store it.
+    /// The owner sent the output, and the log is open: store it.
     Current,
-    /// It overtook its `accepted`, so the attempt has no owner yet: drop it. It is requested again later.
+    /// The output overtook its `accepted`, so the attempt has no owner yet: drop it. It is requested again later.
     Early,
     /// Another worker owns the attempt, or the log is closed: drop it.
     Stale,
@@ -225,7 +227,8 @@ impl Core {
         }
     }
 
-    /// Takes one entry of the journal, written at `at`. There are no effects: the outbox has those (P3).
+    /// Replays one entry of the journal, written at `at`. This produces no effects, because they are already in the
+    /// outbox (P3).
     ///
     /// # Errors
     /// The entry cannot follow those before it. The state is unchanged.
@@ -236,11 +239,11 @@ impl Core {
         Ok(())
     }
 
-    /// Decides what an input leads to. The state includes the decision when this returns: the caller must save the entries
-    /// before it publishes the effects, or stop.
+    /// Decides what an input leads to. The state includes the decision when this returns: the caller must save the
+    /// entries before it publishes the effects, or stop.
     pub fn apply(&mut self, input: &Input, now: Millis) -> Decision {
         let mut out = Decision::default();
-        // Before any timer sees the new time.
+        // Handle a clock jump before any timer sees the new time.
         if let Input::ClockJumped { by_ms } = input {
             self.on_clock_jump(*by_ms, now, &mut out);
         }
@@ -338,7 +341,7 @@ impl Core {
         }
     }
 
-    /// P10: whether this incarnation speaks for its worker.
+    /// P10: whether this incarnation is the worker's current one.
     fn start_of(&self, worker: &WorkerId, incarnation: Incarnation) -> Start {
         let Some(known) = self.state.workers.get(worker) else { return Start::New };
         match incarnation.start.cmp(&known.incarnation.start) {
@@ -349,7 +352,7 @@ impl Core {
         }
     }
 
-    /// P12: what to do with a worker's output. To be asked in the order of arrival, before it is stored.
+    /// P12: what to do with a worker's output. Call this in the order of arrival, before the output is stored.
     pub fn check_output(&self, worker: &WorkerId, incarnation: Incarnation, claim: &AttemptId) -> OutputCheck {
         match self.start_of(worker, incarnation) {
             Start::Current => {}
@@ -370,18 +373,19 @@ impl Core {
         timer.into_iter().chain(self.deadlines.first().map(|(at, _)| *at)).min()
     }
 
-    /// The sum of the journal. Tests compare it: a replay gives the same.
+    /// The state that results from the journal's entries. Tests check that a replay produces the same state.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// P6: the pool queues with unclaimed jobs. The driver asks the broker for their lengths every few ticks and answers
-    /// with [`Input::QueueLength`].
+    /// P6: the pool queues with unclaimed jobs. The driver asks the broker for their lengths every few ticks and
+    /// answers with [`Input::QueueLength`].
     pub fn queues_to_watch(&self) -> Vec<JobQueue> {
         self.fleet.queues.pools()
     }
 
-    /// The attempts with an open log. A new leader feeds [`Input::Stored`] for each from its store, before anything else.
+    /// The attempts with an open log. A new leader feeds [`Input::Stored`] for each from its store, before anything
+    /// else.
     pub fn open_logs(&self) -> Vec<AttemptId> {
         let workers = self.state.workers.values();
         let keys = workers.flat_map(|worker| worker.owned.keys().chain(worker.spooled.keys()));
@@ -393,8 +397,8 @@ impl Core {
         self.state.runs.get(&run).is_some_and(super::state::Run::is_done)
     }
 
-    /// Removes a run that [is done](Self::is_done) from memory. The caller answers from its store from now on, and must look
-    /// there before it submits a run: the core no longer knows it.
+    /// Removes a run that [is done](Self::is_done) from memory. The caller answers from its store from now on, and must
+    /// look there before it submits a run: the core no longer knows it.
     pub fn forget(&mut self, run: RunId) {
         if self.is_done(run) {
             self.state.runs.remove(&run);

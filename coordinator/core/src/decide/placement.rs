@@ -1,4 +1,4 @@
-//! Where a step can run: where its files are, or where they can get.
+//! Decides where a step can run: on a host that has its files, or on one that can fetch them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -17,38 +17,40 @@ use crate::state::{Run, StartSnapshot, StepFiles};
 
 /// Where a step's next attempt can go.
 pub(super) enum Placement {
-    /// To any worker of its pool that has what the run needs.
+    /// The attempt can go to any worker of its pool that has what the run needs.
     Pool(Base),
-    /// To workers whose Engines have the files.
+    /// The attempt can go to workers whose Engines have the files.
     Beside(Beside),
-    /// Nowhere yet: a host of its pool must fetch the files or an image first (P23).
+    /// The step must wait, because a host of its pool must fetch the files or an image first (P23).
     Transfer {
         snapshot: SnapshotId,
-        /// The workers that have what the step needs before this snapshot. `None`: any worker will do.
+        /// The workers that already have the snapshots that come before this one in the step's list. `None` allows any
+        /// worker.
         to: Option<Vec<WorkerId>>,
     },
-    /// Nowhere, because no host can get the content that was found for this name. Another one will do (P24).
+    /// No host can get the content that this name was resolved to, and the name may be resolved to other content (P24).
     ImageLost(ImageName),
-    /// Nowhere yet: the files are with workers that are away, and no live one could rebuild them; or the pool's
-    /// workers lack what the run needs (P28), or the step's devices.
+    /// The step must wait for a suitable worker. Either only offline workers have its files and no live worker could
+    /// rebuild them, or the pool's workers lack the capabilities (P28) or GPUs that it needs.
     Stranded,
-    /// Nowhere, because the files are lost. With the reason, if the state still counts on them.
+    /// The parent's files are lost. Holds the reason if the state still lists them as available.
     FilesLost(Option<String>),
-    /// Nowhere, and a rebuild would not help.
+    /// The step cannot run anywhere, and a rebuild would not help.
     Impossible(InfraReason),
 }
 
 #[derive(Clone)]
 pub(super) struct Beside {
     pub(super) workers: Vec<WorkerId>,
-    /// The one of them that has the parent's parked container.
+    /// The worker in `workers` that has the parent's parked container.
     pub(super) owner: Option<WorkerId>,
     lane: Lane,
     pub(super) base: Base,
 }
 
 impl Core {
-    /// The lane in which a step waits for room. `None` if it cannot run now; this starts what can be done about it.
+    /// The lane in which a step waits for room. If the step cannot run now, this returns `None` and starts a remedy,
+    /// such as a transfer or a rebuild.
     pub(super) fn lane(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> Option<Lane> {
         let run = &self.state.runs[&id];
         match self.place(run, index) {
@@ -65,8 +67,8 @@ impl Core {
         None
     }
 
-    /// P28: what the workers of a step's pool lack for its run: the least that one lacks. `None` if one has all, or if
-    /// the pool has no workers.
+    /// P28: the capabilities that a step needs and the best-equipped worker of its pool lacks. `None` if some worker
+    /// has them all, or if the pool has no workers.
     pub(crate) fn lacking(&self, run: &Run, index: usize) -> Option<Capabilities> {
         let pool = &run.planned(index).spec.pool;
         let needs = run.pipeline.needs;
@@ -84,7 +86,7 @@ impl Core {
     }
 
     /// P28: the queue for a step that may run on any host, if one has room. A shared queue cannot filter, so a job that
-    /// needs more than one stands for goes to a worker's own.
+    /// needs more capabilities than a shared queue guarantees goes to a worker's own queue.
     pub(super) fn queue_anywhere(&self, run: &Run, index: usize, sized: Option<&SizedStep>) -> Option<JobQueue> {
         let pool = &run.planned(index).spec.pool;
         let needs = run.pipeline.needs;
@@ -92,13 +94,13 @@ impl Core {
             let shared = if needs.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
             return self.pool_has_room(&pool).then(|| shared(pool));
         }
-        // A broken host ends its attempts at once, so it is always the freest.
+        // A broken host fails its attempts at once, so it always has the most free slots.
         let before = run.steps[index].attempts.last().and_then(|attempt| attempt.queue.as_ref());
         let open = self.open_anywhere(pool, needs, sized);
         open.take(2).map(|worker| JobQueue::Worker(worker.clone())).min_by_key(|queue| Some(queue) == before)
     }
 
-    /// The workers on which a step that may run anywhere would start at once, the freest first.
+    /// The workers on which a step that may run anywhere would start at once, the least loaded first.
     pub(super) fn open_anywhere(
         &self,
         pool: &PoolName,
@@ -129,7 +131,7 @@ impl Core {
         self.place_beside_images(run, index, placed)
     }
 
-    /// Any worker of the pool, unless an Engine has the step's cached files.
+    /// Places a step on any worker of the pool, unless an Engine has the step's cached files.
     fn place_on_image(&self, run: &Run, index: usize, image: &str) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let base =
@@ -138,7 +140,7 @@ impl Core {
         let name = self.fleet.cached_name(&cached, image);
         let engines = self.fleet.who_has(&name).filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine));
         let mut workers = self.workers_beside(pool, engines.collect());
-        // A worker that takes no steps is no reason to wait, since any other will do.
+        // Do not wait for a worker that is not taking steps, because any other worker can run this step.
         let gpus = run.planned(index).spec.features.shape.gpus;
         workers
             .retain(|worker| self.slots.of_worker(worker).is_some_and(|it| it.slots > 0 && it.capacity.gpus >= gpus));
@@ -148,7 +150,7 @@ impl Core {
         }
     }
 
-    /// Where its parent's files are.
+    /// Places a step where its parent's files are.
     fn place_child(&self, run: &Run, index: usize, parent: usize) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let Some(files) = run.available_files(parent) else { return Placement::FilesLost(None) };
@@ -182,7 +184,7 @@ impl Core {
         }
     }
 
-    /// Beside a snapshot, or where it can be fetched. `None` if it cannot get to the pool.
+    /// Places a step on a host that has a snapshot or can fetch it. `None` if the snapshot cannot reach the pool.
     pub(super) fn place_on_snapshot(
         &self,
         mut needs: Needs,
@@ -192,7 +194,7 @@ impl Core {
         base: Base,
     ) -> Option<Placement> {
         let mut workers = self.workers_beside(pool, self.engines_with(start));
-        // Rather alone on a host that is too small than nowhere.
+        // Running alone on a host that is too small is better than not running at all.
         if needs != needs.at_least()
             && !workers.iter().any(|worker| self.can_run(worker, needs))
             && !self.can_transfer(pool, needs, start)
@@ -208,7 +210,7 @@ impl Core {
         self.place_on_workers(needs, pool, workers, owner, base)
     }
 
-    /// On one of these workers. `None` if there is none.
+    /// Places a step on one of these workers. `None` if there is none.
     pub(super) fn place_on_workers(
         &self,
         needs: Needs,
@@ -228,7 +230,7 @@ impl Core {
         Some(Placement::Beside(Beside { owner: owner.filter(|owner| workers.contains(owner)), workers, lane, base }))
     }
 
-    /// Whether every worker of a pool beside an Engine may get a step with these needs.
+    /// Whether every worker of a pool on a Docker Engine may get a step with these needs.
     pub(super) fn all_can_run(&self, pool: &PoolName, engine: &EngineId, needs: Needs) -> bool {
         let mut beside = self.slots.beside(engine).filter_map(|worker| self.slots.of_worker(worker));
         beside.all(|slots| slots.pool != *pool || slots.meets(needs))
@@ -244,7 +246,7 @@ impl Core {
         (slots.pool == *pool && slots.engine == files.engine).then(|| files.worker.clone())
     }
 
-    /// The workers of a pool beside these Engines.
+    /// The workers of a pool that use these Docker Engines.
     fn workers_beside(&self, pool: &PoolName, engines: BTreeSet<&EngineId>) -> Vec<WorkerId> {
         let workers = engines.into_iter().flat_map(|engine| self.slots.beside(engine));
         workers
@@ -253,7 +255,7 @@ impl Core {
             .collect()
     }
 
-    /// The lane of the Engine with the freest of these workers.
+    /// The lane of the Engine with the least loaded of these workers.
     fn lane_beside(&self, pool: &PoolName, workers: &[WorkerId]) -> Option<Lane> {
         let freest = self.freest(workers.iter())?;
         Some(Lane::Engine(pool.clone(), self.slots.of_worker(&freest)?.engine.clone(), Size::NONE))
@@ -269,8 +271,8 @@ impl Core {
         Some(owner.unwrap_or(freest))
     }
 
-    /// No live worker of the pool is beside the files. They are given up only while a worker is there that could rebuild
-    /// them: before that, the first to return may be the one that has them.
+    /// Handles files that no live worker of the pool can reach. They are declared lost only while a live worker could
+    /// rebuild them. Until then the step waits, because the first worker to return may have them.
     fn out_of_reach(&self, run: &Run, parent: usize, pool: &PoolName, start: Option<&StartSnapshot>) -> Placement {
         let engines_of = |pool: &PoolName| -> BTreeSet<&EngineId> {
             let workers = self.state.workers.values();
@@ -299,14 +301,14 @@ impl Core {
         Placement::FilesLost(Some(reason))
     }
 
-    /// The worker with the most spare slots; of several, the first by id.
+    /// The worker with the most spare slots. Ties go to the lowest id.
     fn freest<'a>(&self, workers: impl Iterator<Item = &'a WorkerId>) -> Option<WorkerId> {
         // The journal knows of slots that became free after the last heartbeat.
         let is_busy = |worker| self.slots.of_worker(worker).is_none_or(|slots| slots.spare() == 0);
         workers.min_by_key(|worker| (Reverse(self.spare(worker)), is_busy(*worker), *worker)).cloned()
     }
 
-    /// Free slots without those for which a job is queued. Negative: the number of jobs that wait.
+    /// The number of free slots minus the number of queued jobs. A negative value means that jobs are waiting.
     fn spare(&self, id: &WorkerId) -> i64 {
         let Some(slots) = self.slots.of_worker(id) else { return i64::MIN };
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);

@@ -1,7 +1,7 @@
 //! A busy worker pulls the images of its next rows, and gets those rows when a slot is free (P32).
 //!
-//! Only the rows of one run change places for that, so fair shares hold. A worker without rows of its own takes
-//! those of others, and a row is overtaken only so often.
+//! Only rows of the same run are reordered for this, so fair shares are unaffected. A worker with no assigned rows
+//! takes rows assigned to other workers. A row can be overtaken only a limited number of times.
 
 use longshore_protocol::control::Control;
 use longshore_protocol::job::Base;
@@ -12,17 +12,18 @@ use super::{Core, Decision};
 use crate::schedule::{Lane, WorkerSlots};
 use crate::state::Run;
 
-/// A worker pulls ahead for one row of a run in each slot, up to so many. Their images take room on its disk.
+/// A worker pulls images in advance for one row per slot and run, up to this limit, because the images take disk space.
 const ROWS_AHEAD_MAX: usize = 4;
 
-/// So many rows with one image stay on one host: the repeats of a task, or its models. More are worth a second pull.
+/// Up to this many rows with the same image stay on one host, for example the repeats of a task or its runs with
+/// several models. For more rows, a pull on a second host pays off.
 const GROUP_MAX: usize = 16;
 
-/// Waiting rows that one choice looks at.
+/// How many waiting rows are examined for one choice.
 const LOOK_MAX: usize = 256;
 
 impl Core {
-    /// A step has entered a lane. A later attempt is left out: it must avoid the host of the last.
+    /// Called when a step has entered a lane. Retries are ignored, because they must avoid the previous attempt's host.
     pub(super) fn note_image_of_row(&mut self, id: RunId, index: usize, lane: &Lane) {
         let run = &self.state.runs[&id];
         if matches!(lane, Lane::Able(..)) && run.has_image_of_row(index) && run.steps[index].attempts.is_empty() {
@@ -39,10 +40,12 @@ impl Core {
         self.slots.of_worker(worker).is_some_and(serves) && self.can_run(worker, self.needs(run, index))
     }
 
-    /// The row that a worker gets in place of the `first` of a lane: one of its own, else one that is nobody's.
+    /// The row that a worker gets in place of the `first` of a lane: a row assigned to this worker, or else an
+    /// unassigned row.
     pub(super) fn row_for(&mut self, worker: &WorkerId, id: RunId, first: usize) -> Option<(usize, Base)> {
         let run = &self.state.runs[&id];
-        // By then every slot has taken a row, and a group has ended. The one that pulled for it is slow.
+        // After this many turns every slot has taken a row and a group has ended, so the worker that pulled this row's
+        // image is slow.
         if self.pulls.count_turn(id, first) > self.slots.of_pool(&run.planned(first).spec.pool).slots + GROUP_MAX {
             return None;
         }
@@ -58,7 +61,8 @@ impl Core {
         })
     }
 
-    /// A worker has started a step. If that is such a row, its own pull is over, and the next ones can begin.
+    /// Called when a worker has started a step. If the step is a row that names its own image, that pull has finished,
+    /// and the next pulls can begin.
     pub(super) fn pull_ahead(&mut self, worker: &WorkerId, id: RunId, started: usize, out: &mut Decision) {
         if !self.state.runs[&id].has_image_of_row(started) {
             return;
@@ -93,7 +97,8 @@ impl Core {
         }
     }
 
-    /// The next rows `of` a worker or of nobody, as far as this worker could get them and they are as urgent as `like`.
+    /// The next rows assigned to the worker `of`, or the next unassigned rows. Includes only rows that this worker
+    /// could run and that are as urgent as `like`.
     fn rows_like(
         &self,
         of: Option<&WorkerId>,

@@ -47,7 +47,7 @@ impl Run {
 
 impl Core {
     /// Whether the run must resolve one of a step's images so that all of its steps get the same content. An image that
-    /// one childless step uses is left to that step's worker, which saves a pull on a second host.
+    /// is used only by one step without children is left to that step's worker, which saves a pull on a second host.
     pub(super) fn must_pin(&self, run: &Run, step: usize, name: &ImageName) -> bool {
         if run.is_named_by_row(step, name) {
             return false;

@@ -1,8 +1,9 @@
 //! The fleet waits for a registry that refuses pulls with status 429 (P24).
 //!
-//! While a registry is limited, a step first resolves its images from there, without a pull. If a host has the image, the
-//! step runs. Otherwise its question is held. After each pause, one held question is asked with a pull, as a probe. Any
-//! answer to a probe but 429 ends the limit. None of this is journaled: a new leader learns it from the next refusal.
+//! While a registry is limited, a step first resolves its images from there, without a pull. If a host has the image,
+//! the step runs. Otherwise its question is held. After each pause, one held question is asked with a pull, as a probe.
+//! Any answer to a probe but 429 ends the limit. None of this is journaled: a new leader learns it from the next
+//! refusal.
 
 use longshore_protocol::pull::split_registry;
 use longshore_protocol::{RunId, WorkerId};
@@ -12,11 +13,11 @@ use super::{Core, Decision};
 use crate::journal::ImageName;
 use crate::state::{AttemptKey, Run};
 
-/// The pause between two probes is this fraction of the limit's age, so waiting adds at most a third to an outage. The
-/// Engine does not pass on a registry's `Retry-After`.
+/// The pause between two probes is this fraction of the time since the rate limit began, so waiting adds at most a
+/// third to an outage. The Engine does not pass on a registry's `Retry-After`.
 const PAUSE_DIVISOR: u64 = 3;
 
-/// Enough for a limit on requests per second to pass.
+/// The shortest pause, which is long enough for a per-second rate limit to expire.
 const PAUSE_TICKS_MIN: u64 = 3;
 
 /// A quota may take hours to refill, and its end should still be noticed within a minute.
@@ -44,7 +45,7 @@ impl Core {
         })
     }
 
-    /// A worker's pull for a question, or ahead of a row, was refused.
+    /// Called when a worker's pull for a question, or ahead of a row, was refused.
     pub(super) fn on_resolve_refused(&mut self, worker: &WorkerId, run: RunId, reference: &str, out: &mut Decision) {
         self.begin_rate_limit(reference);
         let question = self.question_to(worker, run, reference);
@@ -55,15 +56,15 @@ impl Core {
         self.ask_others(&question, out);
     }
 
-    /// Begins a limit if this attempt has ended with a refused pull.
+    /// Marks a registry as rate-limited if this attempt has ended with a refused pull.
     pub(super) fn note_refused_attempt(&mut self, key: AttemptKey) {
         let attempt = self.state.attempt(key);
         let Some(reference) = attempt.result().and_then(|result| result.rate_limited_image.as_deref()) else { return };
         let Some(owner) = attempt.owner.clone() else { return };
         let run = &self.state.runs[&key.run];
         let name = ImageName { reference: reference.to_owned(), pool: run.planned(key.step).spec.pool.clone() };
-        // An unresolved image gets its question when the step is ready again, and a step's own image can come from the
-        // host that has it. In every other case only a pull by this worker helps.
+        // An unresolved image is resolved when the step is ready again, and a step's own image can come from the host
+        // that has it. In every other case only a pull by this worker helps.
         let resolved = run.image_named(key.step, &name).filter(|image| image.resolved);
         let needs_pull =
             resolved.is_some_and(|image| image.found.is_none() || !run.lacked_own_image(key.step, attempt));
@@ -98,7 +99,7 @@ impl Core {
             due.push(registry.clone());
         }
         for registry in due {
-            // Questions take turns, because a limit may apply to one repository or one login only.
+            // The held requests take turns as the probe, because a limit may apply to one repository or one login only.
             let held = self.questions_for(&registry, Pulling::Held);
             match held.min_by_key(|question| self.resolving[*question].since).cloned() {
                 Some(question) => self.probe(&question, out),
@@ -110,7 +111,7 @@ impl Core {
 
     fn probe(&mut self, question: &Question, out: &mut Decision) {
         let Some(resolving) = self.resolving.get_mut(question) else { return };
-        // The answer to a look without a pull would pass for that of the probe.
+        // A pending answer to a local lookup would be mistaken for the answer to the probe.
         if resolving.silent.contains(&resolving.first) {
             return;
         }

@@ -1,4 +1,4 @@
-//! A step as its lane orders it.
+//! Builds the value by which a ready step is sorted in its lane.
 
 use std::sync::Arc;
 

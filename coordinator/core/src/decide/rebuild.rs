@@ -1,9 +1,10 @@
 //! The files of steps: lost, rebuilt (P20), and removed when no step needs them any more.
 //!
-//! A step's files may exist in a parked container only, which one child takes for good (P19), or on an Engine whose workers
-//! are gone. A child that needs them then waits for a *rebuild*: a hidden step that runs the same command again, with an
-//! execution, attempts, retries and a log of its own. Its files replace the lost ones; nothing else about the settled step
-//! changes. A rebuild is placed like any other step, so it may need a rebuild of its own parent first, back to the image.
+//! A step's files may exist in a parked container only, which one child takes for good (P19), or on an Engine whose
+//! workers are gone. A child that needs them then waits for a *rebuild*: a hidden step that runs the same command
+//! again, with an execution, attempts, retries and a log of its own. Its files replace the lost ones; nothing else
+//! about the settled step changes. A rebuild is placed like any other step, so it may need a rebuild of its own parent
+//! first, back to the image.
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{AttemptId, AttemptResult};
@@ -15,8 +16,8 @@ use crate::journal::{End, Entry, Millis};
 use crate::state::{AttemptKey, Stage};
 
 impl Core {
-    /// P20: a child cannot begin, because its parent's files are not there. Starts a rebuild, unless one is under way or there
-    /// is no hope. `lost`: why the files are gone, if the state still lists them as available.
+    /// P20: a child cannot begin, because its parent's files are not there. Starts a rebuild, unless one is under way
+    /// or a rebuild is impossible. `lost`: why the files are gone, if the state still lists them as available.
     pub(super) fn rebuild_parent(
         &mut self,
         id: RunId,
@@ -35,7 +36,8 @@ impl Core {
         if run.open_rebuild(parent).is_some() {
             return; // the child is looked at again when that is settled
         }
-        // P18: an exclusive step never runs again. And a failure may not happen again.
+        // P18: an exclusive step never runs again. A failed step is not rebuilt either, because its failure may not be
+        // reproducible.
         let passed = step.has_passed();
         if !passed && step.files.is_none() {
             let because = run.planned(parent).name.to_string();
@@ -58,7 +60,8 @@ impl Core {
         self.append(Entry::RebuildStarted { run: id, execution: step.execution, rebuild }, now, out);
     }
 
-    /// A worker did not find the files that a child was to start from. They may have been rebuilt meanwhile.
+    /// Called when a worker did not find the files that a child was to start from. They may have been rebuilt
+    /// meanwhile.
     pub(super) fn files_not_found(&mut self, child: AttemptKey, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&child.run];
         if run.kept_files(child.step).is_some() {
@@ -82,7 +85,8 @@ impl Core {
         let ephemeral = run.has_ephemeral_files(index);
         self.append(Entry::FilesLost { run: id, execution, reason }, now, out);
         self.remove_stale_copies(&files.name(), out);
-        // An owner that returns must remove them. A live owner keeps them, since other steps may be on their way to it.
+        // An owner that returns must remove the files. A live owner keeps them, since other steps may be on their way
+        // to it.
         let owner_is_away = self.state.workers.get(&files.worker).is_some_and(|worker| !worker.alive);
         if owner_is_away && ephemeral {
             let claim = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
@@ -90,7 +94,7 @@ impl Core {
         }
     }
 
-    /// Appends an attempt that the fleet failed before any worker was asked.
+    /// Appends an attempt that ended with an infrastructure failure before any worker was asked.
     pub(super) fn fail_undispatched(
         &mut self,
         id: RunId,
@@ -106,16 +110,16 @@ impl Core {
         self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
     }
 
-    /// Appends that a step is settled, and removes the files that no step needs since.
+    /// Appends that a step is settled, and removes the files that no step needs any longer.
     pub(super) fn append_settled(&mut self, id: RunId, index: usize, entry: Entry, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let step = &run.steps[index];
         let committed = run.available_files(index).is_some_and(|files| files.snapshot.is_some());
         if step.rebuild_of.is_none() && step.files_needed_by > 0 && !committed {
-            // In the middle of a chain: its files and its parent's are still needed.
+            // The step is in the middle of a chain, so its files and its parent's files are still needed.
             return self.append(entry, now, out);
         }
-        // It may release its parent's files, its parent those of the next one, and so on.
+        // The step may release its parent's files, which may release the grandparent's files, and so on.
         let mut released = vec![run.original(index)];
         let mut at = run.parent(index);
         while let Some(step) = at {
@@ -128,8 +132,8 @@ impl Core {
         }
     }
 
-    /// Removes a step's files if no step can need them: a parked container always, a snapshot unless it is cached or kept for
-    /// people.
+    /// Removes a step's files if no step can need them: a parked container always, a snapshot unless it is cached or
+    /// kept for people.
     fn drop_files(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let step = &run.steps[index];
@@ -148,7 +152,8 @@ impl Core {
             self.remove_stale_copies(snapshot, out);
         }
         if let Some(snapshot) = files.snapshot.filter(|_| ephemeral) {
-            // Any worker beside the Engine can do it. If none is live, the owner finds the message when it returns.
+            // Any worker on that Docker Engine can delete the snapshot. If none is live, the owner finds the message
+            // when it returns.
             let worker = self.slots.beside(&files.engine).next().unwrap_or(&files.worker).clone();
             self.append(Entry::SnapshotDropped { run: id, execution, snapshot: snapshot.clone() }, now, out);
             self.tell(&worker, Control::RemoveSnapshot { snapshot }, out);
@@ -165,8 +170,8 @@ impl Core {
         }
     }
 
-    /// Removes those of a worker's parked containers that no step will continue in: an earlier order may be lost with an
-    /// incarnation, or the run is forgotten.
+    /// Removes those of a worker's parked containers that no step will continue in. An earlier `release` may have been
+    /// lost in a worker restart, or the run may no longer be in memory.
     pub(super) fn release_unneeded(&self, sender: Sender, parked: &[AttemptId], out: &mut Decision) {
         for claim in parked {
             if !self.is_needed(sender, claim) {
@@ -179,18 +184,19 @@ impl Core {
         let Some(key) = self.state.key(claim) else { return false };
         let attempt = self.state.attempt(key);
         if attempt.end.is_none() {
-            // Its `finished` is still on its way, unless another worker owns it.
+            // The attempt's `finished` is still on its way, unless another worker owns it.
             return attempt.owner.as_ref().is_none_or(|owner| owner == sender.worker);
         }
         let run = &self.state.runs[&key.run];
-        // Also if a child has taken the container since: the heartbeat may be older, and `release` would remove a snapshot
-        // as well.
+        // This holds even if a child has taken the container since, because the heartbeat may be older, and `release`
+        // would remove a snapshot as well.
         run.available_files(run.original(key.step)).is_some_and(|files| {
             (files.execution, files.attempt) == (claim.execution, claim.attempt) && files.worker == *sender.worker
         })
     }
 
-    /// The name under which people find an attempt's log: its step's; for a rebuild followed by `~` and a number.
+    /// The name under which users find an attempt's log. This is the step's name, followed for a rebuild by `~` and a
+    /// number.
     pub fn log_name(&self, claim: &AttemptId) -> Option<StepName> {
         let run = self.state.runs.get(&claim.run)?;
         Some(run.log_name(run.find(&claim.execution)?))

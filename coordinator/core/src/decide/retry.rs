@@ -18,18 +18,19 @@ pub enum NotRetried {
     Open,
     /// Every step passed.
     AllPassed,
-    /// No step ended as asked for, or each such step waits for one that did not pass and is not retried.
+    /// No step has an outcome that the request selects, or each such step waits for one that did not pass and is not
+    /// retried.
     Nothing,
-    /// Only failed rows are left, and those were not asked for.
+    /// Only failed rows are left, and the request does not include failed rows.
     RowsAreScored,
-    /// A step would run again whose output another one has taken its rows from.
+    /// The retry would rerun a step whose output another step has already read its rows from.
     RowsAreRead,
 }
 
 impl Core {
-    /// The steps that a retry would run, in the pipeline's order: those asked for and those that wait for them, without the
-    /// ones that wait for a step that did not pass and is not retried. A false condition is no reason to retry, nor is
-    /// an allowed failure unless its step is `named`, or its files are needed.
+    /// The steps that a retry would run, in the pipeline's order: those asked for and those that wait for them, without
+    /// the ones that wait for a step that did not pass and is not retried. A false condition is no reason to retry, nor
+    /// is an allowed failure unless its step is `named`, or its files are needed.
     ///
     /// # Errors
     /// There is no such step, or the run cannot be retried.
@@ -87,13 +88,13 @@ impl Core {
         }
     }
 
-    /// Loads a [forgotten](Self::forget) run from its own entries and those of its workers, in order. A run that is in memory
-    /// or not done is left as it is.
+    /// Loads a [forgotten](Self::forget) run from its own entries and those of its workers, in order. A run that is in
+    /// memory or not done is left as it is.
     ///
     /// # Errors
     /// An entry cannot follow those before it. Nothing changed.
     pub fn recall(&mut self, run: RunId, entries: impl IntoIterator<Item = (Millis, Entry)>) -> Result<(), Illegal> {
-        // Into a state of its own: in the live one, its workers may have left or restarted.
+        // Replay into a separate state, because in the live state the run's workers may have left or restarted.
         let mut past = State::default();
         for (at, entry) in entries {
             past.apply(&entry, at)?;
@@ -105,9 +106,10 @@ impl Core {
     }
 }
 
-/// These steps and those that wait for them, without those that are blocked. Each stands behind all that it waits for.
+/// These steps and those that wait for them, without those that are blocked. Each step is listed after all of its
+/// dependencies.
 fn with_dependents(run: &Run, asked: &BTreeSet<usize>) -> Result<Vec<usize>, NotRetried> {
-    // Per step: one that it waits for is retried; one that blocks it is not.
+    // Two flags per step: whether a dependency is retried, and whether a blocking dependency is not retried.
     let mut after_retried = vec![false; run.steps.listed.len()];
     let mut blocked = vec![false; run.steps.listed.len()];
     let mut chosen = Vec::<usize>::new();
@@ -157,12 +159,14 @@ fn heads_with_failed_rows(run: &Run) -> impl Iterator<Item = usize> {
     run.rows.sets.iter().filter(|(_, set)| set.count(&[Verdict::Failed]) > 0).map(|(head, _)| *head)
 }
 
-/// Which rows a request covers. A failure is a row's result, so it must be asked for.
+/// Which rows a request covers. A failure is a valid result for a row, so failed rows are retried only on explicit
+/// request.
 fn for_rows(only: &[NotPassed]) -> &[NotPassed] {
     if only.is_empty() { &[NotPassed::Infra, NotPassed::NotRun] } else { only }
 }
 
-/// Whether a step ended as asked for. A head also counts if one of its members did, or one of their rows.
+/// Whether a step has an outcome that the retry request selects. A step with `for_each` also counts if a step that
+/// continues its rows has such an outcome, or if any of the rows has.
 fn is_wanted(run: &Run, step: usize, only: &[NotPassed]) -> bool {
     let ended_so = |step: &usize| {
         outcome_unless_passed(run, *step).is_some_and(|it| only.is_empty() || only.iter().any(|only| only.covers(it)))
@@ -180,7 +184,8 @@ fn is_wanted(run: &Run, step: usize, only: &[NotPassed]) -> bool {
     }
 }
 
-/// The step from whose output a head has read its rows. They are read once, since its results are of these.
+/// The step from whose output a step with `for_each` has read its rows. Rows are read only once, because the existing
+/// results refer to them.
 fn source_of_read_rows(run: &Run, head: usize) -> Option<ExecutionId> {
     let for_each = &run.rows.sets.get(&head)?.for_each;
     let RowSource::Output { step, .. } = &for_each.source else { return None };

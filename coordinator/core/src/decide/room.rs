@@ -1,6 +1,7 @@
-//! Whether a host has the memory, processors and devices for a step (`docs/internals/decisions/capacity.md`).
+//! Whether a host has the memory, CPUs and GPUs for a step (`docs/internals/decisions/capacity.md`).
 //!
-//! A step with a size stays in the core until it fits somewhere. Meanwhile one worker keeps room for it.
+//! A step with resource requirements (a size) is not dispatched until it fits on some worker. Meanwhile one worker
+//! reserves room for it.
 
 use longshore_protocol::capacity::Size;
 use longshore_protocol::job::Handover;
@@ -30,7 +31,8 @@ impl Core {
         self.slots.needs(&run.planned(index).spec.pool, run.capabilities_for(index), run.size(index))
     }
 
-    /// The most devices of any worker that could get a step, if that is too few. `None` if the pool has no workers.
+    /// The largest GPU count among the workers that could get a step, if the step needs more than that. `None` if the
+    /// pool has no workers.
     pub(crate) fn too_few_gpus(&self, run: &Run, index: usize) -> Option<u32> {
         let spec = &run.planned(index).spec;
         let wanted = spec.features.shape.gpus;
@@ -57,15 +59,16 @@ impl Core {
         if size.gpus > slots.capacity.gpus.into() {
             false
         } else if slots.capacity.is_unknown() {
-            // Nothing would keep an older worker from starting too many. Where all are such, slots count as before.
+            // An older worker does not check its capacity and could start too many steps. In a pool with only such
+            // workers, only slots count.
             size.memory_bytes == 0 || taken.memory_bytes == 0 || self.slots.of_pool(&slots.pool).measured == 0
         } else {
             slots.capacity.admits(taken, size)
         }
     }
 
-    /// Whether a step may go into a worker's queue as far as its size matters. While all slots are taken, one that needs no
-    /// more than a slot's share is queued ahead like any other: it will wait for the slot only.
+    /// Whether a step's size allows it into a worker's queue. While all slots are taken, a step that needs no more than
+    /// a slot's share is queued ahead like any other: it will wait for the slot only.
     pub(crate) fn may_queue(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
         let waits_for_slot = |(step, slots): (&SizedStep, &WorkerSlots)| {
             slots.spare() == 0
@@ -102,8 +105,8 @@ impl Core {
         hosts.filter(move |(_, slots)| slots.slots > 0 && slots.pool == *pool && slots.meets(least))
     }
 
-    /// The first step of a lane without a reservation, if a free slot would not help it. It must reserve without waiting for
-    /// one: smaller steps take each slot at once.
+    /// The first step of a lane without a reservation, if a free slot would not help it. It must reserve room without
+    /// waiting for a free slot, because smaller steps would take each slot at once.
     pub(super) fn fits_nowhere(&mut self, lane: &Lane) -> Option<SizedStep> {
         if !lane.is_sized() || self.reservations.worker_of(lane).is_some() {
             return None;
@@ -114,7 +117,8 @@ impl Core {
         (!may_go).then_some(step)
     }
 
-    /// Has a worker keep room for the first step of a lane: the one that did so far, else the one with the least to wait for.
+    /// Reserves room for the first step of a lane. The reservation stays on its current worker, or else goes to the
+    /// worker with the shortest wait.
     pub(super) fn reserve(&mut self, step: &SizedStep) {
         let lane = &step.wants.lane;
         let held = self.reservations.worker_of(lane);
@@ -135,14 +139,15 @@ impl Core {
         }
     }
 
-    /// A lane needs its reservation no longer.
+    /// Releases a reservation that a lane no longer needs.
     pub(super) fn release_room(&mut self, lane: &Lane) {
         if let Some(worker) = self.reservations.remove(lane) {
             self.look_at_lanes_of(&worker);
         }
     }
 
-    /// A step has left a lane. The reservation may have been for it, and a lane of another size may have yielded to it.
+    /// Called when a step has left a lane. The reservation may have been for it, and a lane of another size may have
+    /// yielded to it.
     pub(super) fn lane_shrank(&mut self, lane: &Lane) {
         if self.ready.len(lane) == 0 {
             self.release_room(lane);
@@ -152,7 +157,7 @@ impl Core {
         }
     }
 
-    /// A worker takes no steps any more: the lanes that waited for it choose another.
+    /// Drops the reservations on a worker that no longer takes steps. The affected lanes choose another worker.
     pub(super) fn drop_reservations(&mut self, worker: &WorkerId) {
         for Reservation { lane, .. } in self.reservations.at(worker).to_vec() {
             self.reservations.remove(&lane);
@@ -160,7 +165,7 @@ impl Core {
         }
     }
 
-    /// An attempt was sent to a worker, or claimed by it.
+    /// Called when an attempt was sent to a worker, or claimed by it.
     pub(super) fn add_load(&mut self, key: AttemptKey, worker: &WorkerId) {
         self.loads.put(key, worker, self.state.runs[&key.run].size(key.step));
     }

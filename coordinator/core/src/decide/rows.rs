@@ -1,5 +1,6 @@
-//! Rows pass through the core in a window (P32): the driver reads the next few, each opens as one step for each member, and
-//! closes when those are settled and their logs stored. A member settles when no row is left.
+//! The core holds only a window of a data set's rows (P32). The driver reads the next few rows. Each row opens as one
+//! step per *member*: the step with `for_each` (the *head*) and each step that continues its rows. A row closes when
+//! these steps are settled and their logs are stored. A member settles when no row is left.
 
 use longshore_pipeline::{ROWS_MAX, RowId, RowSource};
 use longshore_protocol::event::AttemptResult;
@@ -13,14 +14,15 @@ use crate::journal::{
 };
 use crate::state::{Run, Stage, member_of};
 
-/// A run may have so many rows open for each slot of a step's pool: one that runs, one on the queue, one whose log is on its
-/// way, and one that hides the time of the next read.
+/// A run may have this many rows open for each slot of a step's pool: one that runs, one on the queue, one whose log is
+/// on its way, and one that hides the time of the next read.
 const OPEN_PER_SLOT: usize = 4;
 
-/// And so many more, so that a pool without workers has a backlog to grow by.
+/// Additional open rows, so that a pool without workers shows a backlog that triggers scaling.
 const OPEN_BESIDE_SLOTS: usize = 64;
 
-/// Each step may have so many open, whatever the others of its run have. Fewer are not worth a read either.
+/// Each step may have this many rows open, regardless of the run's other steps. Reading fewer rows at once is not
+/// worthwhile either.
 const OPEN_MIN: usize = 8;
 
 /// Above this size of a run's open rows, each of its steps opens one at a time.
@@ -30,13 +32,13 @@ const OPEN_BYTES_MAX: usize = 256 * 1024 * 1024;
 const PAGE_ROWS: usize = 256;
 
 impl Core {
-    /// An unsettled step that stands for rows has changed, or one of its rows has.
+    /// Decides what to do after an unsettled step with rows, or one of its rows, has changed.
     pub(super) fn decide_member(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let step = &run.steps[index];
         let cancelled_by = run.cancelled_by(index);
         let Some(set) = run.rows.sets.get(&index) else {
-            // Whatever happens to the run, it ends after its head.
+            // Whatever happens to the run, this step ends after the step that has the `for_each`.
             if step.blockers == 0 {
                 self.settle(id, index, run.outcome_of_rows(index), now, out);
             }
@@ -129,7 +131,7 @@ impl Core {
         }
     }
 
-    /// The rows cannot be read. Those that are open end first; the last of them asks again.
+    /// Fails a step whose rows cannot be read. Open rows finish first, and the last of them triggers another read.
     fn fail_rows(&mut self, id: RunId, head: usize, outcome: Outcome, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         if run.rows.sets[&head].open > 0 {
@@ -216,7 +218,7 @@ fn asker(run: &Run, head: usize) -> RowsAsker {
     RowsAsker { run: run.id, retries: run.retries, head: run.steps[head].execution }
 }
 
-/// The error is for the step's author.
+/// Builds the request for a step's next rows. The error is a message for the pipeline's author.
 fn question(run: &Run, head: usize, limit: usize) -> Result<RowsQuestion, String> {
     let set = &run.rows.sets[&head];
     let Some(data) = &set.for_each.data else {
@@ -241,7 +243,7 @@ fn question(run: &Run, head: usize, limit: usize) -> Result<RowsQuestion, String
     })
 }
 
-/// A client may have made the blob by hand.
+/// Validates a stored row, because a client may have made the blob by hand.
 fn is_valid(StoredRow { number, key, json, file, .. }: &StoredRow) -> bool {
     let fits_in_job = file.is_some() || json.len() <= ROW_BYTES_MAX;
     (1..=ROWS_MAX).contains(number) && fits_in_job && !key.contains(char::is_control)

@@ -1,5 +1,5 @@
-//! Where a sandbox differs from other steps (P34): it holds a slot only until it runs, outlives its worker's lease, and once
-//! it has run, never runs again.
+//! Where a sandbox differs from other steps (P34): it holds a slot only until it runs, outlives its worker's lease, and
+//! once it has run, never runs again.
 
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::job::Base;
@@ -26,14 +26,15 @@ impl Core {
         worker.owned.keys().filter(|key| self.is_live_sandbox(**key)).count()
     }
 
-    /// Notes the snapshot that a new run's sandbox starts from, so that it can move and is not evicted.
+    /// Notes the snapshot that a new run's sandbox starts from, so that the snapshot can be transferred and is not
+    /// evicted.
     pub(super) fn use_kept_files(&mut self, id: RunId) {
         if let Some(files) = self.state.runs[&id].kept_files(0) {
             self.fleet.transfers.add_user(files.snapshot.clone(), id, None);
         }
     }
 
-    /// Beside a sandbox's files, or where they can be fetched. No run could rebuild them.
+    /// Places a sandbox on a host that has its files or can fetch them. No run could rebuild these files.
     pub(super) fn place_on_kept_files(&self, run: &Run, index: usize, files: &KeptFiles) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let made_by = &files.made_by;
@@ -51,8 +52,8 @@ impl Core {
         })
     }
 
-    /// On each tick: ends the sandboxes of workers without a lease that can no longer be alive, or that nobody wants. So one
-    /// that cannot be removed uses up no quota.
+    /// On each tick, checks the sandboxes of workers whose lease has expired, and ends those that can no longer be
+    /// alive or were cancelled. So a sandbox that cannot be deleted does not use up quota.
     pub(super) fn end_orphans(&mut self, now: Millis, out: &mut Decision) {
         let mut lost = Vec::new();
         for (id, worker) in self.state.workers.iter().filter(|(_, worker)| !worker.alive) {
@@ -68,7 +69,7 @@ impl Core {
     }
 }
 
-/// Why a sandbox whose attempt has ended gets another. Somebody waits for it, so it is soon told of a failure.
+/// Why a sandbox gets another attempt, if it does. A client is waiting for the sandbox, so failures are reported early.
 pub(super) fn retry_cause(step: &Step, attempt: &AttemptState) -> Option<RetryCause> {
     let Some(outcome) = attempt.outcome() else { return Some(RetryCause::Gone) };
     match outcome.cause() {
@@ -76,7 +77,7 @@ pub(super) fn retry_cause(step: &Step, attempt: &AttemptState) -> Option<RetryCa
         _ if attempt.missed_its_files() => Some(RetryCause::Lineage),
         Some(InfraCause::HandedBack) => Some(RetryCause::HandedBack),
         Some(InfraCause::RateLimited) => Some(RetryCause::RateLimited),
-        // P24: another host may have it.
+        // P24: another host may have the image.
         Some(InfraCause::ImageMissing) if step.charged.infra == 0 => Some(RetryCause::Infra),
         Some(InfraCause::ImageDiffers) if step.charged.infra <= 1 => Some(RetryCause::Infra),
         _ => None,

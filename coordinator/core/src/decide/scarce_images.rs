@@ -1,4 +1,4 @@
-//! Where a step can run if some host could not get the run's content of its images (P24).
+//! Places steps that use a *scarce* image: an image whose pinned content some host could not get (P24).
 
 use longshore_protocol::WorkerId;
 use longshore_protocol::job::Base;
@@ -9,8 +9,8 @@ use crate::schedule::WorkerSlots;
 use crate::state::{AttemptKey, Run, StartSnapshot};
 
 impl Core {
-    /// Narrows a placement to the hosts that have all scarce images of a step. If there is none, the images move to one
-    /// host, one after the other.
+    /// Narrows a placement to the hosts that have all scarce images of a step. If no host has them all, the images are
+    /// transferred to one host, one after the other.
     pub(super) fn place_beside_images(&self, run: &Run, index: usize, mut placed: Placement) -> Placement {
         let pool = &run.planned(index).spec.pool;
         for (name, image) in run.scarce_images(index) {
@@ -23,7 +23,7 @@ impl Core {
             };
             placed = match narrowed {
                 Some(narrowed) => narrowed,
-                // Without any worker, the first to return may be the one that has it.
+                // The pool has no live workers, and the first worker to return may have the image.
                 None if self.slots.of_pool(pool).workers == 0 => Placement::Stranded,
                 None if run.may_give_up(index, &name) => Placement::ImageLost(name),
                 None => self.place_on_untried_host(run, index, &placed, &image).unwrap_or(placed),
@@ -32,7 +32,8 @@ impl Core {
         placed
     }
 
-    /// On those of some workers that have an image, or can fetch it. `None` if it cannot get to any of them.
+    /// Places a step on the workers in `among` that have an image or can fetch it. `None` if the image cannot reach any
+    /// of them.
     fn place_among(&self, run: &Run, index: usize, among: &Beside, image: &StartSnapshot) -> Option<Placement> {
         let engines = self.engines_with(image);
         self.narrow(run, index, among, |slots| engines.contains(&slots.engine)).or_else(|| {
@@ -43,7 +44,8 @@ impl Core {
         })
     }
 
-    /// No copy of an image is in reach. A host that has not failed may pull it by its digest, or have it unreported.
+    /// Places a step when no known copy of its image is reachable. A host that has not failed yet may be able to pull
+    /// the image by digest, or may have a copy that it has not reported.
     fn place_on_untried_host(
         &self,
         run: &Run,
@@ -66,7 +68,7 @@ impl Core {
         }
     }
 
-    /// `None` if no worker is left.
+    /// Restricts a placement to the workers that satisfy `keep`. `None` if no worker is left.
     fn narrow(&self, run: &Run, index: usize, all: &Beside, keep: impl Fn(&WorkerSlots) -> bool) -> Option<Placement> {
         let mut workers = all.workers.clone();
         workers.retain(|worker| self.slots.of_worker(worker).is_some_and(&keep));

@@ -1,4 +1,5 @@
-//! Who may have secrets (P29) and blobs (P33): the owner of an attempt that has not ended, and only those that its step names.
+//! Controls access to secrets (P29) and blobs (P33). Only the owner of an unfinished attempt gets them, and it gets
+//! only those that the step names.
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::AttemptId;

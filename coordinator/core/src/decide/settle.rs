@@ -11,7 +11,8 @@ use crate::config::users_backoff;
 use crate::journal::{End, Entry, Millis, RetryCause};
 use crate::state::{AttemptKey, AttemptState, Run, Stage};
 
-/// An unscored row first waits as long as a step after this many faults of the fleet: a rate limit takes a while to end.
+/// The first backoff of an unscored row equals the backoff after this many infrastructure failures, because a rate
+/// limit takes a while to expire.
 const UNSCORED_FIRST: u32 = 3;
 
 impl Core {
@@ -29,7 +30,8 @@ impl Core {
         let AttemptId { run, execution, attempt } = self.state.attempt_id(key);
         self.append(Entry::Ended { run, execution, attempt, end }, now, out);
         if self.state.attempt(key).missed_its_files() {
-            // At once, even if the step is cancelled: others may be about to start from the same files.
+            // Do this at once, even if the step is cancelled, because other steps may be about to start from the same
+            // files.
             self.files_not_found(key, now, out);
         } else if self.state.runs[&key.run].lacked_own_image(key.step, self.state.attempt(key)) {
             self.copy_not_found(key);
@@ -100,7 +102,7 @@ impl Core {
                 let again = charged.infra < self.config.infra_retries && charged.lost < self.config.lost_max;
                 again.then_some(RetryCause::Infra)
             }
-            // P25: a cached failure has had its retries.
+            // P25: a cached failure was already retried before it was cached.
             _ if attempt.result().is_some_and(|result| result.cached) => None,
             _ => {
                 let rule = self.state.runs[&id].users_rule(index);
@@ -122,7 +124,7 @@ impl Core {
             RetryCause::Infra => self.config.backoff(execution, attempt, charged.infra + 1),
             // P26: the next follower runs at once.
             RetryCause::Gone if step.attempts.last().is_some_and(|attempt| attempt.follows.is_some()) => 0,
-            // A queue that does not exist would return the next job as fast; and where a `go` comes too late, the
+            // Back off: a missing queue would return the next job just as quickly, and a late `go` means that the
             // coordinator is slow.
             RetryCause::Gone | RetryCause::GoVoid | RetryCause::RateLimited => {
                 self.config.backoff(execution, attempt, charged.gone + 1)
@@ -131,7 +133,7 @@ impl Core {
                 let first = self.state.runs[&id].users_rule(index).map_or(0, |rule| rule.backoff_ms);
                 users_backoff(first, execution, attempt, charged.user + 1)
             }
-            // It waits for a rebuild or for a free slot elsewhere, not for time.
+            // The step waits for a rebuild or for a free slot elsewhere, so it needs no backoff.
             RetryCause::Lineage | RetryCause::HandedBack => 0,
         }
     }
@@ -139,7 +141,7 @@ impl Core {
     /// Promise 5: several workers were lost while they ran the step.
     fn poison(&self, id: RunId, index: usize) -> Outcome {
         let step = self.state.step(id, index);
-        // The last ones: those from before the user retried the run are forgiven.
+        // Name only the most recent losses. Losses from before the user retried the run do not count.
         let lost = step.attempts.iter().rev().filter(|attempt| matches!(attempt.end, Some(End::Lost { .. })));
         let owners = lost.take(step.charged.lost as usize).filter_map(|attempt| attempt.owner.as_ref());
         let mut workers: Vec<String> = owners.map(WorkerId::to_string).collect();
@@ -153,7 +155,8 @@ impl Core {
         Outcome::infra(InfraStage::Lease, reason)
     }
 
-    /// Settles a step. Steps that wait for it are skipped if it did not pass, and a failure cancels the rest of the run.
+    /// Settles a step. Steps that wait for it are skipped if it did not pass, and a failure cancels the rest of the
+    /// run.
     pub(super) fn settle(&mut self, id: RunId, index: usize, outcome: Outcome, now: Millis, out: &mut Decision) {
         let execution = self.state.step(id, index).execution;
         let failed = outcome.is_users_failure() || outcome.is_infra();
@@ -187,12 +190,12 @@ impl Core {
         }
     }
 
-    /// The first failure cancels the rest of its run, except for steps with `keep_going`. If the failed step has that itself,
-    /// nothing is cancelled.
+    /// The first failure cancels the rest of its run, except for steps with `keep_going`. If the failed step has that
+    /// itself, nothing is cancelled.
     fn cancel_others(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);
-        // A failed row is a result, and so is a model that fails too many.
+        // A failed row is an ordinary result and cancels nothing. Neither does a step in which too many rows fail.
         if run.rows.set_of(index).is_some() {
             return;
         }

@@ -1,7 +1,7 @@
 //! Whether a cache record that was made with other sources is a hit (P36).
 //!
-//! Manifests are blobs, so the core asks the driver to compare them. The answers are not journalled: after a restart a step
-//! that still waits asks again.
+//! Manifests are blobs, so the core asks the driver to compare them. The answers are not journalled: after a restart a
+//! step that still waits asks again.
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::capabilities::Capability;
@@ -23,8 +23,8 @@ pub(super) enum SourcesCheck {
 }
 
 impl Core {
-    /// Whether a record's snapshot has the step's sources, or is known to be updatable to them. Otherwise the step either
-    /// has missed, or waits for a comparison.
+    /// Whether a record's snapshot has the step's sources, or is known to be updatable to them. Otherwise the step
+    /// either has missed, or waits for a comparison.
     pub(super) fn accepts_sources(
         &mut self,
         id: RunId,
@@ -51,7 +51,8 @@ impl Core {
         false
     }
 
-    /// The error says why no update is possible, whatever has changed.
+    /// The survey to compare with the step's sources. The error says why the snapshot cannot be updated, whichever
+    /// files have changed.
     fn survey_to_compare<'a>(
         &self,
         run: &Run,
@@ -71,7 +72,7 @@ impl Core {
         if unable.any(|hello| run.pipeline.steps.iter().any(|step| step.spec.pool == hello.pool)) {
             return Err("a worker is too old to update them");
         }
-        // A rebuild would run on the new sources, and its failure would count as the fleet's.
+        // A rebuild would run on the new sources, and its failure would count as an infrastructure failure.
         if record.pushed.is_none() && !self.has_snapshot(record) {
             return Err("no worker has its snapshot");
         }

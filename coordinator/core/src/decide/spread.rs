@@ -16,10 +16,11 @@ use crate::journal::Millis;
 use crate::schedule::{Demand, DemandKey, Lane, Needs, WorkerSlots};
 use crate::state::{RowSet, Run, StartSnapshot, is_of_row};
 
-/// Transfers of one worker at a time. An idle host must not fetch every snapshot that has steps waiting.
+/// The maximum number of concurrent transfers per worker. An idle host must not fetch every snapshot that has steps
+/// waiting.
 const ORDERS_MAX: usize = 4;
 
-/// Hosts that fetch one snapshot at a time. More would share the store's network, and none would start soon.
+/// How many hosts may fetch one snapshot at a time. More would share the store's network, and no step would start soon.
 const FETCHES_MAX: usize = 16;
 
 /// Ancestors whose copies count in the cost of a move. A chain may have thousands.
@@ -28,9 +29,9 @@ const ANCESTORS_MAX: usize = 16;
 /// The workers among which a snapshot moves.
 #[derive(Clone, Copy)]
 struct Hosts<'a> {
-    /// Those that can run the waiting steps already.
+    /// The workers that can run the waiting steps already.
     holders: &'a [WorkerId],
-    /// Those to which it is of use. `None`: all that have what the steps need.
+    /// The workers that may receive the snapshot. `None` means all workers that meet the steps' needs.
     to: Option<&'a [WorkerId]>,
 }
 
@@ -74,8 +75,8 @@ impl Core {
         true
     }
 
-    /// Gives each Engine that has the snapshot and none of its steps half of those in the longest lane. So tenants and
-    /// runs take turns on every host, and a step moves only a few times.
+    /// Rebalances waiting steps. Each Engine that has the snapshot but no waiting steps gets half of the longest lane.
+    /// So tenants and runs take turns on every host, and a step moves only a few times.
     fn share_steps(&mut self, key: &DemandKey, holders: &[WorkerId], now: Millis) {
         let open = holders.iter().filter_map(|worker| self.slots.of_worker(worker)).filter(|slots| slots.slots > 0);
         let engines: BTreeSet<EngineId> = open.map(|slots| slots.engine.clone()).collect();
@@ -187,7 +188,7 @@ impl Core {
             self.fleet.transfers.cost_ms(start.bytes.saturating_sub(*has.unwrap_or(&0)), copies.pushed.is_some())
         };
         let least_ms = cost_ms(bytes_held.values().max());
-        // Without any host, a busy one is better than none.
+        // If no host has the snapshot or is fetching it, consider busy hosts too.
         let busy = (held + coming == 0).then(|| self.slots.transferring(pool)).into_iter().flatten();
         let mut receivers = Vec::new();
         for (worker, slots) in self.slots.idle(pool).chain(busy).filter(|(worker, slots)| is_able(worker, slots)) {

@@ -1,4 +1,4 @@
-//! What follows from the end of a push or a fetch, and from a copy that was not found (P23).
+//! Handles the end of a push or a fetch, and snapshot copies that turn out to be missing (P23).
 
 use longshore_protocol::WorkerId;
 use longshore_protocol::control::Control;
@@ -15,7 +15,8 @@ impl Core {
         if transfer.end == TransferEnd::Fetched {
             self.remove_stale_copy(worker, &transfer.snapshot, out);
         }
-        // Without an order it is a repeat, or the answer to an earlier leader. This one asks again if it must.
+        // A report without a matching order is a duplicate, or answers an earlier leader. This leader orders the
+        // transfer again if needed.
         if let Some(order) = order {
             self.note_transfer(worker, transfer, &order);
             self.journal_transfer(worker, transfer, now, out);
@@ -49,7 +50,8 @@ impl Core {
         copies.fail(worker, reason.clone(), self.fleet.tick);
     }
 
-    /// Follows a journalled transfer. So a new leader knows the copies too, and need not rebuild what a lost host had.
+    /// Records the copy made by a journalled transfer. So a new leader knows the copies too, and need not rebuild what
+    /// a lost host had.
     pub(super) fn note_copy(&mut self, worker: &WorkerId, transfer: &Transfer) {
         let Some(copies) = self.fleet.transfers.get_mut(&transfer.snapshot) else { return };
         match &transfer.end {
@@ -78,7 +80,7 @@ impl Core {
         }
     }
 
-    /// A worker was lost or restarted, so its transfers have failed.
+    /// Called when a worker was lost or restarted, so its transfers have failed.
     pub(super) fn end_transfers(&mut self, worker: &WorkerId, reason: &str, now: Millis, out: &mut Decision) {
         let failed = self.fleet.transfers.orders_of(worker).map(|(snapshot, order)| {
             let fault =
@@ -91,7 +93,8 @@ impl Core {
         }
     }
 
-    /// On each tick: an order or its answer may be lost, and steps have waited longer.
+    /// On each tick, repeats orders that may have been lost, and reconsiders transfers because steps have now waited
+    /// longer.
     pub(super) fn repeat_transfers(&mut self, out: &mut Decision) {
         for (worker, order) in self.fleet.transfers.overdue(self.fleet.tick, u64::from(self.config.resend_ticks)) {
             self.tell(&worker, order, out);
@@ -99,7 +102,7 @@ impl Core {
         self.demands.mark_all_changed();
     }
 
-    /// Files without a key are rebuilt under the name that was lost.
+    /// Records a committed snapshot. Files without a cache key are rebuilt under the name of the lost snapshot.
     pub(super) fn copy_committed(&mut self, key: AttemptKey) {
         let attempt = self.state.attempt(key);
         if let (Some(snapshot), Some(owner)) =

@@ -17,7 +17,7 @@ pub(crate) struct Logs {
 /// Why a worker is told how much of a log is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoredNotice {
-    /// More is stored than before: said every [`STORED_EVERY_BYTES`].
+    /// More is stored than before. This notice is sent every [`STORED_EVERY_BYTES`].
     Grown,
     /// The worker sent stored output again, so an earlier notice may be lost. At most once a tick, since many messages
     /// come at once.
@@ -28,12 +28,12 @@ pub(crate) enum StoredNotice {
 
 #[derive(Debug, Default)]
 struct Log {
-    /// Without a gap from 0.
+    /// How much output is stored contiguously from offset 0.
     stored: Offsets,
-    /// What its worker was last told, in bytes of both streams.
+    /// What the log's worker was last told, in bytes of both streams.
     told_bytes: u64,
     told_at: Option<u64>,
-    /// The tick of its last growth.
+    /// The tick at which the log last grew.
     grew: u64,
     /// What was stored when the rest was last requested, and the tick.
     asked: Option<(Offsets, u64)>,
@@ -64,7 +64,7 @@ impl Logs {
         grown
     }
 
-    /// P15: whether to tell its worker how much is stored. The caller must do so then.
+    /// P15: whether to tell the log's worker how much is stored. The caller must do so then.
     pub(crate) fn should_tell(&mut self, key: AttemptKey, notice: StoredNotice, tick: u64) -> bool {
         let Some(log) = self.logs.get_mut(&key) else { return false };
         let stored = log.stored.total();
@@ -85,7 +85,7 @@ impl Logs {
         self.logs.get(&key).map(|log| log.stored).unwrap_or_default()
     }
 
-    /// Its end is known and not stored yet: check again at this tick.
+    /// Schedules a check at `tick` for a log whose final length is known but not yet stored.
     pub(crate) fn expect_rest(&mut self, key: AttemptKey, tick: u64) {
         let Some(log) = self.logs.get_mut(&key) else { return };
         if let Some(before) = log.due.replace(tick) {
@@ -110,13 +110,13 @@ impl Logs {
         keys
     }
 
-    /// The tick of its last growth.
+    /// The tick at which the log last grew.
     pub(crate) fn grew(&self, key: AttemptKey) -> u64 {
         self.logs.get(&key).map_or(0, |log| log.grew)
     }
 
-    /// Whether to request the output after what is stored: once per gap, however many messages arrive behind it, and again
-    /// after `patience` ticks without growth.
+    /// Whether to request the output after what is stored: once per gap, however many messages arrive behind it, and
+    /// again after `patience` ticks without growth.
     pub(crate) fn may_ask(&mut self, key: AttemptKey, tick: u64, patience: u64) -> bool {
         let Some(log) = self.logs.get_mut(&key) else { return false };
         if log.asked.is_some_and(|(stored, then)| stored == log.stored && tick < then + patience) {

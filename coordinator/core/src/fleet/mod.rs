@@ -1,6 +1,7 @@
 //! What the journal does not hold: silence counted in ticks (P8), what heartbeats report, how much output is stored.
 //!
-//! All of it may be lost at any moment: a new leader starts without it. Every conclusion from it is a journal entry.
+//! All of this data may be lost at any moment: a new leader starts without it. Every conclusion from it is a journal
+//! entry.
 
 mod logs;
 mod queues;
@@ -20,7 +21,8 @@ use super::journal::Millis;
 
 #[derive(Debug, Default)]
 pub(crate) struct Fleet {
-    /// Ticks that came back since this coordinator became the leader: the clock of everything here.
+    /// Ticks that came back since this coordinator became the leader. All times in this module are measured in these
+    /// ticks.
     pub(crate) tick: u64,
     /// INVARIANT: one per worker in the state.
     pub(crate) workers: BTreeMap<WorkerId, WorkerStatus>,
@@ -31,41 +33,41 @@ pub(crate) struct Fleet {
     pub(crate) transfers: Transfers,
     /// The workers that reported a snapshot. INVARIANT: the exact reverse of [`WorkerStatus::snapshots`].
     held_by: BTreeMap<SnapshotId, BTreeSet<WorkerId>>,
-    /// The content of each image when a step last started from it, by the pipelines' reference. A hint where to look for
-    /// cached files. INVARIANT: at most [`IMAGES_MAX`].
+    /// The content of each image when a step last started from it, by the pipelines' reference. A hint where to look
+    /// for cached files. INVARIANT: at most [`IMAGES_MAX`].
     images: BTreeMap<String, ImageHash>,
 }
 
-/// Some hundred KiB. When there are more, all are forgotten and learnt again.
+/// This many entries take a few hundred KiB. Beyond that, the map is cleared and fills again.
 const IMAGES_MAX: usize = 1000;
 
 /// What one worker reported last.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct WorkerStatus {
-    /// The tick from which its lease counts: its last heartbeat, or another proof that it is alive.
+    /// The tick from which the worker's lease counts: its last heartbeat, or another proof that it is alive.
     pub(crate) heard_at: u64,
     /// `None` before the first heartbeat.
     pub(crate) slots_free: Option<u32>,
-    /// The snapshots on its Engine.
+    /// The snapshots on the worker's Engine.
     pub(crate) snapshots: BTreeSet<SnapshotId>,
-    /// When it listed them.
+    /// When the worker listed its snapshots.
     pub(crate) listed_at_ms: Millis,
     pub(crate) parked: u32,
     pub(crate) disk_free_bytes: Option<u64>,
-    /// It reports no free slot, though not all are taken: it drains, or its disk is full.
+    /// The worker reports no free slot, though not all are taken: it drains, or its disk is full.
     pub(crate) closed: bool,
     pub(crate) disk_full: bool,
-    /// An operator has drained it (P30).
+    /// An operator has drained the worker (P30).
     pub(crate) draining: bool,
     pub(crate) token_refused: bool,
-    /// Its attempts whose output fills their share of its disk (P15).
+    /// The worker's attempts whose output fills their share of its disk (P15).
     pub(crate) full: Vec<AttemptId>,
-    /// Its attempts that wait for memory, processors or devices.
+    /// The worker's attempts that wait for memory, CPUs or GPUs.
     pub(crate) needs_room: Vec<AttemptId>,
-    /// When it was last asked for a sync, while an event is missing (P9).
+    /// When the worker was last asked for a sync, while an event is missing (P9).
     pub(crate) sync_asked: Option<u64>,
-    /// Since when its heartbeats name an event that has not arrived.
+    /// Since when the worker's heartbeats name an event that has not arrived.
     pub(crate) behind_since: Option<u64>,
 }
 
@@ -121,7 +123,7 @@ impl Fleet {
         new
     }
 
-    /// A worker was told to remove its copy. If a later heartbeat still lists it, it counts as new.
+    /// Called when a worker was told to remove its copy. If a later heartbeat still lists it, it counts as new.
     pub(crate) fn forget_copy(&mut self, worker: &WorkerId, snapshot: &SnapshotId) {
         self.status(worker).snapshots.remove(snapshot);
         if self.held_by.get_mut(snapshot).is_some_and(|workers| workers.remove(worker) && workers.is_empty()) {
@@ -171,7 +173,7 @@ impl Fleet {
         self.images.insert(reference.to_owned(), image);
     }
 
-    /// The name of a cached snapshot on top of this image, as exact as the image is known.
+    /// The name of a cached snapshot on top of this image. The name includes the image's hash if that is known.
     pub(crate) fn cached_name(&self, cached: &SnapshotId, reference: &str) -> SnapshotId {
         self.images.get(reference).map_or_else(|| cached.clone(), |image| cached.on_image(*image))
     }

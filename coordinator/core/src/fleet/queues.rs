@@ -12,32 +12,33 @@ use crate::state::AttemptKey;
 pub(crate) struct Queues {
     /// The next job's number. Numbers follow the order of dispatch, which is the order in the queue.
     next: u64,
-    /// INVARIANT: none is empty.
+    /// INVARIANT: no queue is empty.
     by_name: BTreeMap<JobQueue, Queue>,
     /// INVARIANT: the exact reverse of the queues' contents.
     places: BTreeMap<AttemptKey, (JobQueue, u64)>,
-    /// Workers with a job in the outbox that is not on their queue yet: no deadline of theirs runs.
+    /// Workers with a job in the outbox that is not on their queue yet. Their claim deadlines are paused.
     pub(crate) unpublished: BTreeSet<WorkerId>,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     jobs: BTreeMap<u64, Job>,
-    /// Of a pool: its jobs that may be gone, by the tick since when, so that the oldest is found at once.
+    /// For a pool's queue: the jobs that may be lost, sorted by the tick at which they became suspect, so that the
+    /// oldest is found at once.
     suspects: BTreeSet<(u64, u64)>,
-    /// Of a worker: ticks in which it reported a free slot while a job waited here.
+    /// For a worker's queue: the number of ticks in which the worker reported a free slot while a job waited here.
     free_ticks: u64,
-    /// Of a worker: the last claimed job, and `free_ticks` at that moment. The jobs behind it have waited for a free slot
-    /// since then; the jobs before it were overtaken.
+    /// For a worker's queue: the last claimed job, and `free_ticks` at that moment. The jobs behind it have waited for
+    /// a free slot since then; the jobs before it were overtaken.
     claimed: Option<(u64, u64)>,
 }
 
 #[derive(Debug)]
 struct Job {
     key: AttemptKey,
-    /// In a pool's queue: the tick of its dispatch. In a worker's: `free_ticks` at that moment.
+    /// In a pool's queue: the tick of the job's dispatch. In a worker's: `free_ticks` at that moment.
     since: u64,
-    /// In a pool's queue: the tick since which it may be gone.
+    /// In a pool's queue: the tick since which the job may be gone.
     suspect: Option<u64>,
 }
 
@@ -53,7 +54,7 @@ impl Queue {
 }
 
 impl Queues {
-    /// A job was dispatched.
+    /// Called when a job was dispatched.
     pub(crate) fn put(&mut self, name: JobQueue, key: AttemptKey, tick: u64) {
         let number = self.next;
         self.next += 1;
@@ -63,7 +64,7 @@ impl Queues {
         self.places.insert(key, (name, number));
     }
 
-    /// An attempt ended. Returns where its job was.
+    /// Called when an attempt ended. Returns where its job was.
     pub(crate) fn remove(&mut self, key: AttemptKey) -> Option<(JobQueue, u64)> {
         let (name, number) = self.places.remove(&key)?;
         let queue = self.by_name.get_mut(&name).expect("a place names a queue with jobs");
@@ -87,7 +88,8 @@ impl Queues {
             }
             return;
         }
-        // A claim costs what it changes: each job becomes a suspect once, and earlier suspects stand at the front.
+        // This stays cheap, because each job becomes suspect only once, and earlier suspects are at the front of the
+        // queue.
         let before = queue.jobs.range(..number).rev();
         let overtaken: Vec<u64> =
             before.take_while(|(_, job)| job.suspect.is_none()).map(|(number, _)| *number).collect();
@@ -96,19 +98,19 @@ impl Queues {
         }
     }
 
-    /// P6: the broker reported a queue's length. It may wrongly report 0 while the queue has no leader; the next report that
-    /// counts all jobs corrects that.
+    /// P6: the broker reported a queue's length. It may wrongly report 0 while the queue has no leader; the next report
+    /// that counts all jobs corrects that.
     pub(crate) fn length_reported(&mut self, name: &JobQueue, messages: u32, tick: u64) {
         let Some(queue) = self.by_name.get_mut(name) else { return };
         if messages == 0 {
-            // A job dispatched in this very tick may have arrived after the look.
+            // A job dispatched in this very tick may have arrived after the broker measured the queue.
             let before: Vec<u64> =
                 queue.jobs.iter().filter(|(_, job)| job.since < tick).map(|(number, _)| *number).collect();
             for number in before {
                 queue.suspect(number, tick);
             }
         } else if messages as usize >= queue.jobs.len() {
-            // All of them may be there: returned to the queue, or published late.
+            // All jobs may still be in the queue, because they were returned to the queue, or published late.
             queue.suspects.clear();
             for job in queue.jobs.values_mut() {
                 job.suspect = None;
@@ -116,14 +118,15 @@ impl Queues {
         }
     }
 
-    /// A tick in which a worker reported a free slot. Returns the jobs in its queue that have waited too long for one.
+    /// Counts a tick in which a worker reported a free slot. Returns the jobs in its queue that have waited too long
+    /// for one.
     pub(crate) fn free_tick(&mut self, worker: &WorkerId, deadline: u64) -> Vec<AttemptKey> {
         let Some(queue) = self.by_name.get_mut(&JobQueue::Worker(worker.clone())) else { return Vec::new() };
         if self.unpublished.contains(worker) {
             return Vec::new();
         }
         queue.free_ticks += 1;
-        // Jobs stand in the order of dispatch, so the first one that is in time ends the search.
+        // Jobs are sorted by dispatch, so the search ends at the first job that is not overdue.
         let overdue = |number: u64, job: &Job| {
             let since = match queue.claimed {
                 Some((claimed, then)) if number > claimed => job.since.max(then),
@@ -143,7 +146,7 @@ impl Queues {
         self.by_name.values().flat_map(due).collect()
     }
 
-    /// The number of jobs before one in its queue, and the tick since which that one may be gone.
+    /// The number of jobs ahead of this job in its queue, and the tick since which this job may be lost.
     pub(crate) fn position(&self, key: AttemptKey) -> Option<(u64, Option<u64>)> {
         let (name, number) = self.places.get(&key)?;
         let queue = self.by_name.get(name)?;

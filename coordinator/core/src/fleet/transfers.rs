@@ -8,17 +8,17 @@ use longshore_protocol::{EngineId, RunId, SnapshotId, WorkerId};
 
 use crate::journal::Millis;
 
-/// What moving an empty snapshot takes: four messages and a `docker load`.
+/// How long moving an empty snapshot takes: four messages and a `docker load`.
 const MOVE_BASE_MS: Millis = 300;
 
-/// What a push or a fetch takes for each MB until one was measured: about a network of 1 Gbit/s.
+/// The assumed time per MB of a push or a fetch until a transfer has been measured. This is about 1 Gbit/s.
 const FIRST_US_PER_MB: u64 = 10_000;
 
 /// Smaller transfers say nothing about the rate.
 const MEASURED_MB_MIN: u64 = 16;
 
-/// Failures in a row after which steps stop waiting for a snapshot. The waits between them add up to 7 s, beside the
-/// workers' own retries.
+/// Consecutive failures after which steps stop waiting for a snapshot. The waits between them add up to 7 s, in
+/// addition to the workers' own retries.
 const FAILURES_MAX: u32 = 4;
 
 /// The wait after a failure doubles from one tick up to 64.
@@ -26,7 +26,7 @@ const DOUBLINGS_MAX: u32 = 6;
 
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
-    /// INVARIANT: each has a user.
+    /// INVARIANT: each snapshot has at least one user.
     snapshots: BTreeMap<SnapshotId, Copies>,
     /// INVARIANT: the exact reverse of [`Copies::users`].
     of_run: BTreeMap<RunId, BTreeSet<SnapshotId>>,
@@ -39,21 +39,21 @@ pub(crate) struct Transfers {
 /// What is known of one snapshot, beside what heartbeats list.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
-    /// The steps whose files it holds, or the rows whose image it is; `None` for a run's image.
+    /// The steps whose files the snapshot holds, or the rows whose image it is; `None` for a run's image.
     pub(crate) users: BTreeSet<(RunId, Option<usize>)>,
-    /// Workers that fetched it. Their next heartbeat may be seconds away.
+    /// Workers that fetched the snapshot. Their next heartbeat may be seconds away.
     pub(crate) fetched: BTreeSet<WorkerId>,
-    /// Engines on which it was not found, whatever the journal or a heartbeat says.
+    /// Engines on which the snapshot was not found, whatever the journal or a heartbeat says.
     pub(crate) lost: BTreeSet<EngineId>,
     pub(crate) pushed: Option<Location>,
-    /// A host could not get the image below it.
+    /// Whether to push all layers, because a host could not get the snapshot's base image.
     pub(crate) whole: bool,
     pub(crate) pushing: Option<WorkerId>,
     pub(crate) fetching: BTreeSet<WorkerId>,
     failures: u32,
     /// The tick of the last failure, and its reason.
     failed: Option<(u64, String)>,
-    /// The ticks before which workers whose transfer failed get no other order for it.
+    /// The ticks before which workers whose transfer failed get no other order for the snapshot.
     not_before: BTreeMap<WorkerId, u64>,
 }
 
@@ -75,7 +75,7 @@ impl Copies {
         self.not_before.get(worker).is_none_or(|until| *until <= tick)
     }
 
-    /// Why the steps that wait now should stop. Steps that come later get another try.
+    /// Why the steps that are now waiting for the snapshot should give up, if they should. Later steps get another try.
     pub(crate) fn given_up(&self, tick: u64) -> Option<&str> {
         let (at, reason) = self.failed.as_ref()?;
         (self.failures >= FAILURES_MAX && *at == tick).then_some(reason)
@@ -95,7 +95,7 @@ impl Transfers {
         self.forget_where(run, |_| true);
     }
 
-    /// The same for some of a run's [users](Copies::users).
+    /// Removes some of a run's [users](Copies::users), and forgets the snapshots that then have no user.
     pub(crate) fn forget_where(&mut self, run: RunId, is_gone: impl Fn(Option<usize>) -> bool) {
         for snapshot in self.of_run.remove(&run).unwrap_or_default() {
             let Some(copies) = self.snapshots.get_mut(&snapshot) else { continue };
@@ -122,7 +122,7 @@ impl Transfers {
         self.snapshots.get_mut(snapshot)
     }
 
-    /// An Engine has pulled or committed a snapshot, whatever it lacked before.
+    /// Records that an Engine has pulled or committed a snapshot, even if its copy was lost before.
     pub(crate) fn found(&mut self, snapshot: &SnapshotId, engine: &EngineId) {
         if let Some(copies) = self.snapshots.get_mut(snapshot) {
             copies.lost.remove(engine);
@@ -171,7 +171,8 @@ impl Transfers {
         overdue
     }
 
-    /// Learns from a push or a fetch. A quarter each time: the rate follows the last few.
+    /// Updates the estimated transfer rate. Each measurement has a weight of one quarter, so the estimate follows the
+    /// last few transfers.
     pub(crate) fn measured(&mut self, bytes: u64, took_ms: Millis) {
         let mb = bytes / 1_000_000;
         if mb >= MEASURED_MB_MIN {

@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 pub struct CacheLook {
     /// Live workers of the step's pool.
     pub asked: u32,
-    /// The first of them by id, so that people recognise the fleet.
+    /// The first few of these workers by id, so that people recognise the fleet.
     pub named: Vec<WorkerId>,
-    /// Those that had not reported their snapshots yet.
+    /// How many of these workers had not reported their snapshots yet.
     #[serde(default)]
     pub silent: u32,
-    /// Those that had the files, first ones only.
+    /// The first few workers that had the files.
     pub has: Vec<WorkerId>,
 }
 
@@ -27,19 +27,19 @@ pub struct CacheLook {
 pub enum JournaledBase {
     /// An image.
     Image {
-        /// As the user wrote it.
+        /// The image reference as the user wrote it.
         reference: String,
     },
-    /// Its parent's files.
+    /// The step's parent's files.
     Parent {
         /// The parent, or its rebuild.
         execution: ExecutionId,
-        /// The attempt that wrote them.
+        /// The attempt that wrote the files.
         attempt: Attempt,
-        /// Their snapshot, if they were committed.
+        /// The snapshot of the files, if they were committed.
         snapshot: Option<SnapshotId>,
     },
-    /// Its parent's files, in journals from before containers were parked. Read, never written.
+    /// The step's parent's files, in journals from before containers were parked. Read, never written.
     Snapshot {
         /// The parent's snapshot.
         id: SnapshotId,
@@ -60,24 +60,26 @@ impl From<&Base> for JournaledBase {
 #[serde(tag = "kind", rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "nearly every end is `Finished`, so a box would save nothing")]
 pub enum End {
-    /// Its owner reported this; or the coordinator itself, of an attempt that no worker could run.
+    /// The attempt's owner reported this result. If no worker could run the attempt, the coordinator created the
+    /// result.
     Finished(AttemptResult),
-    /// Its owner was lost, or lost the attempt.
+    /// The attempt's owner was lost, or lost the attempt.
     Lost {
-        /// For people.
+        /// The reason, as a message for the user.
         reason: String,
     },
-    /// Its job reached no worker (P6), or the step that it followed gave no result (P26): charged to nobody.
+    /// The attempt's job reached no worker (P6), or the step that it followed gave no result (P26). This counts against
+    /// no retry limit.
     Gone {
-        /// For people.
+        /// The reason, as a message for the user.
         reason: String,
     },
-    /// No worker claimed it within its `queue_timeout`.
+    /// No worker claimed the attempt within its `queue_timeout`.
     Expired {
-        /// For people, with a hint.
+        /// The reason, as a message for the user that includes a hint.
         reason: String,
     },
-    /// It was cancelled before a worker claimed it, or while it followed another step.
+    /// The attempt was cancelled before a worker claimed it, or while it followed another step.
     Withdrawn,
 }
 
@@ -85,19 +87,19 @@ pub enum End {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RetryCause {
-    /// The fleet failed: charged to the fleet's retries.
+    /// The infrastructure failed. This counts against the limit on infrastructure retries.
     Infra,
-    /// The job reached no worker: charged to nobody (P6).
+    /// The job reached no worker. This counts against no retry limit (P6).
     Gone,
-    /// The step failed: charged to the user's `retry` rule.
+    /// The step failed. This counts against the user's `retry` rule.
     User,
-    /// Its parent's files were not where it was sent: charged to nobody (P20).
+    /// The step's parent's files were not where it was sent. This counts against no retry limit (P20).
     Lineage,
-    /// Its worker shut down: charged to nobody.
+    /// The step's worker shut down. This counts against no retry limit.
     HandedBack,
-    /// It is exclusive, and no `go` came in time, so it never began: charged to nobody (P18).
+    /// The step is exclusive, and no `go` came in time, so it never began. This counts against no retry limit (P18).
     GoVoid,
-    /// A registry refused a pull with status 429: charged to nobody (P24).
+    /// A registry refused a pull with status 429. This counts against no retry limit (P24).
     RateLimited,
 }
 
@@ -105,11 +107,11 @@ pub enum RetryCause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum LogGap {
-    /// Nothing.
+    /// Nothing is missing.
     None,
     /// This many bytes of each stream, by the length that `finished` reported.
     Bytes {
-        /// Of each stream.
+        /// The number of missing bytes in each stream.
         missing: Offsets,
     },
     /// Unknown: the worker was lost before it reported `finished`.

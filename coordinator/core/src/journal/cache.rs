@@ -12,26 +12,27 @@ use longshore_protocol::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// An image as a pipeline names it. Pools may have different processors, so one name may be another image in each.
+/// An image as a pipeline names it. Pools may have different CPU architectures, so one name may mean a different image
+/// in each pool.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ImageName {
-    /// As the user wrote it.
+    /// The image reference as the user wrote it.
     pub reference: String,
-    /// The pool of the steps that start from it.
+    /// The pool of the steps that start from the image.
     pub pool: PoolName,
 }
 
 /// What an [`ImageName`] stands for in one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResolvedImage {
-    /// Its content.
+    /// The image's content.
     pub image: ImageHash,
-    /// An Engine that has it.
+    /// An Engine that has the image.
     pub engine: EngineId,
     /// The image's digest in its registry, if it came from one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// The image's id on the Engine that has resolved it, which outlasts a new build under its name.
+    /// The image's id on the Docker Engine that resolved it. The id stays valid when a new build takes over the name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
 }
@@ -57,18 +58,18 @@ impl fmt::Display for CacheKey {
 /// The step that ran the command for a shared result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Origin {
-    /// Its run, which may be deleted by now.
+    /// The step's run, which may be deleted by now.
     pub run: RunId,
-    /// Its name.
+    /// The step's name.
     pub step: StepName,
-    /// When it was dispatched, in milliseconds since the Unix epoch.
+    /// When the step was dispatched, in milliseconds since the Unix epoch.
     pub at_ms: u64,
 }
 
 /// A result for another step, and where its snapshot was committed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedResult {
-    /// Without what only the step that ran has: container, times, usage.
+    /// The result, without the fields that apply only to the step that ran: container, times and usage.
     pub result: AttemptResult,
     /// The Engine.
     pub engine: EngineId,
@@ -78,7 +79,7 @@ pub struct SharedResult {
     /// before format 12 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sources: Option<BlobHash>,
-    /// Whether it is the result of a row that had failed before. Summaries say so, also after a hit.
+    /// Whether this is the result of a row that had failed before. Summaries say so, even after a cache hit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tried_again: bool,
 }
@@ -96,7 +97,7 @@ pub struct Comparison {
     pub sources: Vec<Source>,
 }
 
-/// What a cache key leads to. It is deleted with the run that has its log.
+/// The record that is stored under a cache key. It is deleted together with the run that has its log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheRecord {
     /// The key.
@@ -107,7 +108,7 @@ pub struct CacheRecord {
     pub made_at_ms: u64,
     /// The result: a pass, or a row's own failure.
     pub shared: SharedResult,
-    /// The newest whole copy of the log. So a record that is in use outlives the run that made it.
+    /// The newest complete copy of the log. So a record that is in use outlives the run that made it.
     pub log: AttemptId,
     /// Where its snapshot was pushed, if another host has needed it.
     pub pushed: Option<Location>,
@@ -116,7 +117,7 @@ pub struct CacheRecord {
 /// What the core decided about the record of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CacheChange {
-    /// A step passed or a row failed, and its log is whole. Replaces an earlier record.
+    /// A step passed or a row failed, and its log is complete. Replaces an earlier record.
     Made(Box<CacheRecord>),
     /// A step that reused this result has its own copy of the log now.
     Used(Origin, AttemptId),
@@ -127,7 +128,8 @@ pub enum CacheChange {
 }
 
 impl CacheChange {
-    /// The record after this change. `None`: it stays as it is, because it is missing or has another result by now.
+    /// The record after this change. `None` means no change, because the record is missing or now has a different
+    /// result.
     pub fn apply(self, record: Option<CacheRecord>) -> Option<CacheRecord> {
         match self {
             Self::Made(record) => Some(*record),
@@ -136,7 +138,8 @@ impl CacheChange {
                 let record = record.filter(|record| record.origin == origin)?;
                 shared.tried_again = record.shared.tried_again;
                 shared.result.output = record.shared.result.output;
-                // What the step handed out stays. The survey describes the snapshot, so it is the rebuild's.
+                // Keep the step's original outputs. Take the survey from the rebuild, because it describes the
+                // snapshot.
                 let mut outputs = record.shared.result.outputs.clone().unwrap_or_default();
                 outputs.survey = shared.result.outputs.take().and_then(|rebuilt| rebuilt.survey);
                 shared.result.outputs = (outputs != Box::default()).then_some(outputs);

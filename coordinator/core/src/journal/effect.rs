@@ -1,4 +1,4 @@
-//! What is to be published: at least once, and harmless if it happens twice (P3).
+//! The messages to publish. They are delivered at least once and are idempotent (P3).
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::AttemptId;
@@ -11,16 +11,16 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "kind", content = "name", rename_all = "snake_case")]
 pub enum JobQueue {
-    /// For any free worker of a pool.
+    /// The queue for any free worker of a pool.
     Pool(PoolName),
-    /// For those of them that know all keys of today's pipelines (P28).
+    /// The queue for the workers of a pool that support the pipeline keys added after 0.1.0 (P28).
     Pool2(PoolName),
-    /// For one worker, because its Engine has what the step needs.
+    /// The queue for one worker, because its Engine has what the step needs.
     Worker(WorkerId),
 }
 
 impl JobQueue {
-    /// Whether several workers read it.
+    /// Whether several workers read the queue.
     pub fn is_of_pool(&self) -> bool {
         matches!(self, Self::Pool(_) | Self::Pool2(_))
     }
@@ -31,15 +31,15 @@ impl JobQueue {
 pub struct SecretsWanted {
     /// The owner.
     pub worker: WorkerId,
-    /// The start of it that has the key.
+    /// The worker's incarnation that has the key.
     pub incarnation: Incarnation,
-    /// What they are sealed to.
+    /// The public key with which the secrets are encrypted.
     pub key: PublicKey,
     /// The attempt.
     pub claim: AttemptId,
-    /// Whose secrets.
+    /// The tenant that owns the secrets.
     pub tenant: String,
-    /// Which ones.
+    /// The names of the secrets.
     pub names: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ pub enum Effect {
     Tell {
         /// The receiver.
         worker: WorkerId,
-        /// The start of it that the command is for.
+        /// The worker's incarnation that the command is for.
         incarnation: Incarnation,
         /// The command.
         control: Control,

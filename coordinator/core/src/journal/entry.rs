@@ -21,9 +21,9 @@ use super::rows::{Checkpoint, OpenedRow};
 pub enum Entry {
     /// A run was accepted.
     Submitted {
-        /// Its id.
+        /// The run's id.
         run: RunId,
-        /// Its owner.
+        /// The tenant that owns the run.
         tenant: String,
         /// The whole pipeline.
         pipeline: Box<Pipeline>,
@@ -32,7 +32,7 @@ pub enum Entry {
     CancelAsked {
         /// The run.
         run: RunId,
-        /// Who requested it.
+        /// Who cancelled the run.
         by: CancelledBy,
     },
     /// The user cancelled one step. The rest of its run goes on, except for what waits for the step.
@@ -49,20 +49,20 @@ pub enum Entry {
         /// The step.
         execution: ExecutionId,
     },
-    /// A person has let that step run.
+    /// A person has approved a step.
     Approved {
         /// The run.
         run: RunId,
         /// The step.
         execution: ExecutionId,
-        /// Their name, or that of their token; empty without tokens.
+        /// The name of the approver or of their token. Empty if the coordinator uses no tokens.
         by: String,
     },
     /// A settled run was reopened: these steps, which had not passed, run again with a new count of retries.
     RetryAsked {
         /// The run.
         run: RunId,
-        /// The ways of ending that the user asked for; empty for any.
+        /// The outcomes that the user asked to retry. An empty list means all.
         only: Vec<NotPassed>,
         /// The steps, in the pipeline's order.
         steps: Vec<ExecutionId>,
@@ -73,18 +73,18 @@ pub enum Entry {
     EventsProcessed {
         /// The worker.
         worker: WorkerId,
-        /// The start of it that sent them.
+        /// The worker's incarnation that sent the events.
         incarnation: Incarnation,
         /// The highest number.
         number: u64,
     },
-    /// A worker started an incarnation (P10). Entries of their own hold the records that it brought.
+    /// A worker started an incarnation (P10). The attempt records that it reported are journalled as separate entries.
     Joined {
         /// The worker.
         worker: WorkerId,
-        /// This start of it.
+        /// The new incarnation.
         incarnation: Incarnation,
-        /// Its greeting, with `records` left empty.
+        /// The worker's `hello`, with `records` left empty.
         hello: Hello,
     },
     /// A worker whose lease had ended sent a heartbeat again.
@@ -105,7 +105,7 @@ pub enum Entry {
         run: RunId,
         /// The step.
         execution: ExecutionId,
-        /// Its inputs, and its command or its instances.
+        /// The step's inputs, and its command or its instances.
         evaluation: Box<Evaluation>,
     },
     /// An attempt's job was put on a queue.
@@ -120,10 +120,10 @@ pub enum Entry {
         queue: JobQueue,
         /// The files that the attempt starts from.
         base: JournaledBase,
-        /// Of a step with a cache key: which workers were asked for it. Missing in older journals.
+        /// For a step with a cache key: which workers were asked for it. Missing in older journals.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cache: Option<CacheLook>,
-        /// Set if its cache record was made with other sources: why those could not be updated (P36).
+        /// Set if the step's cache record was made with other sources: why those could not be updated (P36).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         not_updated: Option<String>,
     },
@@ -160,7 +160,7 @@ pub enum Entry {
         execution: ExecutionId,
         /// The attempt.
         attempt: Attempt,
-        /// How it ended.
+        /// How the attempt ended.
         end: End,
     },
     /// A step gets another attempt, not before this moment.
@@ -174,7 +174,7 @@ pub enum Entry {
         /// Milliseconds since the Unix epoch.
         not_before_ms: u64,
     },
-    /// A step's outcome is final: once, until the user retries it (promise 1).
+    /// A step has its final outcome. This happens only once, unless the user retries the step (promise 1).
     Settled {
         /// The run.
         run: RunId,
@@ -198,23 +198,23 @@ pub enum Entry {
         execution: ExecutionId,
         /// The attempt.
         attempt: Attempt,
-        /// What is missing at its end.
+        /// What is missing at the log's end.
         gap: LogGap,
     },
     /// No step needs an ephemeral snapshot any more: its worker was told to remove it.
     SnapshotDropped {
         /// The run.
         run: RunId,
-        /// The step whose files it holds.
+        /// The step whose files the snapshot holds.
         execution: ExecutionId,
-        /// Its name.
+        /// The snapshot's name.
         snapshot: SnapshotId,
     },
     /// No step will continue in a parked container: its worker was told to remove it.
     Released {
         /// The run.
         run: RunId,
-        /// The step whose files it holds.
+        /// The step whose files the container holds.
         execution: ExecutionId,
     },
     /// A step's files are gone or out of reach, and another step needs them (P20).
@@ -225,7 +225,7 @@ pub enum Entry {
         run: RunId,
         /// The step.
         execution: ExecutionId,
-        /// For people.
+        /// The reason, as a message for the user.
         reason: String,
     },
     /// A step runs again to rebuild its files, as an execution of its own (P20).
@@ -240,15 +240,16 @@ pub enum Entry {
         #[serde(rename = "remake")]
         rebuild: ExecutionId,
     },
-    /// A push or a fetch of files that the run needs has ended (P23). It changes no state: `why` and a new leader read it.
+    /// A push or a fetch of files that the run needs has ended (P23). It changes no state: `why` and a new leader read
+    /// it.
     Transferred {
         /// The run.
         run: RunId,
-        /// The step whose files they are, or the row whose image it is; `None` for a run's image.
+        /// The step whose files were transferred, or the row whose image was. `None` for a run's image.
         execution: Option<ExecutionId>,
         /// Who pushed or fetched.
         worker: WorkerId,
-        /// Its report.
+        /// The worker's report.
         transfer: Box<Transfer>,
     },
     /// The leader's clock jumped ahead. The skipped time does not count towards the run's timeouts.
@@ -264,10 +265,12 @@ pub enum Entry {
         run: RunId,
         /// The name.
         name: ImageName,
-        /// `None`: no host has it (any more), so no step runs on it until a later entry has found one. For a row,
-        /// each worker takes what it finds under the name.
+        /// The image's content, or `None` if no host has the image now. After `None`, no step runs on the image until a
+        /// later entry resolves it. If a row names the image, each worker instead uses whatever it finds under the
+        /// name.
         found: Option<ResolvedImage>,
-        /// The first step of the row that names the image. Then this holds for that row alone, and leaves with it (P32).
+        /// The first step of the row that names the image. If set, this entry applies only to that row and is deleted
+        /// with the row's entries (P32).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         row: Option<ExecutionId>,
     },
@@ -310,7 +313,7 @@ pub enum Entry {
         run: RunId,
         /// The step with `for_each`.
         execution: ExecutionId,
-        /// Where they are.
+        /// Where the rows are stored.
         data: RowData,
     },
     /// A row entered the window (P32): from now on it has a step for each member.
@@ -322,7 +325,8 @@ pub enum Entry {
         /// The row.
         opened: Box<OpenedRow>,
     },
-    /// A row has its results. Its entries, and the step's previous entry of this kind, may leave the journal (P32).
+    /// A row has its results. Its entries, and the step's previous entry of this kind, may be deleted from the journal
+    /// (P32).
     RowClosed {
         /// The run.
         run: RunId,
@@ -330,7 +334,7 @@ pub enum Entry {
         execution: ExecutionId,
         /// The first step of the row.
         row: ExecutionId,
-        /// With this row.
+        /// The step's checkpoint, including this row.
         checkpoint: Box<Checkpoint>,
     },
     /// Every row that the user's retry covers has opened again.
@@ -343,12 +347,12 @@ pub enum Entry {
 }
 
 impl Entry {
-    /// Its run; `None` if it is about a worker.
+    /// The entry's run; `None` if it is about a worker.
     pub fn run(&self) -> Option<RunId> {
         self.about().map(|(run, _)| run)
     }
 
-    /// Its step, if it is about one.
+    /// The entry's step, if it is about one.
     pub fn execution(&self) -> Option<ExecutionId> {
         self.about()?.1
     }
@@ -392,12 +396,12 @@ impl Entry {
         }
     }
 
-    /// Its `type` in the journal.
+    /// The entry's `type` in the journal.
     pub fn word(&self) -> &'static str {
         self.into()
     }
 
-    /// Its run or worker, for messages.
+    /// The entry's run or worker, for messages.
     pub fn subject(&self) -> String {
         match self {
             Self::EventsProcessed { worker, .. }

@@ -1,4 +1,4 @@
-//! What the core made of the results of the steps that a step waits for.
+//! The values, files and instances that a step gets from the results of its dependencies.
 
 use indexmap::IndexMap;
 use longshore_pipeline::RowLimits;
@@ -27,7 +27,7 @@ pub enum Runs {
     Instances(Vec<PlannedInstance>),
     /// The step of a row.
     Row {
-        /// Its command and variables.
+        /// The rendered command and environment variables.
         rendered: Rendered,
         /// Replaces the image.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,17 +53,17 @@ pub struct Rendered {
 /// An instance of a computed matrix. The rest of it is as in its placeholder.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PlannedInstance {
-    /// `test[dir=api]`.
+    /// The instance's name, such as `test[dir=api]`.
     pub name: StepName,
     /// Replaces the image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// Its command and variables.
+    /// The rendered command and environment variables.
     pub rendered: Rendered,
 }
 
 impl Rendered {
-    /// The length of its texts.
+    /// The total length of the rendered strings.
     pub(crate) fn bytes(&self) -> usize {
         let command = match &self.command {
             Some(Command::Script { script, .. }) => script.len(),
@@ -76,13 +76,13 @@ impl Rendered {
 
 /// About how much an input takes in a job, and in memory.
 pub(crate) fn input_bytes(input: &Input) -> usize {
-    /// Its hash, its numbers, and the names of its fields.
+    /// The approximate size of an input's hash, numbers and field names.
     const FIXED: usize = 150;
     FIXED + input.from.as_str().len() + input.path.len() + input.target.len()
 }
 
 impl Evaluation {
-    /// The steps that it appends.
+    /// The steps that the evaluation appends.
     pub fn instances(&self) -> &[PlannedInstance] {
         match &self.runs {
             Runs::Step(_) | Runs::Row { .. } => &[],

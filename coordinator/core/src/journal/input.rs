@@ -1,4 +1,4 @@
-//! What the core is told.
+//! The inputs of the core.
 
 use std::collections::BTreeSet;
 
@@ -19,23 +19,23 @@ use super::rows::{RowsAnswer, RowsAsker};
 pub enum Input {
     /// This coordinator became the leader (P21): every worker gets a full lease (P8).
     Lead {
-        /// Its term.
+        /// The leader's term.
         epoch: Epoch,
     },
     /// A client submitted a run. Ignored if the id is known.
     Submit {
-        /// Chosen by the client.
+        /// The run's id, chosen by the client.
         run: RunId,
-        /// From the client's token.
+        /// The tenant, taken from the client's token.
         tenant: String,
-        /// Validated, with the blobs of its sources.
+        /// The pipeline, validated, with the blobs of its sources.
         pipeline: Box<Pipeline>,
     },
     /// Someone cancelled a run. Ignored if it is unknown or settled.
     Cancel {
         /// The run.
         run: RunId,
-        /// Who asked.
+        /// Who cancelled the run.
         by: CancelledBy,
     },
     /// The user cancelled some steps of a run. Unknown and settled ones are ignored.
@@ -45,23 +45,23 @@ pub enum Input {
         /// The steps.
         steps: Vec<ExecutionId>,
     },
-    /// A person approved some steps of a run. Those that do not wait for that are ignored.
+    /// A person approved some steps of a run. Steps that are not waiting for approval are ignored.
     Approve {
         /// The run.
         run: RunId,
         /// The steps.
         steps: Vec<ExecutionId>,
-        /// Who; empty if nobody is known.
+        /// The approver's name, or an empty string if it is unknown.
         by: String,
     },
-    /// The user wants a settled run's steps retried that did not pass. Ignored where
+    /// The user asks to retry the steps of a settled run that did not pass. Ignored where
     /// [`Core::retryable`](crate::Core::retryable) refuses.
     Retry {
         /// The run.
         run: RunId,
-        /// Only steps that ended like this; empty for all.
+        /// Retry only steps with these outcomes. An empty list means all.
         only: Vec<NotPassed>,
-        /// Only these steps; empty for all whose failure was not allowed.
+        /// Retry only these steps. An empty list means all steps except allowed failures.
         named: Vec<ExecutionId>,
     },
     /// A worker's numbered event (P9).
@@ -77,7 +77,7 @@ pub enum Input {
     QueueLength {
         /// The queue.
         queue: JobQueue,
-        /// Jobs in it.
+        /// The number of jobs in the queue.
         messages: u32,
     },
     /// Workers whose next job is still in the outbox: nobody can claim it yet (P6). Sent before each tick.
@@ -108,7 +108,7 @@ pub enum Input {
     LookedUp {
         /// The key.
         key: CacheKey,
-        /// Its record, with every change that was decided so far.
+        /// The key's record, with every change that was decided so far.
         record: Option<Box<CacheRecord>>,
     },
     /// The answer to one of [`Decision::comparisons`](crate::Decision::comparisons) (P36).
@@ -136,21 +136,21 @@ pub enum Input {
     },
     /// The runs that kept these snapshots were deleted (P27). Those that an open run needs stay.
     RemoveSnapshots {
-        /// Each with an Engine that has it, whatever heartbeats have listed.
+        /// The snapshots, each with an Engine that has it, whatever heartbeats have listed.
         snapshots: Vec<(SnapshotId, EngineId)>,
     },
-    /// An operator drains a worker, or no longer (P30).
+    /// An operator starts or stops draining a worker (P30).
     Drain {
         /// The worker.
         worker: WorkerId,
-        /// Whether it shall take no more jobs.
+        /// Whether the worker must stop taking jobs.
         draining: bool,
     },
     /// A user waits for a debug session (P31). It is not journalled: nothing of it is kept.
     Debug {
-        /// The worker that shall serve it.
+        /// The worker that shall serve the session.
         worker: WorkerId,
-        /// Its id.
+        /// The session's id.
         session: ExecutionId,
     },
     /// The clock has jumped ahead. This must be the first input with the new time.

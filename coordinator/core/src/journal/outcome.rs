@@ -16,11 +16,11 @@ pub enum RunOutcome {
     Passed,
     /// A step failed by the user's fault.
     Failed,
-    /// It took longer than its timeout and was cancelled.
+    /// The run took longer than its timeout and was cancelled.
     TimedOut,
     /// No step failed by the user's fault, but the fleet could not run one.
     Infra,
-    /// The user cancelled it, or a step of it, and nothing failed.
+    /// The user cancelled the run, or a step of it, and nothing failed.
     Cancelled,
 }
 
@@ -52,17 +52,17 @@ impl fmt::Display for RunOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NotPassed {
-    /// By the user's fault, which includes timeouts and lack of memory.
+    /// The step failed by the user's fault, which includes timeouts and lack of memory.
     Failed,
-    /// By the fleet's fault.
+    /// The step failed because of the infrastructure.
     Infra,
-    /// It was skipped or cancelled.
+    /// The step was skipped or cancelled.
     #[serde(rename = "missing")]
     NotRun,
 }
 
 impl NotPassed {
-    /// The verdicts of the rows that these cover; none stands for all.
+    /// The row verdicts that `only` selects. An empty `only` selects all kinds of not passing.
     pub(crate) fn verdicts(only: &[Self]) -> Vec<Verdict> {
         let all = [
             (Self::Failed, Verdict::Failed),
@@ -73,7 +73,7 @@ impl NotPassed {
         all.into_iter().filter(|(kind, _)| only.is_empty() || only.contains(kind)).map(|(_, verdict)| verdict).collect()
     }
 
-    /// Whether a step with this outcome is one of them.
+    /// Whether a step with this outcome belongs to this category.
     pub(crate) fn covers(self, outcome: &Outcome) -> bool {
         match self {
             Self::Failed => outcome.is_users_failure(),

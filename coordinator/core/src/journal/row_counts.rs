@@ -8,7 +8,7 @@ use longshore_protocol::reuse::ContainerUse;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How a row counts. A row that was skipped because of its parent counts as that one does.
+/// How a row counts. A row that was skipped because of its parent gets the parent's verdict.
 #[derive(
     Clone,
     Copy,
@@ -26,17 +26,17 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Verdict {
-    /// Scored: it passed.
+    /// Scored: the row passed.
     Passed,
-    /// Scored: it failed by the user's fault, which includes timeouts and lack of memory.
+    /// Scored: the row failed by the user's fault, which includes timeouts and lack of memory.
     Failed,
-    /// The fleet could not run it, or an `error` kept its command from starting.
+    /// The fleet could not run the row, or an `error` kept its command from starting.
     Infra,
-    /// It declared itself unscored in its last attempt.
+    /// The row declared itself unscored in its last attempt.
     Unscored,
-    /// Its `when` is false.
+    /// The row's `when` is false.
     Skipped,
-    /// It was cancelled.
+    /// The row was cancelled.
     Cancelled,
 }
 
@@ -57,12 +57,13 @@ impl Verdict {
         }
     }
 
-    /// The same for a row. An error before its command, such as a missing secret, says nothing about its answer.
+    /// The verdict for a row's outcome. An error before the command starts, such as a missing secret, says nothing
+    /// about the row's answer.
     pub(crate) fn of_row(outcome: &Outcome, has_run: bool) -> Self {
         if matches!(outcome, Outcome::Error { .. }) && !has_run { Self::Infra } else { Self::of(outcome) }
     }
 
-    /// As in JSON, and in the store.
+    /// The verdict's name in JSON and in the store.
     pub fn word(self) -> &'static str {
         self.into()
     }
@@ -72,7 +73,7 @@ impl Verdict {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RowCounts {
-    /// Rows by how they count. Zeros are left out, as in the other maps.
+    /// The number of rows with each verdict. Zeros are left out, as in the other maps.
     pub verdicts: BTreeMap<Verdict, u64>,
     /// Rows that took the result of an equal one.
     pub cached: u64,
@@ -85,13 +86,13 @@ pub struct RowCounts {
 /// What one result adds to [`RowCounts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counted {
-    /// How it counts.
+    /// How the row counts.
     pub verdict: Verdict,
-    /// Whether it is that of an equal row.
+    /// Whether the result was reused from an equal row.
     pub cached: bool,
-    /// Where its container came from.
+    /// Where the row's container came from.
     pub container: Option<ContainerUse>,
-    /// How long its command ran, ms.
+    /// How long the row's command ran, ms.
     pub exec_ms: Option<u64>,
 }
 

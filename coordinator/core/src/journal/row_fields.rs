@@ -5,18 +5,19 @@ use std::collections::BTreeMap;
 use longshore_pipeline::json_members;
 use serde_json::Value;
 
-/// Fields that a result keeps of its row, and the longest text among them: enough to group by, and no copy of the data.
+/// Limits on how many of a row's fields its result keeps, and on their length. This is enough for grouping results
+/// without copying the data set.
 const FIELDS_MAX: usize = 32;
 const FIELD_BYTES_MAX: usize = 200;
 
-/// The short fields of a row that are no lists or objects.
+/// The short fields of a row that are not lists or objects.
 pub fn short_fields(json: &str) -> BTreeMap<String, Value> {
     let named = json_members(json).filter(|(name, _)| name.len() <= FIELD_BYTES_MAX);
     named.filter_map(|(name, json)| Some((name, short_value(json)?))).take(FIELDS_MAX).collect()
 }
 
 fn short_value(json: &str) -> Option<Value> {
-    // An escape has up to six bytes for one.
+    // A JSON escape takes up to six bytes per byte of text.
     if json.starts_with(['[', '{']) || json.len() > 6 * FIELD_BYTES_MAX + 2 {
         return None;
     }

@@ -19,13 +19,14 @@ pub const LARGE_ROW_FILE: &str = ".longshore-row.json";
 pub struct RowCursor {
     /// How often a row was opened, also for the user's retries.
     pub opened: u64,
-    /// How many were opened for the first time.
+    /// How many rows were opened for the first time.
     pub begun: u64,
-    /// Where the line of the next of those begins.
+    /// The byte offset of the next row that has never been opened.
     pub offset: u64,
-    /// After the user's retry, until every row that it covers was opened again: the last of them so far.
+    /// The last row that the user's retry has reopened. Set only until all rows that the retry covers have been
+    /// reopened.
     pub retried: Option<RowId>,
-    /// At least so many of those are left.
+    /// A lower bound on the number of rows that the retry has yet to reopen.
     pub retries_left: u64,
 }
 
@@ -34,29 +35,29 @@ pub struct RowCursor {
 pub struct Checkpoint {
     /// Which row is next.
     pub cursor: RowCursor,
-    /// For each member, in the pipeline's order.
+    /// The row counts for each member, in the pipeline's order.
     pub counts: Vec<RowCounts>,
     /// When the first row opened, since the run was submitted or last retried.
     pub began_at: Option<Millis>,
-    /// How many closed since.
+    /// How many rows have closed since `began_at`.
     pub closed: u64,
 }
 
 /// A row as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRow {
-    /// Its place in its source, from 1.
+    /// The row's place in its source, from 1.
     pub number: u64,
-    /// Its key.
+    /// The row's key.
     pub key: String,
     /// The row. With `file`, only its short fields and what templates may read.
     pub json: String,
     /// Set if the row is too large for a job: a tar with the whole row as [`LARGE_ROW_FILE`]. Since format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<OutputFiles>,
-    /// Where its line begins.
+    /// Where the row's line begins.
     pub offset: u64,
-    /// Where the next one does.
+    /// Where the next row's line begins.
     pub end: u64,
 }
 
@@ -65,11 +66,11 @@ pub struct StoredRow {
 pub struct OpenedRow {
     /// The row.
     pub row: StoredRow,
-    /// From 1.
+    /// The number of the repeat, counted from 1.
     pub repeat: u32,
-    /// Its instance of each member, in the pipeline's order.
+    /// The row's instance of each member, in the pipeline's order.
     pub steps: Vec<RowStep>,
-    /// The cursor after it.
+    /// The cursor after the row.
     pub cursor: RowCursor,
 }
 
@@ -83,11 +84,11 @@ impl OpenedRow {
 /// A member's instance for one row.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RowStep {
-    /// `solve#17`.
+    /// The step's name, such as `solve#17`.
     pub name: StepName,
-    /// A new one each time that the row opens, so its attempts count from 1.
+    /// The step gets a new execution each time that the row opens, so its attempts count from 1.
     pub execution: ExecutionId,
-    /// The result that it replaces.
+    /// The result that the step replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier: Option<Earlier>,
 }
@@ -95,34 +96,34 @@ pub struct RowStep {
 /// A row's result before the user retried it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Earlier {
-    /// What it had added to the counts.
+    /// What the result had added to the counts.
     pub counted: Counted,
-    /// Its attempts so far.
+    /// The row's attempts so far.
     pub attempts: u32,
-    /// Whether one of them failed.
+    /// Whether one of the earlier attempts failed.
     pub failed: bool,
 }
 
-/// The core wants rows. Each is answered once in its term, by [`Input::Rows`](super::Input::Rows), and not before the
-/// entries that came with it are saved.
+/// The core's request for rows. The driver answers each request once within the leader's term, with
+/// [`Input::Rows`](super::Input::Rows), after it has saved the entries of the same decision.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowsWanted {
-    /// Who asks. The answer repeats it.
+    /// The step that asks. The answer repeats this value.
     pub by: RowsAsker,
-    /// For what.
+    /// Which rows are requested.
     pub question: RowsQuestion,
     /// The parts of a row that the templates of its steps may read, each as the names that lead to it.
     pub used_paths: BTreeSet<Vec<String>>,
 }
 
-/// A step that wants rows, as it was at that moment.
+/// Identifies a step that requests rows, at the time of the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowsAsker {
     /// The run.
     pub run: RunId,
-    /// How often the user had retried it.
+    /// How often the user had retried the run.
     pub retries: u32,
-    /// The head.
+    /// The step with `for_each`.
     pub head: ExecutionId,
 }
 
@@ -131,31 +132,31 @@ pub struct RowsAsker {
 pub enum RowsQuestion {
     /// All rows of a range or of a step's output are to be checked and stored.
     Prepare {
-        /// Which.
+        /// The definition of the rows.
         for_each: Box<ForEach>,
-        /// The outputs that have their file.
+        /// The step outputs that contain the file of rows.
         outputs: Option<OutputFiles>,
     },
-    /// The next ones that never ran.
+    /// The next rows that never ran.
     Next {
         /// The stored rows.
         blob: BlobHash,
-        /// Where the first one begins.
+        /// The byte offset of the first requested row.
         offset: u64,
-        /// At most so many.
+        /// The maximum number of rows to return.
         limit: usize,
     },
-    /// The next ones that the user's retry covers, in the order of their ids.
+    /// The next rows that the user's retry covers, in the order of their ids.
     Retried {
         /// The stored rows.
         blob: BlobHash,
-        /// In the pipeline's order.
+        /// The steps that run for each row, in the pipeline's order.
         members: Vec<StepName>,
-        /// A row is covered if any member has one of these.
+        /// A row is covered if any member has one of these verdicts.
         verdicts: Vec<Verdict>,
         /// Only rows after this one.
         after: RowId,
-        /// At most so many.
+        /// The maximum number of rows to return.
         limit: usize,
     },
 }
@@ -165,10 +166,11 @@ pub enum RowsQuestion {
 pub enum RowsAnswer {
     /// The rows are stored.
     Prepared(RowData),
-    /// At least one, unless there are no more.
+    /// The next rows. The list is empty only if no rows are left.
     Next(Vec<StoredRow>),
-    /// Likewise: each with its repeat, and the results of its members.
+    /// The next rows to retry, each with its repeat number and its members' earlier results. The list is empty only if
+    /// no rows are left.
     Retried(Vec<(StoredRow, u32, Vec<Earlier>)>),
-    /// They cannot be had: an `error` of the author, or `infra`.
+    /// The rows cannot be read. The outcome is `error` if the pipeline is at fault, and otherwise `infra`.
     Failed(Outcome),
 }

@@ -1,4 +1,4 @@
-//! Ready steps by the snapshot that they start from: what makes a transfer worth its cost (P23).
+//! Groups ready steps by the snapshot that they start from, to decide whether a transfer is worth its cost (P23).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,9 +18,9 @@ pub(crate) type DemandKey = Arc<(PoolName, Vec<(SnapshotId, EngineId)>, Needs)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Demands {
-    /// INVARIANT: none is empty.
+    /// INVARIANT: no demand is empty.
     all: BTreeMap<DemandKey, Demand>,
-    /// INVARIANT: the exact reverse of their contents.
+    /// INVARIANT: the exact reverse index of `all`.
     places: BTreeMap<(RunId, usize), (DemandKey, Option<EngineId>)>,
     changed: BTreeSet<DemandKey>,
 }
@@ -28,9 +28,10 @@ pub(crate) struct Demands {
 /// The steps of one pool that wait to start from one snapshot.
 #[derive(Debug)]
 pub(crate) struct Demand {
-    /// By the Engine in whose lane they wait; `None` while no host of the pool can run them. INVARIANT: none is empty.
+    /// The steps, by the Engine in whose lane they wait; `None` while no host of the pool can run them. INVARIANT: none
+    /// is empty.
     pub(crate) lanes: BTreeMap<Option<EngineId>, BTreeSet<(RunId, usize)>>,
-    /// When the first one came, or a sibling last ended.
+    /// When the first step arrived, or a sibling last ended.
     progress_at: Millis,
     step_ms: Option<Millis>,
 }
@@ -40,12 +41,12 @@ impl Demand {
         self.lanes.values().map(BTreeSet::len).sum()
     }
 
-    /// One of its steps; one without a host, if there is any.
+    /// One of the waiting steps, preferably a step that has no host yet.
     pub(crate) fn any(&self) -> (RunId, usize) {
         *self.lanes.values().flatten().next().expect("no demand is empty")
     }
 
-    /// How long its last step would wait for one of so many slots, if `more` steps are still to come.
+    /// How long the last step would wait, given the number of `slots`, if `more` steps are still to come.
     pub(crate) fn wait_ms(&self, more: u64, slots: usize, now: Millis) -> Millis {
         let step_ms = self.step_ms.unwrap_or(FIRST_STEP_MS).max(now.saturating_sub(self.progress_at));
         if slots == 0 { Millis::MAX } else { step_ms.saturating_mul((self.len() as u64 + more).div_ceil(slots as u64)) }
@@ -88,7 +89,8 @@ impl Demands {
         self.places.get(&step).is_some_and(|(_, engine)| engine.is_none())
     }
 
-    /// A step that started from the snapshot has ended. A quarter each time: the average follows the last few.
+    /// A step that started from the snapshot has ended. Its duration has a weight of one quarter, so the average
+    /// follows the last few steps.
     pub(crate) fn sibling_ended(&mut self, key: DemandKey, took_ms: Millis, now: Millis) {
         let Some(demand) = self.all.get_mut(&key) else { return };
         demand.step_ms = Some(demand.step_ms.map_or(took_ms, |before| (before * 3 + took_ms) / 4));
@@ -96,7 +98,7 @@ impl Demands {
         self.changed.insert(key);
     }
 
-    /// Time has passed, or a transfer has ended.
+    /// Called when time has passed, or a transfer has ended.
     pub(crate) fn mark_all_changed(&mut self) {
         self.changed.extend(self.all.keys().cloned());
     }

@@ -20,7 +20,7 @@ pub(crate) struct EqualSteps {
     waiting: BTreeMap<(RunId, usize), CacheKey>,
     /// The newest attempt of each key, from its dispatch until its record is made, or it has ended without one.
     running: BTreeMap<CacheKey, AttemptKey>,
-    /// The key of each attempt, for the same time.
+    /// The cache key of each attempt, kept for the same period as in `running`.
     keys: BTreeMap<AttemptKey, CacheKey>,
     /// Unfinished attempts, by the one that they follow.
     followers: BTreeMap<(ExecutionId, Attempt), BTreeSet<AttemptKey>>,
@@ -54,7 +54,7 @@ impl EqualSteps {
         remove(&mut self.missed, &key, &step);
     }
 
-    /// An attempt was dispatched. Returns the equal steps that were about to run too.
+    /// Called when an attempt was dispatched. Returns the equal steps that were about to run too.
     pub(crate) fn runs(&mut self, key: CacheKey, attempt: AttemptKey) -> Steps {
         let others = self.missed.get(&key).cloned().unwrap_or_default();
         self.running.insert(key.clone(), attempt);

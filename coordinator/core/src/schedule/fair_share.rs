@@ -1,8 +1,9 @@
 //! Weighted fair shares of slot-time.
 //!
-//! Start-time fair queueing (Goyal, Vin, Cheng: "Start-time Fair Queueing", SIGCOMM 1996) on slot-milliseconds, once among
-//! the tenants of a pool and once among each tenant's runs there. Each has an account of the slot-time that it received,
-//! divided by its weight; of those with waiting steps, the one that received least goes next. Two things differ from packets:
+//! Start-time fair queueing (Goyal, Vin, Cheng: "Start-time Fair Queueing", SIGCOMM 1996) on slot-milliseconds, once
+//! among the tenants of a pool and once among each tenant's runs there. Each has an account of the slot-time that it
+//! received, divided by its weight; of those with waiting steps, the one that received least goes next. Two things
+//! differ from packets:
 //!
 //! * Nobody knows how long a step will take. An attempt is paid for when it is dispatched, by what its tenant's attempts took
 //!   lately; again while it runs longer than that; and the surplus is refunded when it ends. So running attempts cost more
@@ -21,22 +22,23 @@ use longshore_protocol::{PoolName, RunId};
 use super::least_first::LeastFirst;
 use crate::journal::{JobQueue, Millis};
 
-/// The first payment for a tenant's attempts, and the least for any, ms. A second: build steps take longer and pay as they
-/// run, and of many attempts dispatched at one moment each one counts.
+/// The initial charge for a tenant's attempts, and the minimum charge for any attempt, in ms. One second is enough:
+/// longer steps are charged as they run, and when many attempts are dispatched at once, each still counts.
 const FIRST_PAY_MS: u64 = 1_000;
 
 /// Received milliseconds are counted in thousandths, so that weights up to a thousand can divide them.
 const SCALE: u64 = 1_000;
 
 /// How much more a run may have received than another of its tenant and still continue in its parked containers, in
-/// slot-milliseconds. A minute: a small run finishes in one go, so that a thousand of them do not park a thousand
-/// containers, and a large one gives way soon.
+/// slot-milliseconds. With one minute, a small run finishes in one go, so that a thousand of them do not park a
+/// thousand containers, and a large one gives way soon.
 const AHEAD_MS: u64 = 60_000;
 
 /// Weights are whole numbers from 1 to this.
 pub const WEIGHT_MAX: u32 = 1_000;
 
-/// Whether one run received so much less than another that it goes before that one's parked containers.
+/// Whether run `one` has received so much less slot-time than `other` that it goes first, even before steps that would
+/// continue in the parked containers of `other`.
 pub(crate) fn is_behind(one: u64, other: u64) -> bool {
     one.saturating_add(AHEAD_MS * SCALE) < other
 }
@@ -53,7 +55,8 @@ pub(crate) struct FairShare {
 #[derive(Debug, Default)]
 struct Pool {
     tenants: BTreeMap<Arc<str>, Tenant>,
-    /// What the last chosen tenant had consumed then, lowered to the least that a waiting one has after a refund.
+    /// The slot-time that the most recently chosen tenant had consumed when it was chosen. After a refund, this drops
+    /// to the minimum among the waiting tenants.
     reached: u64,
 }
 
@@ -61,11 +64,11 @@ struct Pool {
 struct Tenant {
     weight: u64,
     account: Account,
-    /// A moving average of what its attempts take, ms.
+    /// A moving average of the duration of the tenant's attempts, in ms.
     usual_ms: u64,
     /// INVARIANT: one per unsettled run that waits here or for which an attempt was paid here.
     runs: BTreeMap<RunId, Account>,
-    /// As [`Pool::reached`], among its runs.
+    /// Like [`Pool::reached`], but among the tenant's runs.
     reached: u64,
     /// Runs with unclaimed jobs in the pool's queue.
     queued: LeastFirst<RunId, u64>,
@@ -81,15 +84,15 @@ struct Account {
     queued: usize,
     /// Attempts that have not ended.
     open: usize,
-    /// What was paid for those, ms.
+    /// The slot-time paid for the unfinished attempts, in ms.
     paid_ms: u64,
-    /// How many of them have an owner, and the sum of the times since when.
+    /// How many unfinished attempts have an owner, and the sum of the times at which they were claimed.
     owned: u64,
     owned_since: u64,
 }
 
 impl Account {
-    /// What was received by now; of advance payments only the time that has passed.
+    /// The slot-time consumed so far. Advance payments count only for the time that has passed.
     fn consumed(&self, now: Millis, weight: u64) -> u64 {
         let passed = (self.owned * now).saturating_sub(self.owned_since);
         self.received.saturating_sub(self.paid_ms.saturating_sub(passed) * SCALE / weight)
@@ -122,7 +125,7 @@ struct Bill {
     tenant: Arc<str>,
     paid_ms: u64,
     accepted_at: Option<Millis>,
-    /// Its job is unclaimed in the pool's queue.
+    /// The attempt's job is unclaimed in the pool's queue.
     queued: bool,
 }
 
@@ -154,13 +157,14 @@ impl FairShare {
         }
     }
 
-    /// What a tenant received here. If two received the same, the one with fewer open attempts goes first.
+    /// The slot-time that a tenant has received in this pool. If two tenants received the same, the one with fewer open
+    /// attempts goes first.
     pub(crate) fn of_tenant(&self, pool: &PoolName, tenant: &str) -> (u64, usize) {
         let tenant = self.pools.get(pool).and_then(|pool| pool.tenants.get(tenant));
         tenant.map_or((0, 0), Tenant::received)
     }
 
-    /// What each of a tenant's runs received here.
+    /// The slot-time that each of a tenant's runs has received in this pool.
     pub(crate) fn of_runs(&self, pool: &PoolName, tenant: &str) -> impl Fn(RunId) -> u64 {
         let tenant = self.pools.get(pool).and_then(|pool| pool.tenants.get(tenant));
         move |run| tenant.and_then(|tenant| tenant.runs.get(&run)).map_or(0, |run| run.received)
@@ -219,7 +223,8 @@ impl FairShare {
         }
     }
 
-    /// Whether the pool's queue holds a job of a tenant that received less, or of a run of the same tenant that did.
+    /// Whether the pool's queue holds a job of a tenant with less slot-time than `tenant`, or of one of this tenant's
+    /// runs with less slot-time than `run`.
     pub(crate) fn less_is_queued(&mut self, pool: &PoolName, tenant: &str, run: RunId) -> bool {
         let received = self.of_tenant(pool, tenant);
         let Some(pool) = self.pools.get_mut(pool) else { return false };
@@ -233,8 +238,8 @@ impl FairShare {
         queued.first(of_run).is_some_and(|first| first != run && is_behind(of_run(&first), of_run(&run)))
     }
 
-    /// Pays again for attempts that have used up their payment. A quarter more each time: so an attempt costs a few dozen
-    /// payments however long it runs, and is never paid more than a quarter in advance.
+    /// Pays again for attempts that have used up their payment. Each payment adds a quarter, so an attempt needs only a
+    /// few dozen payments however long it runs, and is never paid more than a quarter in advance.
     pub(crate) fn time_passed(&mut self, now: Millis) {
         while let Some(&(at, run, step)) = self.due.first() {
             if at > now {
@@ -267,7 +272,7 @@ impl FairShare {
             return;
         };
         if let Some(took) = took {
-            // An eighth each time: the average follows the last dozen attempts.
+            // Each attempt has a weight of one eighth, so the average follows the last dozen attempts.
             tenant.usual_ms = (tenant.usual_ms * 7 + took.max(FIRST_PAY_MS)) / 8;
         }
         let took = took.unwrap_or(0);

@@ -1,7 +1,8 @@
-//! Concurrency groups: at most so many steps of a tenant's group at a time.
+//! Concurrency groups limit how many steps of a tenant's group run at a time.
 //!
-//! A step holds its place from its turn until its attempt has ended (P11), by its owner's report or with its lease. Waiting
-//! steps are ordered by priority, then age. None overtakes another: if the first one may not begin, neither may the rest.
+//! A step holds its place from its turn until its attempt has ended (P11), by its owner's report or with its lease.
+//! Waiting steps are ordered by priority, then age. None overtakes another: if the first one may not begin, neither may
+//! the rest.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ pub(crate) type GroupName = (Arc<str>, String);
 
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    /// INVARIANT: none is empty.
+    /// INVARIANT: no group is empty.
     groups: BTreeMap<GroupName, Group>,
     /// Groups in which a step may be able to begin.
     changed: BTreeSet<GroupName>,
@@ -33,7 +34,7 @@ struct Group {
 pub(crate) struct GroupMember {
     pub(crate) step: (RunId, usize),
     pub(crate) priority: i32,
-    /// Since when it is ready.
+    /// When the step became ready.
     pub(crate) since: Millis,
     /// The most steps that may run at the same time, this one included.
     pub(crate) max: u32,

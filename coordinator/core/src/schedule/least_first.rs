@@ -1,10 +1,10 @@
-//! Finds the run or tenant that received least.
+//! Finds the run or tenant that has received the least slot-time.
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 
-/// Keys ordered by the value that each had when it was last looked at. Values grow without notice, and may shrink only with
-/// a call of [`lowered`](Self::lowered).
+/// Keys ordered by the value that each had when it was last looked at. Values grow without notice, and may shrink only
+/// with a call of [`lowered`](Self::lowered).
 #[derive(Debug)]
 pub(super) struct LeastFirst<K, V> {
     order: BTreeSet<(V, K)>,
@@ -21,7 +21,7 @@ impl<K, V> Default for LeastFirst<K, V> {
 impl<K: Ord + Clone, V: Ord + Copy + Default> LeastFirst<K, V> {
     /// Adds a key, unless it is there.
     pub(super) fn insert(&mut self, key: &K) {
-        // Its real value is looked up when it comes first.
+        // The key's real value is looked up when it comes first.
         if let Entry::Vacant(new) = self.values.entry(key.clone()) {
             new.insert(V::default());
             self.order.insert((V::default(), key.clone()));
@@ -34,7 +34,7 @@ impl<K: Ord + Clone, V: Ord + Copy + Default> LeastFirst<K, V> {
         }
     }
 
-    /// A key's value was reduced.
+    /// Called when a key's value was reduced.
     pub(super) fn lowered(&mut self, key: &K) {
         if let Some(value) = self.values.get_mut(key) {
             self.order.remove(&(*value, key.clone()));
@@ -43,7 +43,8 @@ impl<K: Ord + Clone, V: Ord + Copy + Default> LeastFirst<K, V> {
         }
     }
 
-    /// The key with the least value now. Keys whose values have grown since the last look are moved to their new places.
+    /// The key with the least value now. Keys whose values have grown since the last look are moved to their new
+    /// places.
     pub(super) fn first(&mut self, value_of: impl Fn(&K) -> V) -> Option<K> {
         loop {
             let (value, key) = self.order.first()?;

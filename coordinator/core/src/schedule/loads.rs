@@ -12,7 +12,7 @@ use crate::state::AttemptKey;
 #[derive(Debug, Default)]
 pub(crate) struct Loads {
     attempts: BTreeMap<AttemptKey, (WorkerId, Size)>,
-    /// How many of each size. INVARIANT: the exact reverse of `attempts`, and none is empty or 0.
+    /// How many attempts of each size a worker has. INVARIANT: the exact reverse of `attempts`, and none is empty or 0.
     workers: BTreeMap<WorkerId, BTreeMap<Size, usize>>,
 }
 
@@ -38,17 +38,17 @@ impl Loads {
         }
     }
 
-    /// The sum of a worker's charges.
+    /// The total resources that a worker's attempts take.
     pub(crate) fn of(&self, worker: &WorkerId, capacity: Capacity) -> Size {
         self.workers.get(worker).into_iter().flatten().map(|(size, count)| capacity.charge(*size).times(*count)).sum()
     }
 }
 
-/// The room that workers keep for steps that fit nowhere now. Without it, smaller steps would take whatever becomes free.
-/// Only the first step of a lane has a reservation, and at one worker, so the other hosts stay busy.
+/// The room that workers keep for steps that fit nowhere now. Without it, smaller steps would take whatever becomes
+/// free. Only the first step of a lane has a reservation, and at one worker, so the other hosts stay busy.
 #[derive(Debug, Default)]
 pub(crate) struct Reservations {
-    /// Oldest first. INVARIANT: none is empty.
+    /// Each worker's reservations, oldest first. INVARIANT: no list is empty.
     lines: BTreeMap<WorkerId, Vec<Reservation>>,
     /// INVARIANT: the exact reverse of `lines`.
     workers: BTreeMap<Lane, WorkerId>,
@@ -62,7 +62,7 @@ pub(crate) struct Reservation {
 }
 
 impl Reservations {
-    /// Joins a worker's line, or keeps the lane's place in it. Returns whether anything has changed.
+    /// Adds a reservation to a worker's list, or keeps the lane's place in it. Returns whether anything has changed.
     pub(crate) fn put(&mut self, worker: &WorkerId, wanted: &Reservation) -> bool {
         let line = self.lines.entry(worker.clone()).or_default();
         if let Some(held) = line.iter_mut().find(|held| held.lane == wanted.lane) {
@@ -74,7 +74,7 @@ impl Reservations {
         true
     }
 
-    /// Returns the worker at which the lane had one.
+    /// Removes a lane's reservation, and returns the worker that held it.
     pub(crate) fn remove(&mut self, lane: &Lane) -> Option<WorkerId> {
         let worker = self.workers.remove(lane)?;
         let line = self.lines.get_mut(&worker).expect("a lane names a worker with a line");

@@ -1,5 +1,5 @@
-//! Rows in a lane that name their own image, and the worker that pulls it for each. That binds nobody: any worker can
-//! still get the row.
+//! Tracks which worker pulls the image for each waiting row that names its own image. The assignment is only a
+//! preference: any worker can still get the row.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ impl Pulls {
         self.worker_of.contains_key(&(run, row))
     }
 
-    /// `None`: no worker pulls its image yet.
+    /// Assigns a row to a worker. `None` means that no worker is pulling the row's image yet.
     pub(crate) fn put(&mut self, run: RunId, row: usize, worker: Option<WorkerId>) {
         if let Some(before) = self.worker_of.insert((run, row), worker.clone()) {
             self.by_worker.remove(&(before, run, row));
@@ -34,12 +34,13 @@ impl Pulls {
         }
     }
 
-    /// It is a row's turn, and another one may overtake it. Returns how often it was so far.
+    /// Counts a turn in which another row may overtake this row. Returns the number of turns so far.
     pub(crate) fn count_turn(&mut self, run: RunId, row: usize) -> usize {
         *self.turns.entry((run, row)).and_modify(|turns| *turns += 1).or_insert(1)
     }
 
-    /// The rows of a run whose images this worker pulls, or nobody, in the order of their turns.
+    /// The rows of a run whose images this worker pulls (with `None`, the unassigned rows), in the order of their
+    /// turns.
     pub(crate) fn rows_of(&self, worker: Option<&WorkerId>, run: RunId) -> impl Iterator<Item = usize> {
         let [first, last] = [0, usize::MAX].map(|row| (worker.cloned(), run, row));
         self.by_worker.range(first..=last).map(|(.., row)| *row)

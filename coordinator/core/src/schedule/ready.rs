@@ -1,7 +1,7 @@
 //! Steps that are ready and wait for room on a queue.
 //!
-//! They wait in *lanes*, by where they can go, so that a lane without room costs nothing, however many steps wait in it.
-//! Within a lane they are sorted by tenant, priority, run and step, and a choice looks at the first of each.
+//! They wait in *lanes*, by where they can go, so that a lane without room costs nothing, however many steps wait in
+//! it. Within a lane they are sorted by tenant, priority, run and step, and a choice looks at the first of each.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,14 +15,15 @@ use super::fair_share::FairShare;
 use super::least_first::LeastFirst;
 use crate::journal::Millis;
 
-/// Where steps can go, and the [class](Size::class) of their sizes: one that waits for room holds up only its like.
+/// Where steps can go, and the [class](Size::class) of their sizes. A step that is waiting for room blocks only steps
+/// of the same class.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// One worker: the files are in a parked container there.
     Worker(PoolName, WorkerId, Size),
     /// Any worker of the pool beside this Engine, which has the files.
     Engine(PoolName, EngineId, Size),
-    /// Any worker of the pool that has these capabilities (P28), and room. No shared queue stands for that.
+    /// Any worker of the pool that has these capabilities (P28), and room. No shared queue guarantees either.
     Able(PoolName, Capabilities, Size),
     /// Any worker of the pool.
     Pool(PoolName),
@@ -42,7 +43,7 @@ impl Lane {
         self
     }
 
-    /// Whether its steps need more than a slot.
+    /// Whether the lane's steps need more than a slot.
     pub(crate) fn is_sized(&self) -> bool {
         matches!(self, Self::Worker(.., class) | Self::Engine(.., class) | Self::Able(.., class) if *class != Size::NONE)
     }
@@ -59,7 +60,7 @@ impl Lane {
 
 #[derive(Debug, Default)]
 pub(crate) struct Ready {
-    /// INVARIANT: none is empty.
+    /// INVARIANT: no lane is empty.
     lanes: BTreeMap<Lane, Waiting>,
     /// The lane of each step, and since when it is ready. INVARIANT: the exact reverse of the lanes' contents.
     places: BTreeMap<RunId, BTreeMap<usize, (Arc<Lane>, Millis)>>,
@@ -71,11 +72,12 @@ pub(crate) struct Ready {
 struct Waiting {
     lane: Arc<Lane>,
     steps: usize,
-    /// How many of them became ready at each moment.
+    /// How many of the lane's steps became ready at each moment.
     since: BTreeMap<Millis, u32>,
-    /// For the lanes of a whole pool, where many tenants may wait. Few wait in the others, which are searched one by one.
+    /// The order of tenants, used for pool-wide lanes, where many tenants may wait. Other lanes have few tenants and
+    /// use a linear search.
     order: LeastFirst<Arc<str>, (u64, usize)>,
-    /// INVARIANT: none is empty.
+    /// INVARIANT: no tenant's map is empty.
     tenants: BTreeMap<Arc<str>, BTreeMap<Reverse<i32>, Level>>,
 }
 
@@ -83,11 +85,12 @@ struct Waiting {
 #[derive(Debug, Default)]
 struct Level {
     order: LeastFirst<RunId, u64>,
-    /// INVARIANT: none is empty.
+    /// INVARIANT: no run's set is empty.
     runs: BTreeMap<RunId, BTreeSet<Place>>,
 }
 
-/// Deeper steps first, so that a chain ends and frees its parked container before another begins. Then the pipeline's order.
+/// Deeper steps first, so that a chain ends and frees its parked container before another begins. Then the pipeline's
+/// order.
 type Place = (Reverse<u32>, usize);
 
 /// A step, with what is needed to find it in its lane.
@@ -101,14 +104,14 @@ pub(crate) struct ReadyStep {
 }
 
 impl ReadyStep {
-    /// The step with the least goes first, as within a lane.
+    /// A sort key that orders steps as a lane does. The step with the smallest key goes first.
     pub(crate) fn turn(&self, pool: &PoolName, shares: &FairShare) -> impl Ord + use<> {
         let of_tenant = shares.of_tenant(pool, &self.tenant);
         let of_run = shares.of_runs(pool, &self.tenant)(self.run);
         (of_tenant, Arc::clone(&self.tenant), Reverse(self.priority), of_run, self.run, self.place())
     }
 
-    /// Whether it would go first if both waited in one lane, because they belong to one run.
+    /// Whether both steps belong to one run, and this step would go before `other` if they were in one lane.
     pub(crate) fn precedes(&self, other: &Self) -> bool {
         (self.run, self.priority) == (other.run, other.priority) && self.place() < other.place()
     }
@@ -191,7 +194,7 @@ impl Ready {
         self.first_of(lane, &tenant, shares)
     }
 
-    /// The same among one tenant's steps.
+    /// The step whose turn it is among one tenant's steps in a lane.
     pub(crate) fn first_of(&mut self, lane: &Lane, tenant: &Arc<str>, shares: &FairShare) -> Option<ReadyStep> {
         let levels = self.lanes.get_mut(lane)?.tenants.get_mut(tenant)?;
         let mut level = levels.first_entry()?;
@@ -249,19 +252,19 @@ impl Ready {
         self.lanes.iter().filter_map(|(lane, waiting)| Some((lane.pool(), *waiting.since.first_key_value()?.0)))
     }
 
-    /// A lane may have room now, or another turn.
+    /// Marks a lane to be checked again, because it may have room now or its order may have changed.
     pub(crate) fn mark_changed(&mut self, lane: Lane) {
         if self.lanes.contains_key(&lane) {
             self.changed.insert(lane);
         }
     }
 
-    /// The same for the lanes that are [alike](Self::alike).
+    /// Marks the lanes that are [alike](Self::alike) to be checked again.
     pub(crate) fn mark_alike_changed(&mut self, lane: &Lane) {
         self.changed.extend(self.alike(lane));
     }
 
-    /// The same for the lanes of a whole pool.
+    /// Marks the pool-wide lanes to be checked again.
     pub(crate) fn mark_pool_changed(&mut self, pool: &PoolName) {
         self.changed.extend(self.able_lanes(pool));
         self.mark_changed(Lane::Pool(pool.clone()));

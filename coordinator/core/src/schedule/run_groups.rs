@@ -15,7 +15,7 @@ impl RunGroups {
         self.0.entry(name).or_default().push_back(run);
     }
 
-    /// The group's runs. It is the first one's turn.
+    /// The group's runs, in order. Only the first may run now.
     pub(crate) fn runs(&self, name: &GroupName) -> impl Iterator<Item = RunId> {
         self.0.get(name).into_iter().flatten().copied()
     }

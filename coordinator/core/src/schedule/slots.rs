@@ -1,8 +1,9 @@
 //! How many jobs the queues of a pool may hold: fewer than the pool has slots.
 //!
-//! A queued job goes before every job that is chosen later, so the queues are kept short: one job for each free slot; and
-//! while no slot is free, one fewer than there are slots, over the pool's queue and its workers' own together. So a slot
-//! that becomes free finds a job without a round trip, and a newcomer begins within the length of one step.
+//! A queued job goes before every job that is chosen later, so the queues are kept short: they hold one job for each
+//! free slot. While no slot is free, the pool's queue and its workers' queues together hold one job fewer than there
+//! are slots. So a slot that becomes free finds a job without a round trip, and a newcomer begins within the length of
+//! one step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,14 +28,14 @@ pub(crate) struct Slots {
 /// What a worker must have to get a step, however busy it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Needs {
-    /// Those of the step's run (P28).
+    /// The capabilities that the step's run needs (P28).
     pub(crate) capabilities: Capabilities,
-    /// Its devices; its memory and processors only if they rule out some workers of its pool.
+    /// The step's GPUs. Its memory and CPUs are included only if they rule out some workers of the pool.
     pub(crate) host: Size,
 }
 
 impl Needs {
-    /// Without what a smaller host can make up for by running the step alone.
+    /// The minimum needs, without the resources that a smaller host can make up for by running the step alone.
     pub(crate) fn at_least(self) -> Self {
         Self { host: Size { gpus: self.host.gpus, ..Size::NONE }, ..self }
     }
@@ -45,15 +46,15 @@ impl Needs {
 pub(crate) struct WorkerSlots {
     pub(crate) pool: PoolName,
     pub(crate) engine: EngineId,
-    /// 0 while it takes no jobs.
+    /// The number of slots, or 0 while the worker takes no jobs.
     pub(crate) slots: usize,
-    /// Attempts that it owns. One that runs alone counts for all slots.
+    /// Attempts that the worker owns. One that runs alone counts for all slots.
     pub(crate) owned: usize,
-    /// Jobs in its own queue.
+    /// Jobs in the worker's own queue.
     pub(crate) queued: usize,
     pub(crate) capabilities: Capabilities,
     pub(crate) capacity: Capacity,
-    /// The charges of those attempts and jobs.
+    /// The resources that the owned attempts and queued jobs take.
     pub(crate) used: Size,
 }
 
@@ -61,9 +62,9 @@ pub(crate) struct WorkerSlots {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PoolSlots {
     pub(crate) workers: usize,
-    /// Those that have reported their capacity.
+    /// How many workers have reported their capacity.
     pub(crate) measured: usize,
-    /// The slots of those that read the pool's second queue (P28).
+    /// The slots of the workers that read the pool's second queue (P28).
     pub(crate) pool2_slots: usize,
     pub(crate) slots: usize,
     /// Slots for jobs of the pool's queue: neither taken nor needed for a worker's own queue.
@@ -81,7 +82,7 @@ impl WorkerSlots {
         self.slots.saturating_sub(self.owned + self.queued)
     }
 
-    /// Negative while it has spare slots; else the number of jobs that wait for one.
+    /// Negative while the worker has spare slots; else the number of jobs that wait for one.
     fn load(&self) -> isize {
         (self.owned + self.queued).cast_signed() - self.slots.cast_signed()
     }
@@ -94,7 +95,7 @@ impl WorkerSlots {
         (self.slots > 0 && !self.capacity.is_unknown()).then_some((self.capacity, self.capabilities))
     }
 
-    /// Whether it can push, fetch and resolve.
+    /// Whether the worker can push, fetch and resolve.
     pub(crate) fn transfers(&self) -> bool {
         self.capabilities.has(Capability::Transfers)
     }
@@ -103,7 +104,7 @@ impl WorkerSlots {
         if self.capabilities.has(Capability::Features) { self.slots } else { 0 }
     }
 
-    /// Whether its own queue has room for a job, while the pool's queue holds `pool_queued`.
+    /// Whether the worker's own queue has room for a job, while the pool's queue holds `pool_queued`.
     pub(crate) fn has_room(&self, pool: PoolSlots, pool_queued: usize) -> bool {
         self.queued < self.free() || (self.queued < self.slots && pool.has_room_ahead(pool_queued))
     }
@@ -181,7 +182,8 @@ impl Slots {
         }
     }
 
-    /// A step goes to a host that holds it, if its pool has one. Else it goes to those with the most memory.
+    /// A step goes to a host that is large enough, if its pool has one. Otherwise it goes to the hosts with the most
+    /// memory.
     pub(crate) fn needs(&self, pool: &PoolName, capabilities: Capabilities, size: Size) -> Needs {
         let least = Needs { capabilities, host: size }.at_least();
         if size == least.host {
@@ -194,7 +196,7 @@ impl Slots {
             size
         } else {
             let most = hosts().map(|capacity| capacity.memory_bytes.unwrap_or(u64::MAX)).max().unwrap_or(0);
-            // Within a tenth: machines of one type differ by some megabytes, and all of them should work.
+            // Allow 10 % less, because machines of one type differ by some megabytes, and all of them should work.
             let memory_bytes = if size.memory_bytes <= most { size.memory_bytes } else { most / 10 * 9 };
             Size { memory_bytes, ..least.host }
         };
@@ -214,14 +216,14 @@ impl Slots {
         self.pools.keys()
     }
 
-    /// The workers of a pool that have these capabilities, the freest first.
+    /// The workers of a pool that have these capabilities, the least loaded first.
     pub(crate) fn able(&self, pool: &PoolName, needs: Capabilities) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
         let all = self.by_load.get(pool).into_iter().flatten().map(|(_, worker)| (worker, &self.workers[worker]));
         all.filter(move |(_, slots)| slots.capabilities.covers(needs))
     }
 
-    /// Those of them with a slot for which no job is queued, while the pool's queues hold `pool_queued`. A job cannot leave
-    /// a worker's own queue, so one that may run anywhere must not wait there.
+    /// The workers that have these capabilities and a slot for which no job is queued, while the pool's queues hold
+    /// `pool_queued`. A job cannot leave a worker's own queue, so a job that may run anywhere must not wait there.
     pub(crate) fn able_and_free(
         &self,
         pool: &PoolName,
@@ -237,12 +239,12 @@ impl Slots {
         self.workers.iter().filter(move |(_, slots)| slots.transfers() && slots.pool == *pool)
     }
 
-    /// Those that transfer and have a spare slot.
+    /// The workers that support transfers and have a spare slot.
     pub(crate) fn idle(&self, pool: &PoolName) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
         self.idle.get(pool).into_iter().flatten().map(|worker| (worker, &self.workers[worker]))
     }
 
-    /// The live workers beside an Engine.
+    /// The live workers that use a Docker Engine.
     pub(crate) fn beside(&self, engine: &EngineId) -> impl Iterator<Item = &WorkerId> {
         self.beside.get(engine).into_iter().flatten()
     }

@@ -6,7 +6,7 @@ use super::check::{Checked, ensure};
 use super::{Run, Stage, State};
 use crate::journal::Millis;
 
-/// It holds for all attempts, until the user retries the step.
+/// The state of a step's approval. An approval covers all attempts, until the user retries the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Approval {
     NotAsked,

@@ -8,9 +8,9 @@ use crate::journal::{End, JobQueue, JournaledBase, LogGap, Millis, Origin};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AttemptState {
-    /// `None` if no worker could run it.
+    /// The queue of the attempt's job. `None` if no worker could run the attempt.
     pub(crate) queue: Option<JobQueue>,
-    /// `None` likewise.
+    /// The files that the attempt starts from. `None` if no worker could run the attempt.
     pub(crate) base: Option<JournaledBase>,
     pub(crate) dispatched_at: Millis,
     /// INVARIANT: never changes once set (P5).
@@ -21,11 +21,11 @@ pub(crate) struct AttemptState {
     /// INVARIANT: never changes once set (P11).
     pub(crate) end: Option<End>,
     pub(crate) ended_at: Option<Millis>,
-    /// Set when its log is closed.
+    /// Set when the attempt's log is closed.
     pub(crate) log: Option<LogGap>,
-    /// The equal step whose result it takes. INVARIANT: then it has neither a queue nor an owner.
+    /// The equal step whose result the attempt takes. INVARIANT: then it has neither a queue nor an owner.
     pub(crate) follows: Option<Box<Follows>>,
-    /// It runs only for its followers (P26).
+    /// The attempt runs only for its followers (P26).
     pub(crate) detached: bool,
 }
 
@@ -47,7 +47,8 @@ impl AttemptState {
         }
     }
 
-    /// Its outcome, as its step would be settled with it. `None` while it is under way, and if its job reached no worker.
+    /// The attempt's outcome, as its step would be settled with it. `None` while it is under way, and if its job
+    /// reached no worker.
     pub(crate) fn outcome(&self) -> Option<Outcome> {
         match self.end.as_ref()? {
             End::Finished(AttemptResult { outcome, .. }) => Some(outcome.clone()),
@@ -57,40 +58,41 @@ impl AttemptState {
         }
     }
 
-    /// Its result, if its owner reported one or it reused one.
+    /// The attempt's result, if its owner reported one or it reused one.
     pub(crate) fn result(&self) -> Option<&AttemptResult> {
         if let Some(End::Finished(result)) = &self.end { Some(result) } else { None }
     }
 
-    /// Whether its command was started, here or for the cache. A result may overtake the event that says so (P9).
+    /// Whether the attempt's command was started, either in this run or in the run that produced the cached result. A
+    /// result may overtake the event that says so (P9).
     pub(crate) fn has_run(&self) -> bool {
         self.started_at.is_some()
             || self.result().is_some_and(|it| it.cached || it.usage.is_some() || it.phases.exec_ms > 0)
     }
 
-    /// Whether anybody writes its log.
+    /// Whether anybody writes the attempt's log.
     pub(crate) fn has_log(&self) -> bool {
         self.owner.is_some() || self.follows.is_some()
     }
 
-    /// Whether it ended because its host could not get its image.
+    /// Whether the attempt ended because its host could not get its image.
     pub(crate) fn missed_its_image(&self) -> bool {
         self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageMissing))
     }
 
-    /// Whether it ended because its host and its run disagree about an image.
+    /// Whether the attempt ended because its host and its run disagree about an image.
     pub(crate) fn had_differing_image(&self) -> bool {
         self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageDiffers))
     }
 
-    /// Whether it has ended, and certainly without a command or a result of one.
+    /// Whether the attempt has ended, and certainly neither ran a command nor reused a command's result.
     pub(crate) fn ended_before_start(&self) -> bool {
         let is_early =
             |outcome| matches!(outcome, Outcome::Infra { stage: InfraStage::Queue | InfraStage::Prepare, .. });
         self.end.is_some() && !self.has_run() && self.outcome().is_none_or(is_early)
     }
 
-    /// Whether it ended because its parent's files were not where it was sent.
+    /// Whether the attempt ended because its parent's files were not where it was sent.
     pub(crate) fn missed_its_files(&self) -> bool {
         let sent_after = matches!(self.base, Some(JournaledBase::Parent { .. } | JournaledBase::Snapshot { .. }));
         let Some(End::Finished(AttemptResult { outcome, .. })) = &self.end else { return false };
@@ -98,13 +100,13 @@ impl AttemptState {
     }
 }
 
-/// Whom an attempt follows.
+/// The equal step that an attempt follows.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Follows {
     pub(crate) origin: Origin,
     pub(crate) log: AttemptId,
-    /// Once it has the result: the hash of the sources that the snapshot was made with (P36).
+    /// Once the follower has the result: the hash of the sources that the snapshot was made with (P36).
     pub(crate) sources: Option<BlobHash>,
-    /// Once it has the result: whether that is of a row which had failed before.
+    /// Once the follower has the result: whether the result comes from a row that had failed before.
     pub(crate) tried_again: bool,
 }

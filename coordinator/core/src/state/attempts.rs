@@ -52,8 +52,8 @@ impl State {
         current.owner = Some(worker_id.clone());
         current.accepted_at = Some(at);
         run.logs_open += 1;
-        // P7: a heartbeat brought the claim before its event. Only heartbeats sent after that event can show that the worker
-        // no longer has the attempt.
+        // P7: a heartbeat brought the claim before its event. Only heartbeats sent after that event can show that the
+        // worker no longer has the attempt.
         let number = if number == 0 { worker.number + 1 } else { number };
         worker.owned.insert(AttemptKey { run: id, step, attempt }, number);
         Ok(())
@@ -75,7 +75,7 @@ impl State {
         current.container = Some(container.to_owned());
         let base = current.base.clone();
         let owner = current.owner.clone();
-        // P32: a row leaves no trace outside itself. Its step's parent is always committed.
+        // P32: a row must not change any state outside itself. A parent outside the row always has committed files.
         if let Some(parent) = run.parent(step).filter(|parent| is_of_row(*parent) == is_of_row(step))
             && let Some(files) = run.steps[parent].files.as_mut()
             && files.is_base(base.as_ref())
@@ -164,7 +164,7 @@ impl State {
             RetryCause::Infra => (Some(&mut charged.infra), outcome.is_some_and(|outcome| outcome.is_infra())),
             RetryCause::User => (Some(&mut charged.user), outcome.is_some_and(|outcome| outcome.is_users_failure())),
             RetryCause::Gone => (Some(&mut charged.gone), matches!(last.end, Some(End::Gone { .. }))),
-            // P20: charged to nobody; the number of rebuilds is limited instead.
+            // P20: this counts against no retry limit; the number of rebuilds is limited instead.
             RetryCause::Lineage => (None, last.missed_its_files()),
             RetryCause::HandedBack => (None, cause == Some(InfraCause::HandedBack)),
             RetryCause::RateLimited => (Some(&mut charged.gone), cause == Some(InfraCause::RateLimited)),

@@ -4,11 +4,11 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the journal entry `{entry}` of {of} cannot follow the entries before it: {why}")]
 pub struct Illegal {
-    /// Its type, as in the journal.
+    /// The entry's type, as in the journal.
     pub entry: &'static str,
-    /// Its run or worker.
+    /// The entry's run or worker.
     pub of: String,
-    /// The rule that it breaks.
+    /// The rule that the entry breaks.
     pub why: &'static str,
 }
 

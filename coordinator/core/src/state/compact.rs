@@ -24,12 +24,13 @@ pub(crate) struct CompactPipeline {
     pub(crate) timeout_ms: Option<u64>,
     pub(crate) no_cache: bool,
     pub(crate) group: Option<RunGroup>,
-    /// Whether it has keys that came after 0.1.0. Without them it follows the rules of that version's journals.
+    /// Whether the pipeline has keys that came after 0.1.0. Without them it follows the rules of that version's
+    /// journals.
     pub(crate) is_extended: bool,
-    /// Only workers that have all of these get its steps (P28).
+    /// Only workers that have all of these get the pipeline's steps (P28).
     pub(crate) needs: Capabilities,
     pub(crate) has_cleanup: bool,
-    /// By the index of the run's steps. A hidden step has a filler here if instances were appended after it.
+    /// Indexed like the run's steps. A hidden step has a dummy entry here if instances were appended after it.
     pub(crate) steps: Vec<CompactStep>,
 }
 
@@ -37,7 +38,7 @@ pub(crate) struct CompactPipeline {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CompactStep {
     pub(crate) name: StepName,
-    /// Its recipe, if it is cached.
+    /// The step's recipe, if it is cached.
     pub(crate) cached: Option<Box<RecipeHash>>,
     text: Text,
     common: Arc<Common>,
@@ -54,12 +55,12 @@ enum Text {
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are keys of a file, and independent")]
 pub(crate) struct Common {
-    /// `None` if it continues with a step's files.
+    /// The step's image. `None` if the step continues with another step's files.
     pub(crate) image: Option<String>,
-    /// With an empty command text: see [`CompactStep::whole_spec`].
+    /// The step's specification, with an empty command text: see [`CompactStep::whole_spec`].
     pub(crate) spec: StepSpec,
     pub(crate) sources: Vec<SourceDir>,
-    /// The hash of its ancestors' sources and its own. Set only if a snapshot with its cache key may have other
+    /// The hash of the step's ancestors' sources and its own. Set only if a snapshot with its cache key may have other
     /// sources (P36).
     pub(crate) seen_sources: Option<BlobHash>,
     pub(crate) retry: Retry,
@@ -74,14 +75,15 @@ pub(crate) struct Common {
     pub(crate) queue_timeout_ms: Option<u64>,
     pub(crate) concurrency: Option<Concurrency>,
     pub(crate) when: When,
-    /// The failure of another step does not cancel it: it has `keep_going`, or is there for that case.
+    /// Whether the step continues when another step fails, because it has `keep_going` or is meant to run after
+    /// failures.
     pub(crate) outlives_failures: bool,
     pub(crate) inputs: Vec<PlannedInput>,
     pub(crate) deferred: Option<Box<Deferred>>,
 }
 
 impl Common {
-    /// Whether its command must not run again unasked. Then its files are never rebuilt (P18).
+    /// Whether the step's command must not run again unasked. Then its files are never rebuilt (P18).
     pub(crate) fn runs_once(&self) -> bool {
         self.spec.exclusive || self.approval.is_some()
     }
@@ -101,7 +103,7 @@ impl CompactPipeline {
         let mut steps: Vec<CompactStep> = Vec::with_capacity(pipeline.steps.len());
         for (step, CacheIdentity { recipe: cached, seen_sources }) in pipeline.steps.iter().zip(cached) {
             let (text, common) = split(tenant, step, seen_sources);
-            // The instances of a matrix stand together, or alternate with those of one other.
+            // The instances of a matrix are adjacent, or alternate with the instances of one other matrix.
             let before = steps.iter().rev().take(2).find(|before| *before.common == common);
             let common = before.map_or_else(|| Arc::new(common), |before| Arc::clone(&before.common));
             steps.push(CompactStep { name: step.name.clone(), cached, text, common });
@@ -160,17 +162,17 @@ fn split(tenant: &str, step: &PlannedStep, seen_sources: Option<BlobHash>) -> (T
 }
 
 impl CompactStep {
-    /// Whether it must be evaluated before it runs.
+    /// Whether the step must be evaluated before it runs.
     pub(crate) fn uses_results(&self) -> bool {
         !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some()
     }
 
-    /// Whether it stands for the instances of a computed matrix.
+    /// Whether the step stands for the instances of a computed matrix.
     pub(crate) fn is_placeholder(&self) -> bool {
         self.deferred.as_ref().is_some_and(|deferred| deferred.matrix.is_some())
     }
 
-    /// Those instances. The ones with the same image share all but their names.
+    /// Creates the instances of a computed matrix. Instances with the same image share everything except their names.
     pub(super) fn instances(&self, instances: &[PlannedInstance]) -> Vec<Self> {
         let mut by_image = BTreeMap::new();
         let steps = instances.iter().map(|PlannedInstance { name, image, .. }| {
@@ -188,12 +190,12 @@ impl CompactStep {
         steps.collect()
     }
 
-    /// The same under another name, for a row.
+    /// A copy of this step under another name, for a row.
     pub(super) fn named(&self, name: StepName) -> Self {
         Self { name, ..self.clone() }
     }
 
-    /// Takes what the fields of a row decide.
+    /// Sets the image and limits that come from a row's fields.
     pub(super) fn set(&mut self, image: Option<&String>, limits: Option<RowLimits>) {
         if let Some(image) = image {
             Arc::make_mut(&mut self.common).image = Some(image.clone());

@@ -10,12 +10,12 @@ use super::check::{Checked, ensure};
 use super::{Run, Stage, State, Step, is_of_row};
 use crate::journal::{Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
 
-/// What a step's jobs have beside its part of the pipeline.
+/// What evaluation adds to a step's jobs, beyond the step's definition in the pipeline.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Evaluated {
     pub(crate) rendered: Rendered,
     pub(crate) inputs: Arc<[Input]>,
-    /// Stands for both in cache keys.
+    /// Represents the inputs and the rendered values in cache keys.
     pub(crate) hash: BlobHash,
 }
 
@@ -44,7 +44,8 @@ impl State {
                 run.rendered_bytes += rendered.bytes();
                 run.steps[index].evaluated = evaluated(rendered);
             }
-            // P32: not counted in the run's bytes. The window bounds them.
+            // P32: a row's rendered values do not count towards the run's limit, because the window of open rows bounds
+            // their size.
             Runs::Row { rendered, image, limits } => {
                 run.steps[index].evaluated = evaluated(rendered);
                 run.rows.planned.get_mut(&index).ok_or("a rebuild is not evaluated")?.set(image.as_ref(), *limits);

@@ -12,20 +12,20 @@ use crate::journal::{JournaledBase, Millis};
 /// The files of a step: committed as a snapshot, in a parked container, or both.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StepFiles {
-    /// The execution that wrote them: the step's own, or a rebuild's.
+    /// The execution that wrote the files: the step's own, or a rebuild's.
     pub(crate) execution: ExecutionId,
     pub(crate) attempt: Attempt,
     pub(crate) snapshot: Option<SnapshotId>,
-    /// Their parked container on `worker`, until a child is known to have taken it (P19).
+    /// The parked container that holds the files on `worker`, until a child is known to have taken it (P19).
     pub(crate) parked: Option<Parked>,
-    /// The image below them, if the worker reported it.
+    /// The base image of the files, if the worker reported it.
     pub(crate) image: Option<ImageHash>,
-    /// The size of their layers above the image, as far as it was reported.
+    /// The size of the layers above the image, as far as it was reported.
     pub(crate) bytes: u64,
     pub(crate) engine: EngineId,
     pub(crate) worker: WorkerId,
     pub(crate) status: FilesStatus,
-    /// The attempt did not pass. They were committed for a step that runs after a failure, and are never rebuilt.
+    /// The attempt did not pass. Its files were committed for a step that runs after a failure, and are never rebuilt.
     pub(crate) failed: bool,
 }
 
@@ -35,11 +35,11 @@ pub(crate) struct Parked(pub(crate) Option<String>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FilesStatus {
-    /// In at least one place, as far as is known.
+    /// The files exist in at least one place, as far as is known.
     Available,
-    /// Gone or out of reach, though a step needs them.
+    /// The files are gone or out of reach, though a step needs them.
     Lost,
-    /// Removed, because no step needed them any more.
+    /// The files were removed, because no step needed them any more.
     Dropped,
 }
 
@@ -61,12 +61,13 @@ impl StepFiles {
         if parked == container {
             self.parked = None; // P19: the child keeps it
         } else if self.snapshot.is_none() {
-            // The parked container did not fit, so its owner committed it under this name and restored that for the child.
+            // The parked container did not fit, so its owner committed it under this name and restored that for the
+            // child.
             self.snapshot = Some(self.name());
         }
     }
 
-    /// The name of their snapshot, or the one that a commit of the parked container would give it.
+    /// The name of the files' snapshot, or the one that a commit of the parked container would give it.
     pub(crate) fn name(&self) -> SnapshotId {
         let fence = || Fence { execution: self.execution, attempt: self.attempt, owner: self.worker.clone() };
         self.snapshot.clone().unwrap_or_else(|| SnapshotId::ephemeral(&fence()))
@@ -76,7 +77,7 @@ impl StepFiles {
 /// The snapshot that a step starts from.
 pub(crate) struct StartSnapshot<'a> {
     pub(crate) id: SnapshotId,
-    /// The Engine that had it first.
+    /// The Engine that had the snapshot first.
     pub(crate) home: &'a EngineId,
     pub(crate) bytes: u64,
 }
@@ -107,7 +108,8 @@ impl Run {
         }));
     }
 
-    /// What a host must have to run a step: its parent's committed files, a sandbox's, or an image that hosts cannot pull.
+    /// What a host must have to run a step: its parent's committed files, a sandbox's, or an image that hosts cannot
+    /// pull.
     pub(crate) fn start_snapshot(&self, step: usize) -> Option<StartSnapshot<'_>> {
         if let Some(files) = self.kept_files(step) {
             return Some(StartSnapshot { id: files.snapshot.clone(), home: &files.engine, bytes: files.bytes });
@@ -167,8 +169,8 @@ impl Run {
         planned.cached.is_none() && planned.snapshot == SnapshotRule::Always
     }
 
-    /// Once a settled step's files are committed, or no step needs them, it no longer needs its parent's. In a chain that
-    /// runs in one container, each commit is kept until the next one, so that little is ever rebuilt.
+    /// Once a settled step's files are committed, or no step needs them, it no longer needs its parent's. In a chain
+    /// that runs in one container, each commit is kept until the next one, so that little is ever rebuilt.
     pub(crate) fn release_ancestors(&mut self, step: usize) {
         let mut at = Some(step);
         while let Some(step) = at {
@@ -227,7 +229,7 @@ impl State {
         files.status = FilesStatus::Lost;
         files.parked = None;
         step.lost_because = Some(reason.to_owned());
-        // It had released its parent's files when its own were committed: now a rebuild needs them again.
+        // The step had released its parent's files when its own were committed: now a rebuild needs them again.
         if !run.needs_parents_files(index)
             && let Some(parent) = run.parent(index)
         {

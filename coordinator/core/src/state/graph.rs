@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use longshore_pipeline::{Parent, Pipeline, When};
 
-/// Which step waits for which. Derived from the pipeline when a run is submitted; a computed matrix adds to it.
+/// The dependencies between steps. Derived from the pipeline when a run is submitted; a computed matrix adds to it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Graph {
     /// Per step: the step whose files it continues with.
@@ -20,11 +20,11 @@ pub(crate) struct Graph {
     pub(crate) root: Vec<usize>,
     /// Per step: the number of steps that continue with its files.
     pub(crate) children: Vec<u32>,
-    /// Of each step with `when: failed`: the steps that it waits for.
+    /// For each step with `when: failed`: the steps that it waits for.
     pub(crate) awaited: BTreeMap<usize, Vec<usize>>,
-    /// A step, and a later one whose condition asks for its outcome.
+    /// Pairs of a step, and a later one whose condition asks for its outcome.
     pub(crate) asked: BTreeSet<(usize, usize)>,
-    /// Of each placeholder whose matrix is computed: its instances. It waits for them.
+    /// For each placeholder whose matrix is computed: its instances. It waits for them.
     pub(crate) instances: BTreeMap<usize, Range<usize>>,
     /// The reverse of `instances`.
     pub(crate) placeholder: BTreeMap<usize, usize>,
@@ -72,7 +72,7 @@ impl Graph {
         Ok(graph)
     }
 
-    /// Appends a placeholder's instances. Hidden steps may stand before them, which get no edges.
+    /// Appends a placeholder's instances. Hidden steps may come before the instances, and get no edges.
     pub(super) fn add_instances(&mut self, placeholder: usize, instances: Range<usize>) {
         let parent = self.parent[placeholder];
         for step in self.parent.len()..instances.end {

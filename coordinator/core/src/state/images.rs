@@ -15,12 +15,12 @@ pub(crate) struct RunImage {
     pub(crate) resolved: bool,
     pub(crate) resolved_at: Millis,
     pub(crate) found: Option<ResolvedImage>,
-    /// A host could not get it, so steps go only to hosts that have it.
+    /// Whether some host could not get the image. Steps then go only to hosts that have it.
     pub(crate) scarce: bool,
 }
 
 impl RunImage {
-    /// The snapshot as which the image moves, once it is scarce.
+    /// The image as a snapshot that can be transferred between hosts. `None` unless the image is scarce.
     pub(crate) fn as_snapshot(&self) -> Option<StartSnapshot<'_>> {
         let found = self.found.as_ref().filter(|_| self.scarce)?;
         Some(StartSnapshot { id: SnapshotId::of_image(found.image), home: &found.engine, bytes: 0 })
@@ -56,7 +56,7 @@ impl Run {
         ImageName { reference, pool: root.spec.pool.clone() }
     }
 
-    /// `None` if each worker may resolve the name by itself.
+    /// What is known about the image that a step starts from. `None` if each worker may resolve the name by itself.
     pub(crate) fn image(&self, step: usize) -> Option<&RunImage> {
         if let Some(row) = self.row_with_image(step) {
             return self.rows.row_of(row)?.image.as_ref();
@@ -73,7 +73,8 @@ impl Run {
         self.root(step).spec.features.build.as_deref()
     }
 
-    /// What stands for a step's image in its cache key. Two builds of the same files differ, so those count instead.
+    /// What stands for a step's image in its cache key. For a built image the build's input files count instead,
+    /// because two builds of the same files differ.
     pub(crate) fn image_in_key(&self, step: usize) -> Option<ImageHash> {
         self.build(step).map(|build| build.hash(&self.tenant)).or_else(|| Some(self.resolved_image(step)?.image))
     }
@@ -132,7 +133,7 @@ impl Run {
             || refused.is_some_and(|refused| self.pulled_image(step).is_some_and(|own| own.reference == refused))
     }
 
-    /// The other images whose content in this run an attempt's host could not get.
+    /// The service images and build bases whose pinned content an attempt's host could not get.
     pub(crate) fn lacked_other_images(&self, step: usize, attempt: &AttemptState) -> Vec<ImageName> {
         let Some(result) = attempt.result().filter(|_| attempt.had_differing_image()) else { return Vec::new() };
         let is_pinned = |name: &ImageName| self.images.get(name).is_some_and(|image| image.found.is_some());
@@ -152,7 +153,7 @@ impl Run {
         }
     }
 
-    /// Those of a step's images that move like snapshots, its own first.
+    /// The images of a step that must be transferred like snapshots. The step's own image comes first.
     pub(crate) fn scarce_images(&self, step: usize) -> impl Iterator<Item = (ImageName, StartSnapshot<'_>)> {
         let starts_from_image = self.parent(step).is_none() && self.kept_files(step).is_none();
         let own = starts_from_image.then(|| self.start_snapshot(step)).flatten();
@@ -161,22 +162,23 @@ impl Run {
         own.map(|image| (self.image_name(step), image)).into_iter().chain(others)
     }
 
-    /// Those of a step's images that the run has asked for in vain.
+    /// The images of a step that the run tried to resolve but did not find.
     pub(crate) fn unresolved_images(&self, step: usize) -> impl Iterator<Item = ImageName> {
         self.pulled_images(step).filter(move |name| self.found_none(name) && !self.is_named_by_row(step, name))
     }
 
-    /// Whether the run has asked for an image in vain.
+    /// Whether the run tried to resolve an image but did not find it.
     pub(crate) fn found_none(&self, name: &ImageName) -> bool {
         self.images.get(name).is_some_and(|image| image.resolved && image.found.is_none())
     }
 
-    /// Whether a name may get other content for a step, because its present content is out of reach.
+    /// Whether an image name may be resolved to different content for a step, once its pinned content is unreachable.
     pub(crate) fn may_give_up(&self, step: usize, name: &ImageName) -> bool {
         if self.is_named_by_row(step, name) {
             return self.planned(step).spec.features.pull.is_none();
         }
-        // The digest is tried first. Each new content then costs an attempt, so a step does not ask for ever.
+        // An attempt must first try to pull the pinned digest. So each new resolution costs an attempt, and a step
+        // cannot loop forever.
         let has_tried = |attempt: &AttemptState| {
             attempt.dispatched_at >= self.images[name].resolved_at
                 && (attempt.missed_its_image() || attempt.had_differing_image())
@@ -194,8 +196,8 @@ impl Run {
         with_closed_rows.flat_map(|set| set.members.iter().copied()).chain(begun.map(|(index, _)| index)).any(names_it)
     }
 
-    /// What a step's other images are in this run; `None` until all are resolved. One that no host has is left out: a stage of a
-    /// Dockerfile that is not built may name it.
+    /// The contents of a step's service images and build bases in this run, or `None` until all are resolved. An image
+    /// that no host has is omitted, because it may be named only by a Dockerfile stage that is not built.
     pub(crate) fn other_contents(&self, step: usize) -> Option<ImageContents> {
         let mut contents = ImageContents::new();
         for name in self.other_images(step) {
@@ -205,7 +207,8 @@ impl Run {
         Some(contents)
     }
 
-    /// Whether a result of a step was made with the other images that its key says, also by the ancestors in that key.
+    /// Whether a step's result was made with the service images and build bases in its cache key. Also checks the
+    /// ancestors that the key covers.
     pub(crate) fn had_other_images(&self, step: usize, result: &AttemptResult) -> bool {
         let had = |ancestor: usize| {
             let result = self.steps[ancestor].attempts.last().and_then(|attempt| attempt.result());
@@ -216,7 +219,8 @@ impl Run {
             || (self.other_contents(step).as_ref() == Some(&result.other_images) && self.in_key(step).skip(1).all(had))
     }
 
-    /// A step, and its ancestors below the nearest cached one. For that one, its execution stands in a key.
+    /// The steps that a cache key covers: the step, and its ancestors up to but excluding the nearest cached one. The
+    /// key represents that cached ancestor by its execution.
     fn in_key(&self, step: usize) -> impl Iterator<Item = usize> {
         let uncached_parent = |step: &usize| self.parent(*step).filter(|parent| self.planned(*parent).cached.is_none());
         std::iter::successors(Some(step), uncached_parent)

@@ -1,4 +1,4 @@
-//! What the journal adds up to. Only [`State::apply`] changes it.
+//! The state that results from the journal's entries. Only [`State::apply`] changes it.
 
 mod apply;
 mod approval;
@@ -67,16 +67,16 @@ pub(crate) struct Run {
     pub(crate) graph: Graph,
     pub(crate) submitted_at: Millis,
     pub(crate) settled_at: Option<Millis>,
-    /// When the user retried it last.
+    /// When the user retried the run last.
     pub(crate) retried_at: Option<Millis>,
-    /// How often the user retried it.
+    /// How often the user retried the run.
     pub(crate) retries: u32,
     pub(crate) outcome: Option<RunOutcome>,
-    /// The user cancelled all of it.
+    /// Whether the user cancelled the whole run.
     pub(crate) cancelled: bool,
-    /// Its timeout or a newer run of its group, if that came before the user's cancel.
+    /// Set if the run's timeout or a newer run of its concurrency group stopped the run before the user cancelled it.
     pub(crate) stopped_by: Option<CancelledBy>,
-    /// The user cancelled it twice: its clean-up steps end too.
+    /// The user cancelled the run twice: its clean-up steps end too.
     pub(crate) cleanup_cancelled: bool,
     /// The step whose failure cancelled the others.
     pub(crate) failed_first: Option<String>,
@@ -86,16 +86,17 @@ pub(crate) struct Run {
     pub(crate) hidden: usize,
     /// The length of all inputs, and of all that was rendered with values of steps.
     pub(crate) rendered_bytes: usize,
-    /// The listed steps' executions. INVARIANT: in their order. Its hash has a fixed seed, so that nothing varies between
-    /// runs; crafted names could slow down look-ups of their own run only, which has at most ten thousand steps.
+    /// The listed steps' executions. INVARIANT: in their order. Its hash has a fixed seed, so that nothing varies
+    /// between runs; crafted names could slow down look-ups of their own run only, which has at most ten thousand
+    /// steps.
     pub(crate) executions: IndexSet<ExecutionId, FixedState>,
-    /// Of the listed steps that are not hidden.
+    /// The outcome counts of the listed steps that are not hidden.
     pub(crate) tally: Tally,
     /// Hidden steps that are not settled.
     pub(crate) rebuilds_open: u32,
     /// Attempts with an open log (P14).
     pub(crate) logs_open: u32,
-    /// The detached ones among them (P26).
+    /// How many attempts with an open log are detached (P26).
     pub(crate) logs_detached: u32,
     /// The images whose names must be resolved (P24).
     pub(crate) images: BTreeMap<ImageName, RunImage>,
@@ -116,17 +117,17 @@ pub(crate) struct Tally {
 pub(crate) struct Step {
     pub(crate) execution: ExecutionId,
     pub(crate) stage: Stage,
-    /// Steps that [block](Run::blocks) it.
+    /// Steps that [block](Run::blocks) the step.
     pub(crate) blockers: u32,
-    /// When it could first be dispatched: its blockers had passed and its backoff was over. Unused before. An attempt whose
-    /// job reached no worker (P6) does not change it.
+    /// When the step could first be dispatched: its blockers had passed and its backoff was over. Unused before. An
+    /// attempt whose job reached no worker (P6) does not change it.
     pub(crate) ready_at: Millis,
-    /// Unsettled steps that continue with its files.
+    /// Unsettled steps that continue with the step's files.
     pub(crate) children: u32,
-    /// Steps for which its files are kept: unsettled children, and settled ones whose own files are still needed but exist
-    /// only in a container, where a fault could destroy them (P20).
+    /// Steps for which this step's files are kept: unsettled children, and settled ones whose own files are still
+    /// needed but exist only in a container, where a fault could destroy them (P20).
     pub(crate) files_needed_by: u32,
-    /// Whether it is counted in its parent's `files_needed_by`.
+    /// Whether the step is counted in its parent's `files_needed_by`.
     pub(crate) needs_parent: bool,
     /// INVARIANT: index n holds attempt n + 1.
     pub(crate) attempts: Vec<AttemptState>,
@@ -135,43 +136,44 @@ pub(crate) struct Step {
     pub(crate) cancelled: bool,
     pub(crate) approval: Approval,
     pub(crate) charged: Charged,
-    /// Its files, or what replaced them since. Boxed, because few of a million steps have any.
+    /// The step's files, or what replaced them since. Boxed, because few of a million steps have any.
     pub(crate) files: Option<Box<StepFiles>>,
-    /// What it took from the results of other steps.
+    /// What the step took from the results of other steps.
     pub(crate) evaluated: Option<Box<Evaluated>>,
-    /// Of a hidden step: the step whose files it rebuilds.
+    /// For a hidden step: the step whose files it rebuilds.
     pub(crate) rebuild_of: Option<usize>,
-    /// The hidden steps that rebuilt its files, in order. INVARIANT: only the last one may be unsettled.
+    /// The hidden steps that rebuilt the step's files, in order. INVARIANT: only the last one may be unsettled.
     pub(crate) rebuilds: Vec<usize>,
     /// Rebuilds from before the user retried the run: they no longer count towards the limit.
     pub(crate) rebuilds_forgiven: usize,
     /// A rebuild failed: there will be no other.
     pub(crate) rebuild_failed: bool,
-    /// Why its files were lost; of a hidden step, why those were that it rebuilds. For people.
+    /// Why the step's files were lost, as a message for the user. For a hidden step, this refers to the files that it
+    /// rebuilds.
     pub(crate) lost_because: Option<String>,
 }
 
 /// Where a step is between two decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Without an attempt; the next one may begin at this moment.
+    /// The step has no current attempt. The next attempt may begin at `not_before`.
     Waiting { not_before: Millis },
-    /// Its last attempt is under way.
+    /// The step's last attempt is under way.
     Attempting,
-    /// Its last attempt has ended, and the consequence is not decided.
+    /// The step's last attempt has ended, and the consequence is not decided.
     Ended,
-    /// Final.
+    /// The step has its final outcome.
     Settled,
 }
 
-/// What a step's attempts were charged to.
+/// How many of a step's attempts count against each retry limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Charged {
     pub(crate) infra: u32,
     pub(crate) user: u32,
-    /// Charged to nobody; counted for the backoff.
+    /// Attempts that count against no limit, but lengthen the backoff.
     pub(crate) gone: u32,
-    /// Workers lost while they owned it.
+    /// Workers lost while they owned the step.
     pub(crate) lost: u32,
 }
 
@@ -179,18 +181,18 @@ pub(crate) struct Charged {
 pub(crate) struct Worker {
     pub(crate) incarnation: Incarnation,
     pub(crate) hello: Hello,
-    /// Its events are processed up to this number (P9).
+    /// The worker's events are processed up to this number (P9).
     pub(crate) number: u64,
-    /// INVARIANT: between two inputs, a worker without a lease owns no unfinished attempt but sandboxes (P34): nothing would
-    /// ever end it.
+    /// INVARIANT: between two inputs, a worker without a lease owns no unfinished attempt but sandboxes (P34): nothing
+    /// would ever end it.
     pub(crate) alive: bool,
-    /// Its unfinished attempts, each with the event number from which on it must report them (P7).
+    /// The worker's unfinished attempts, each with the event number from which on it must report them (P7).
     pub(crate) owned: BTreeMap<AttemptKey, u64>,
-    /// Its finished attempts with an open log, with the same number.
+    /// The worker's finished attempts that have an open log, each with an event number as in `owned`.
     pub(crate) spooled: BTreeMap<AttemptKey, u64>,
 }
 
-/// How a worker is related to an attempt that it speaks of (P12).
+/// How a worker is related to an attempt that it reports on (P12).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ownership {
     /// There is no such attempt: its run was forgotten or never existed.
@@ -201,7 +203,7 @@ pub(crate) enum Ownership {
     Owner(AttemptKey),
     /// This worker owned the attempt and reported `finished`.
     Finished(AttemptKey),
-    /// Another worker owns the attempt, or it ended without a report of this one.
+    /// Another worker owns the attempt, or it ended without a report from this worker.
     Stale,
 }
 
@@ -228,7 +230,7 @@ impl State {
         AttemptId { run: key.run, execution: self.step(key.run, key.step).execution, attempt: key.attempt }
     }
 
-    /// P12: what a worker may say of an attempt.
+    /// P12: whether a worker owns an attempt, and so may report on it.
     pub(crate) fn ownership(&self, worker: &WorkerId, claim: &AttemptId) -> Ownership {
         let Some(key) = self.key(claim) else { return Ownership::Unknown };
         let attempt = self.attempt(key);
@@ -256,7 +258,7 @@ impl Run {
         (0..self.steps.listed.len()).filter(|step| self.steps[*step].rebuild_of.is_none())
     }
 
-    /// Their number.
+    /// The number of listed steps that are not hidden.
     pub(crate) fn users_count(&self) -> usize {
         self.steps.listed.len() - self.hidden
     }
@@ -266,7 +268,7 @@ impl Run {
         self.steps.iter().filter(|(_, step)| step.stage != Stage::Settled).map(|(index, _)| index)
     }
 
-    /// Who wants the whole run to end.
+    /// Who has cancelled the whole run, if anyone.
     pub(crate) fn ended_by(&self) -> Option<CancelledBy> {
         if self.cancelled { Some(CancelledBy::User) } else { self.stopped_by.clone() }
     }
@@ -280,8 +282,8 @@ impl Run {
         }
     }
 
-    /// Who wants a step to end. A step with `keep_going` ignores the failure of others, and a clean-up step the first
-    /// cancel of its run. A rebuild goes on while a step waits for it.
+    /// Who has cancelled a step, if anyone. A step with `keep_going` ignores the failure of others, and a clean-up step
+    /// ignores the first cancel of its run. A rebuild goes on while a step waits for it.
     pub(crate) fn cancelled_by(&self, step: usize) -> Option<CancelledBy> {
         let is_row = is_of_row(step) && self.steps[step].rebuild_of.is_none();
         if self.steps[if is_row { member_of(step) } else { step }].cancelled {
@@ -312,18 +314,18 @@ impl Run {
         self.ended_by().or_else(failed).unwrap_or(CancelledBy::User)
     }
 
-    /// The pipeline's step that a hidden one rebuilds; any other step itself.
+    /// For a hidden step, returns the pipeline step that it rebuilds. Any other step is returned unchanged.
     pub(crate) fn original(&self, step: usize) -> usize {
         self.steps[step].rebuild_of.unwrap_or(step)
     }
 
-    /// The step's part of the pipeline; of a hidden step, that of the step it rebuilds.
+    /// The step's definition in the pipeline. A hidden step has the definition of the step that it rebuilds.
     pub(crate) fn planned(&self, step: usize) -> &CompactStep {
         let step = self.original(step);
         self.pipeline.steps.get(step).unwrap_or_else(|| &self.rows.planned[&step])
     }
 
-    /// A step's place in the [`Graph`]: that of the step which it rebuilds, or of which it is a row.
+    /// A step's node in the [`Graph`]. A rebuild or a row's step uses the node of the pipeline step that it comes from.
     pub(crate) fn node(&self, step: usize) -> usize {
         if is_of_row(step) { member_of(step) } else { self.original(step) }
     }
@@ -334,7 +336,7 @@ impl Run {
         if has_instance { in_same_row(step, node) } else { node }
     }
 
-    /// The steps that wait for a step. A row's step has only those of its row.
+    /// The steps that wait for a step. For a row's step, only steps of the same row are included.
     pub(crate) fn dependents(&self, step: usize) -> impl Iterator<Item = usize> {
         let all = self.graph.dependents[self.node(step)].iter().map(move |after| self.seen_from(step, *after));
         all.filter(move |after| is_of_row(*after) == is_of_row(step))
@@ -345,13 +347,13 @@ impl Run {
         self.steps[step].rebuild_of.is_none().then(|| &self.planned(step).retry)
     }
 
-    /// The step whose files it continues with.
+    /// The step whose files this step continues with.
     pub(crate) fn parent(&self, step: usize) -> Option<usize> {
         self.graph.parent[self.node(step)].map(|parent| self.seen_from(step, parent))
     }
 
-    /// The name under which people see it: `build`, or `build~2` for the second rebuild of `build`. No step's name has a
-    /// `~`.
+    /// The name under which people see the step: `build`, or `build~2` for the second rebuild of `build`. No step's
+    /// name has a `~`.
     pub(crate) fn log_name(&self, step: usize) -> StepName {
         let name = &self.planned(step).name;
         let Some(of) = self.steps[step].rebuild_of else { return name.clone() };
@@ -359,12 +361,12 @@ impl Run {
         StepName::from(format!("{name}~{n}"))
     }
 
-    /// Whether all of its steps and rebuilds are settled.
+    /// Whether all of the run's steps and rebuilds are settled.
     pub(crate) fn all_settled(&self) -> bool {
         self.tally.settled as usize == self.users_count() && self.rebuilds_open == 0
     }
 
-    /// Whether it is settled and its logs are closed: it changes only if the user retries it.
+    /// Whether the run is settled and its logs are closed: it changes only if the user retries it.
     pub(crate) fn is_done(&self) -> bool {
         self.outcome.is_some() && self.logs_open == 0
     }

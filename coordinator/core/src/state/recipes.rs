@@ -10,7 +10,7 @@ use super::evaluated::hash_of;
 /// What decides whether a step may take a cached result.
 #[derive(Default)]
 pub(crate) struct CacheIdentity {
-    /// The hash of its recipe, or `None` if it is not cached.
+    /// The hash of the step's recipe, or `None` if it is not cached.
     pub(super) recipe: Option<Box<RecipeHash>>,
     /// See [`Common::seen_sources`](super::compact::Common::seen_sources).
     pub(super) seen_sources: Option<BlobHash>,
@@ -21,16 +21,17 @@ struct Inherited {
     recipe: RecipeHash,
     /// The hash of the sources of the step and its ancestors.
     sources: BlobHash,
-    /// Whether the recipe leaves out the content of some of these.
+    /// Whether the recipe leaves out the content of some of the sources.
     omits_sources: bool,
     /// Whether `only_files` has moved the sources into the children, where they must still count as inherited.
     withholds_sources: bool,
 }
 
-/// Per step, in the pipeline's order.
+/// The cache identity of each step, in the pipeline's order.
 pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<CacheIdentity> {
     let steps = &pipeline.steps;
-    // A recipe depends on the recipes of all ancestors. Most pipelines have no cache key, so compute only those.
+    // A recipe depends on the recipes of all ancestors. Most pipelines have no cache key, so compute only the recipes
+    // that are needed.
     let mut wanted: Vec<bool> = steps.iter().map(PlannedStep::is_cached).collect();
     for step in (0..steps.len()).rev() {
         if let Some(parent) = graph.parent[step] {
@@ -40,7 +41,7 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
     let mut all: Vec<Option<Inherited>> = Vec::with_capacity(steps.len());
     let mut identities = Vec::with_capacity(steps.len());
     for (index, step) in steps.iter().enumerate() {
-        // A parent stands before its children.
+        // A parent is listed before its children.
         let parent = graph.parent[index].and_then(|parent| all[parent].as_ref());
         let has_children = graph.children[index] > 0;
         let own = wanted[index].then(|| inherit(tenant, step, parent, has_children));

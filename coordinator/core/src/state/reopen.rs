@@ -1,7 +1,8 @@
 //! The user retries a settled run: the steps that did not pass run again.
 //!
-//! What passed stays, unless it ran after one of them. The others keep counting their attempts, so that fences stay
-//! unique, and earlier charges are forgiven. Files that were removed meanwhile are rebuilt (P20).
+//! A step that passed keeps its result, unless it ran after a step that is retried. Retried steps continue their
+//! attempt numbers, so that fencing tokens stay unique, and their retry counters are reset. Files that were deleted
+//! meanwhile are rebuilt (P20).
 
 use std::collections::BTreeSet;
 
@@ -49,7 +50,7 @@ impl State {
             run.reopen(index, at);
             if let Some(set) = run.rows.sets.get_mut(&index) {
                 set.retries_failures = only.contains(&NotPassed::Failed);
-                // All its rows ran after a step that runs again.
+                // All rows of this step depend on a step that runs again.
                 set.reopen(if behind.contains(&index) {
                     Verdict::VARIANTS.to_vec()
                 } else {
@@ -68,7 +69,7 @@ impl Run {
             self.steps[dependent].blockers += 1;
         }
         let step = &mut self.steps[index];
-        // An instance stays what its matrix made it.
+        // A matrix instance keeps the values that it got from its matrix.
         if let Some(evaluated) = step.evaluated.take_if(|_| !self.graph.placeholder.contains_key(&index)) {
             self.rendered_bytes -= evaluated.rendered.bytes() + evaluated.inputs.iter().map(input_bytes).sum::<usize>();
         }

@@ -19,7 +19,7 @@ impl Run {
         if self.graph.instances.contains_key(&after) {
             return true;
         }
-        // Each row decides for itself, and the step only adds them up.
+        // The condition is checked for each row, and the step only aggregates the rows' results.
         if self.rows.head_of(after).is_some_and(|head| head != after) {
             return true;
         }
@@ -55,7 +55,7 @@ impl Run {
         self.pipeline.is_extended && self.steps[step].rebuild_of.is_none() && self.children_of(step).any(wants_them)
     }
 
-    /// What a settled step handed out. Its rebuilds have their own attempts, so they never replace it.
+    /// The outputs of a settled step. Rebuilds have their own attempts, so they never replace the outputs.
     pub(crate) fn outputs(&self, step: usize) -> Option<&Outputs> {
         let step = &self.steps[step];
         let result = step.attempts.last()?.result()?;
@@ -64,7 +64,7 @@ impl Run {
         result.outputs.as_deref().filter(|_| *outcome == result.outcome || was_not_retried)
     }
 
-    /// The step itself; for one that was skipped because of another, that one.
+    /// The step that caused this step to be skipped, or else this step itself.
     fn first_to_blame(&self, step: usize) -> usize {
         let mut first = step;
         while let Some(Outcome::Skipped { because }) = &self.steps[first].outcome
@@ -102,15 +102,15 @@ impl Run {
         }
     }
 
-    /// Whether it did not pass because of a false condition or an allowed failure: its own, or that of a step that it
-    /// waits for.
+    /// Whether the step did not pass because of a false condition or an allowed failure: its own, or that of a step
+    /// that it waits for.
     pub(crate) fn is_excused(&self, step: usize) -> bool {
         let first = self.first_to_blame(step);
         let is_skipped = matches!(self.steps[first].outcome, Some(Outcome::Skipped { .. }));
         self.pipeline.is_extended && (is_skipped || self.is_allowed_failure(first))
     }
 
-    /// Whether it failed, or a failure kept it from passing. Not if people or a newer run cancelled it.
+    /// Whether the step failed, or a failure kept it from passing. False if a user or a newer run cancelled it.
     pub(crate) fn went_wrong(&self, step: usize) -> bool {
         let first = self.first_to_blame(step);
         self.steps[first].outcome.as_ref().filter(|_| !self.is_allowed_failure(first)).is_some_and(|outcome| {

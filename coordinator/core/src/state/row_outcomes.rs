@@ -41,7 +41,8 @@ impl Run {
             && self.rows.set_of(step).is_some_and(|set| set.retries_failures)
     }
 
-    /// Whether a row's step, or an ancestor in its row, got another try after a failure. Faults of the fleet do not count.
+    /// Whether a row's step, or an ancestor in its row, got another try after a failure. Faults of the fleet do not
+    /// count.
     pub(crate) fn was_tried_again(&self, step: usize) -> bool {
         let lineage = std::iter::successors(Some(self.original(step)), |step| self.parent(*step));
         lineage.take_while(|step| self.rows.row_of(*step).is_some()).any(|step| {
@@ -82,13 +83,14 @@ fn judge(counts: &RowCounts, min_percent: f64) -> Outcome {
 }
 
 impl RowSet {
-    /// At least so many rows have one of these verdicts in a member.
+    /// A lower bound on the number of rows that have one of these verdicts in some member.
     pub(crate) fn count(&self, verdicts: &[Verdict]) -> u64 {
         let of_member = |counts: &RowCounts| verdicts.iter().map(|verdict| counts.of(*verdict)).sum();
         self.checkpoint.counts.iter().map(of_member).max().unwrap_or(0)
     }
 
-    /// The user retries its rows with these verdicts. Cancelled rows always run again, like those that never opened: it cannot pass without them.
+    /// Reopens the rows with these verdicts for the user's retry. Cancelled rows always run again, like those that
+    /// never opened, because the step cannot pass without them.
     pub(super) fn reopen(&mut self, covered: Vec<Verdict>) {
         self.retried = covered;
         if !self.retried.contains(&Verdict::Cancelled) {

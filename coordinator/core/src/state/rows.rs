@@ -1,7 +1,7 @@
 //! The steps that stand for rows, and the rows that are open (P32).
 //!
-//! INVARIANT: a closed row has changed nothing in the state but its step's [`Checkpoint`]. So the entries of closed rows can
-//! leave the journal, and no check here may depend on them.
+//! INVARIANT: a closed row has changed nothing in the state but its step's [`Checkpoint`]. So the entries of closed
+//! rows can leave the journal, and no check here may depend on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,19 +20,19 @@ use crate::journal::{Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep,
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Rows {
-    /// By their heads.
+    /// The row sets, by the index of their head (the step with `for_each`).
     pub(crate) sets: BTreeMap<usize, RowSet>,
     /// The head of each member.
     heads: BTreeMap<usize, usize>,
     /// The rows in memory, by the index of their head's instance.
     in_memory: BTreeMap<usize, OpenRow>,
-    /// Those of them that are closed, until they are [forgotten](Run::forget_closed_rows).
+    /// The rows in memory that are closed, until they are [forgotten](Run::forget_closed_rows).
     closed: Vec<usize>,
-    /// Their steps, without rebuilds.
+    /// The steps of the rows in memory, without rebuilds.
     pub(super) planned: BTreeMap<usize, CompactStep>,
-    /// Their steps and rebuilds.
+    /// The steps and rebuilds of the rows in memory.
     pub(super) executions: BTreeMap<ExecutionId, usize>,
-    /// How many are open, by the pool of their head. INVARIANT: no count is 0.
+    /// How many rows are open, by the pool of their head. INVARIANT: no count is 0.
     pub(crate) open_in: BTreeMap<PoolName, usize>,
     /// The size of the open rows' JSON.
     pub(crate) open_bytes: usize,
@@ -42,7 +42,7 @@ pub(crate) struct Rows {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RowSet {
     pub(crate) for_each: ForEach,
-    /// Ascending, so the head is first.
+    /// The indices of the steps, ascending, so the head is first.
     pub(crate) members: Vec<usize>,
     /// The parts of a row that the templates of the members may read.
     pub(crate) used_paths: BTreeSet<Vec<String>>,
@@ -50,7 +50,7 @@ pub(crate) struct RowSet {
     pub(crate) open: u64,
     /// The rows that the user's last retry covers.
     pub(crate) retried: Vec<Verdict>,
-    /// Whether that retry has asked for the failed rows, so that their cached failures are no hits.
+    /// Whether the last retry has asked for the failed rows, so that their cached failures are not reused.
     pub(crate) retries_failures: bool,
 }
 
@@ -62,11 +62,11 @@ pub(crate) struct OpenRow {
     pub(crate) file: Option<OutputFiles>,
     pub(crate) offset: u64,
     pub(crate) fields: BTreeMap<String, Value>,
-    /// Stands for it in cache keys: its content and its repeat, not its place.
+    /// Represents the row in cache keys. Covers the row's content and repeat number, but not its position.
     pub(crate) hash: BlobHash,
-    /// For each member.
+    /// The result before the user's retry, for each member.
     pub(crate) earlier: Vec<Option<Earlier>>,
-    /// The image that it names, if that must be resolved.
+    /// The image that the row names, if that must be resolved.
     pub(super) image: Option<RunImage>,
     pub(crate) is_closed: bool,
 }
@@ -109,7 +109,7 @@ impl Rows {
         in_same_row(step, self.heads[&member_of(step)])
     }
 
-    /// The row of a step; `None` for a listed one.
+    /// The row of a step; `None` for a step that belongs to no row.
     pub(crate) fn row_of(&self, step: usize) -> Option<&OpenRow> {
         is_of_row(step).then(|| &self.in_memory[&self.row_index(step)])
     }
@@ -131,7 +131,7 @@ impl RowSet {
         Some(self.for_each.data.as_ref()?.count.saturating_mul(self.for_each.repeat.into()))
     }
 
-    /// At least so many rows are still to open.
+    /// At least this many rows are still to open.
     pub(crate) fn unopened(&self) -> u64 {
         let cursor = &self.checkpoint.cursor;
         self.total().unwrap_or(0).saturating_sub(cursor.begun) + cursor.retries_left
@@ -276,7 +276,7 @@ impl OpenRow {
             file: row.file.clone(),
             offset: row.offset,
             fields: short_fields(&row.json),
-            // Equal samples are separate draws, like repeats.
+            // Identical samples count as independent draws, like repeats.
             hash: if for_each.layout.samples {
                 hash_of(&(content, repeat, &row.key))
             } else {

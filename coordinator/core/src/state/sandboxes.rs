@@ -5,12 +5,13 @@ use longshore_protocol::features::{KeptFiles, Sandbox};
 use super::Run;
 
 impl Run {
-    /// Whether it still needs the files that its sandbox starts from. A container keeps its own.
+    /// Whether the run still needs the files that its sandbox starts from. Once the container exists, it keeps its
+    /// files by itself.
     pub(crate) fn awaits_kept_files(&self) -> bool {
         self.steps[0].attempts.iter().all(|attempt| attempt.started_at.is_none())
     }
 
-    /// What makes a step a sandbox. Such a step is the only one of its run.
+    /// A step's sandbox settings, if it is a sandbox. A sandbox is the only step of its run.
     pub(crate) fn sandbox(&self, step: usize) -> Option<&Sandbox> {
         self.pipeline.steps.first().filter(|_| step == 0)?.spec.features.sandbox.as_deref()
     }

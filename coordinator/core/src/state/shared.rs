@@ -16,10 +16,10 @@ impl Run {
     /// The key of a cached step that is ready, once its image is resolved.
     ///
     /// A cached ancestor that ran again, after its `ttl` for example, has other files under the same recipe. So the key
-    /// says which execution of the nearest one it continues.
+    /// says which execution of the nearest cached ancestor the step continues from.
     ///
-    /// What the step and its ancestors up to that one took from other steps counts too, and so do their other images.
-    /// Files of a failure have no key.
+    /// The key also covers the inputs, service images and build bases of the step and of its ancestors up to that
+    /// cached ancestor. The files of a failed step have no key.
     pub(crate) fn cache_key(&self, step: usize) -> Option<CacheKey> {
         let recipe = self.planned(step).cached.as_deref()?;
         let image = self.image_in_key(step)?;
@@ -36,13 +36,13 @@ impl Run {
             }
         };
         let last = self.steps[cached].attempts.last()?;
-        // P36: a rebuild keeps the ancestor's execution, but may give it other sources. What has changed since those is
-        // the right list for this step's descendants only if this step's snapshot was made on them.
+        // P36: a rebuild keeps the ancestor's execution, but may give it other sources. This step's descendants get the
+        // changes since those sources, which is correct only if this step's snapshot was made with the same sources.
         if let Some(sources) = self.sources_of_result(cached).filter(|_| self.graph.children[self.node(step)] > 0) {
             recipe = recipe.with(sources);
         }
         if is_of_row(cached) {
-            // Its execution does not follow from its name.
+            // The execution id of a row's step cannot be derived from the step's name.
             let Origin { run, step, at_ms } = self.origin(self.id, cached, last);
             return Some(CacheKey::new(&recipe.with(&hash_of(&(run, step, at_ms))), image));
         }
@@ -56,11 +56,13 @@ impl Run {
     /// Adds what was not known at submission.
     fn with_evaluation(&self, mut recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
         if let Some(row) = self.rows.row_of(step) {
-            // P25: if new limits repeated only the failures, they would raise the score of a model that samples.
+            // P25: if changing the limits reran only the failed rows, it would raise the score of a model with random
+            // output.
             let planned = self.planned(step);
             let spec = &planned.spec;
             let limits = (spec.timeout_ms, spec.resources, spec.features.disk_bytes, &planned.retry);
-            // A new child or new sources can make the files of a pass useless, and must not repeat only the passes.
+            // A new child or new sources can make the files of a passed row useless. Such a change must not rerun only
+            // the passed rows.
             let files = (self.caches_files(step), self.required_sources(step));
             recipe = recipe.with(&row.hash).with(&hash_of(&(limits, files)));
         }
@@ -109,14 +111,14 @@ impl Run {
         }
     }
 
-    /// Whether it is settled, and only attempts that run for other runs keep it from being done.
+    /// Whether the run is settled, and only attempts that run for other runs keep it from being done.
     pub(crate) fn is_detached(&self) -> bool {
         self.outcome.is_some() && self.logs_open > 0 && self.logs_open == self.logs_detached
     }
 }
 
 impl Step {
-    /// Whether an attempt of it is still running for its followers.
+    /// Whether an attempt of this step is still running for its followers.
     pub(crate) fn runs_detached(&self) -> bool {
         self.attempts.iter().any(|attempt| attempt.detached && attempt.end.is_none())
     }
@@ -132,7 +134,8 @@ impl State {
         at: Millis,
     ) -> Checked {
         let (of, step) = self.of(run, execution)?;
-        // Not its key: up to format 4, a step with services had one before their images were resolved.
+        // Do not check the full cache key: up to format 4, a step with services had a key before their images were
+        // resolved.
         ensure(of.planned(step).cached.is_some(), "the step has no cache key")?;
         let new = AttemptState { follows: Some(Box::new(follows)), ..AttemptState::new(None, None, at) };
         self.dispatched(run, execution, attempt, new)?;

@@ -28,7 +28,8 @@ impl Run {
         Some(Box::new(TrackedSources { inherited, update, has_siblings, overwritten, completes_parent, survey }))
     }
 
-    /// P28: what a worker must be able to do for a step. One that does not survey only causes a later miss.
+    /// P28: what a worker must be able to do for a step. A worker that cannot survey sources only causes a cache miss
+    /// later.
     pub(crate) fn capabilities_for(&self, step: usize) -> Capabilities {
         let updates = self.pending_update(step).is_some() || self.overwritten_updates(step).next().is_some();
         self.pipeline.needs.with_if(updates || self.completes_parent(step), Capability::SourceUpdates)

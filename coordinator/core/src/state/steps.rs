@@ -1,14 +1,15 @@
 //! The steps of a run by their indices.
 //!
-//! Those of the pipeline, of computed matrices and of their rebuilds are *listed*, and count from 0. The steps of rows come
-//! and go. Their index says whose they are, so it is never used twice, and a replay that skips closed rows gives the same:
+//! The steps of the pipeline, of computed matrices and of their rebuilds are *listed*, and count from 0. The steps of
+//! rows come and go. Their index encodes their row and member, so it is never used twice, and a replay that skips
+//! closed rows gives the same indices:
 //!
 //! ```text
 //!   bit 62   bits 24 to 61             bits 8 to 23   bits 0 to 7
 //!   1        the how-manieth opening   the member     the rebuild, or 0
 //! ```
 //!
-//! So the rows that opened first go first, and those of several models take turns.
+//! So the rows that opened first go first, and the rows of several models take turns.
 
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut};
@@ -23,12 +24,12 @@ const REBUILD_MASK: usize = 0xff;
 
 const _: () = assert!(longshore_pipeline::STEPS_MAX <= 0xffff);
 
-/// Whether it is the index of a row's step, or of a rebuild of one.
+/// Whether this is the index of a row's step, or of a rebuild of one.
 pub(crate) fn is_of_row(index: usize) -> bool {
     index & OF_ROW != 0
 }
 
-/// The index of a member's instance in the row that opened as the n-th.
+/// The index of a member's instance in the n-th row that was opened.
 pub(crate) fn of_opening(n: u64, member: usize) -> usize {
     let n = usize::try_from(n).expect("Longshore needs 64 bits");
     OF_ROW | n << OPENING_SHIFT | member << MEMBER_SHIFT
@@ -51,8 +52,8 @@ pub(super) fn of_rebuild(index: usize, n: usize) -> Option<usize> {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Steps {
-    /// INVARIANT: first the pipeline's steps in its order, then instances of computed matrices and hidden steps that rebuild
-    /// files (P20), as they were added.
+    /// INVARIANT: first the pipeline's steps in its order, then instances of computed matrices and hidden steps that
+    /// rebuild files (P20), as they were added.
     pub(crate) listed: Vec<Step>,
     pub(crate) of_rows: BTreeMap<usize, Step>,
 }
@@ -62,7 +63,7 @@ impl Steps {
         if is_of_row(index) { self.of_rows.get(&index) } else { self.listed.get(index) }
     }
 
-    /// All of them, with their indices.
+    /// All steps, with their indices.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &Step)> {
         self.listed.iter().enumerate().chain(self.of_rows.iter().map(|(index, step)| (*index, step)))
     }

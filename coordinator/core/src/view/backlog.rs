@@ -11,17 +11,17 @@ use crate::state::{Run, Stage};
 /// How long an attempt waited until a journal entry, in ms.
 #[expect(missing_docs, reason = "the names of the fields say it")]
 pub enum Waited<'a> {
-    /// From ready to dispatched.
+    /// The time from ready to dispatched.
     Dispatched(Millis),
-    /// Until a worker claimed it.
+    /// The time until a worker claimed the attempt.
     Claimed { pool: &'a PoolName, since_ready: Millis, since_dispatch: Millis },
-    /// From claimed to started.
+    /// The time from claimed to started.
     Started { pool: &'a PoolName, since_claim: Millis },
 }
 
 impl Core {
-    /// The number of ready steps that are not dispatched, for each pool that has or had a worker. `None` counts those of all
-    /// other pools together, since pipeline files can name any.
+    /// The number of ready steps that are not dispatched, for each pool that has or had a worker. `None` counts those
+    /// of all other pools together, since pipeline files can name any.
     pub fn ready_by_pool(&self) -> Vec<(Option<PoolName>, usize)> {
         let mut waiting = self.ready.by_pool();
         for (run, step) in self.without_first_worker() {
@@ -34,8 +34,8 @@ impl Core {
         known
     }
 
-    /// For each pool with steps that wait for a worker, dispatched or not: since when the oldest is ready. Steps that wait
-    /// for a concurrency group do not count, because more workers would not help them.
+    /// For each pool with steps that wait for a worker, dispatched or not: since when the oldest is ready. Steps that
+    /// wait for a concurrency group do not count, because more workers would not help them.
     pub fn oldest_by_pool(&self) -> BTreeMap<&PoolName, Millis> {
         let queued = self.fleet.queues.jobs().map(|key| (&self.state.runs[&key.run], key.step));
         let others = queued.chain(self.without_first_worker());
@@ -53,7 +53,7 @@ impl Core {
         stranded.filter(|(run, step)| run.parent(*step).is_none() && run.steps[*step].stage != Stage::Settled)
     }
 
-    /// How long an attempt had waited when an entry was written. For entries that were written just now.
+    /// How long an attempt had waited when an entry was written. Valid only for entries that were written just now.
     pub fn waited(&self, entry: &Entry, at: Millis) -> Option<Waited<'_>> {
         let (Entry::Dispatched { run, execution, attempt, .. }
         | Entry::Accepted { run, execution, attempt, .. }

@@ -7,39 +7,40 @@ use crate::decide::Core;
 use crate::journal::Millis;
 use crate::state::AttemptKey;
 
-/// A step at this moment. A tick is a second that came back through the broker (P8).
+/// A step at this moment. A tick is a message that the coordinator sends to itself through the broker once a second
+/// (P8).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiveStep {
     /// The time of the request.
     pub now_ms: Millis,
     /// What the step waits for, unless a worker has it.
     pub waits: Option<WaitsFor>,
-    /// Live workers of its pool.
+    /// Live workers of the step's pool.
     pub workers: u32,
-    /// Their free slots, as last reported.
+    /// The free slots of these workers, as last reported.
     pub slots_free: u32,
-    /// Unclaimed jobs before its own in the queue.
+    /// The number of unclaimed jobs ahead of the step's job in the queue.
     pub queue_before: Option<u64>,
-    /// Its job left the queue and no worker claimed it: in so many ticks it counts as gone (P6).
+    /// Set if the step's job left the queue unclaimed: the number of ticks until the job counts as lost (P6).
     pub gone_in_ticks: Option<u64>,
     /// Ticks since the last heartbeat of the attempt's owner.
     pub owner_silent_ticks: u64,
     /// The length of a lease.
     pub lease_ticks: u64,
-    /// P15: its output fills its share of the worker's disk.
+    /// P15: the step's output fills its share of the worker's disk.
     pub output_full: bool,
-    /// Its worker has claimed it, and waits until other steps leave room.
+    /// The step's worker has claimed it, and waits until other steps leave room.
     pub needs_room: bool,
-    /// P20: its parent's files are there, but no live worker can use or rebuild them.
+    /// P20: the step's parent's files are there, but no live worker can use or rebuild them.
     pub reach: Option<Reach>,
 }
 
-/// Where files are that no step can reach.
+/// The location of files that no step can reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reach {
     /// The Engine.
     pub engine: EngineId,
-    /// The worker that wrote them.
+    /// The worker that wrote the files.
     pub worker: WorkerId,
     /// Whether that worker is alive, though it cannot help.
     pub alive: bool,

@@ -12,16 +12,16 @@ use crate::journal::LogGap;
 pub enum Missing {
     /// Bytes that the step wrote and that never arrived.
     Bytes {
-        /// How many, for each stream.
+        /// The number of missing bytes for each stream.
         missing: Offsets,
     },
     /// An unknown amount: the worker was lost before it reported the end.
     EndUnknown,
     /// Lines that were stored, and whose file is gone or damaged.
     Lines {
-        /// The number of the first one, from 1.
+        /// The number of the first missing line, from 1.
         first: u64,
-        /// How many.
+        /// The number of missing lines.
         count: u64,
     },
 }

@@ -32,36 +32,38 @@ pub use super::journal::{Origin, RowCounts, RunOutcome, Verdict};
 /// A run in a list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunSummary {
-    /// Its id.
+    /// The run's id.
     pub run: RunId,
     /// The pipeline's name.
     pub name: String,
-    /// Its owner.
+    /// The tenant that owns the run.
     pub tenant: String,
-    /// Its labels.
+    /// The run's labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// When it was submitted.
+    /// When the run was submitted.
     pub submitted_at_ms: Millis,
-    /// When its last step was settled.
+    /// When the run's last step was settled.
     pub settled_at_ms: Option<Millis>,
-    /// When the user retried it last.
+    /// When the user retried the run last.
     #[serde(default)]
     pub retried_at_ms: Option<Millis>,
-    /// How often the user retried it.
+    /// How often the user retried the run.
     #[serde(default)]
     pub retries: u32,
-    /// How it ended, once it is settled.
+    /// How the run ended, once it is settled.
     pub outcome: Option<RunOutcome>,
-    /// Whether it is being cancelled.
+    /// Whether the run is being cancelled.
     pub cancelling: bool,
-    /// It is settled, but a command of it still runs for equal steps of other runs (P26). Streams do not wait for that.
+    /// The run is settled, but a command of it still runs for equal steps of other runs (P26). Streams do not wait for
+    /// that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detached: bool,
-    /// It is not settled, and the `longshore run` or `longshore up` that worked on it has ended.
+    /// The run is not settled, and the `longshore run` or `longshore up` that worked on it has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
-    /// The number of its steps. In JSON not `steps`, which a [`RunView`] has beside it.
+    /// The number of steps in the run. The JSON field is not called `steps`, because [`RunView`] uses that name for its
+    /// list.
     #[serde(rename = "steps_total")]
     pub steps: u32,
     /// The number of settled steps.
@@ -69,12 +71,12 @@ pub struct RunSummary {
 }
 
 impl RunSummary {
-    /// Its labels, each as `key=value`.
+    /// The run's labels, each as `key=value`.
     pub fn label_texts(&self) -> impl Iterator<Item = String> {
         self.labels.iter().map(|(key, value)| format!("{key}={value}"))
     }
 
-    /// How long it took since its submission or last retry; `None` while it is not settled.
+    /// How long the run took since its submission or last retry; `None` while it is not settled.
     pub fn took_ms(&self) -> Option<Millis> {
         let begun = self.retried_at_ms.unwrap_or(self.submitted_at_ms);
         self.settled_at_ms.map(|settled| settled.saturating_sub(begun))
@@ -84,7 +86,7 @@ impl RunSummary {
 /// A run with its steps, in the pipeline's order; then the instances of computed matrices.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunView {
-    /// As in the list.
+    /// The run's summary, as in the list of runs.
     #[serde(flatten)]
     pub summary: RunSummary,
     /// Every step.
@@ -94,40 +96,40 @@ pub struct RunView {
 /// A step of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepView {
-    /// Its name.
+    /// The step's name.
     pub step: StepName,
-    /// Its execution.
+    /// The step's execution.
     pub execution: ExecutionId,
-    /// What it is doing now.
+    /// What the step is doing now.
     pub phase: StepPhase,
-    /// How it ended, once it is settled.
+    /// How the step ended, once it is settled.
     pub outcome: Option<Outcome>,
     /// Whether the user cancelled this step and it is not settled yet.
     #[serde(default)]
     pub cancelling: bool,
-    /// Set while it waits for a person's approval: what they are asked, or an empty text.
+    /// Set while the step waits for a person's approval: what they are asked, or an empty text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaits_approval: Option<String>,
-    /// Whether it failed, and its `allow_failure` lets that count as a pass.
+    /// Whether the step failed, and its `allow_failure` lets that count as a pass.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub failure_allowed: bool,
-    /// Whether it passed with the result of an equal step.
+    /// Whether the step passed with the result of an equal step.
     pub cached: bool,
-    /// The files, values and summary that it handed out, once it is settled.
+    /// The files, values and summary that the step produced, once it is settled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Box<Outputs>>,
-    /// Every attempt, the first one first.
+    /// All attempts, oldest first.
     pub attempts: Vec<AttemptView>,
-    /// Rebuilds of its files after they were lost (P20). They change nothing above.
+    /// Rebuilds of the step's files after they were lost (P20). Rebuilds do not affect the other fields.
     #[serde(default, rename = "remakes")]
     pub rebuilds: Vec<RebuildView>,
-    /// Its rows, if it has `for_each` or continues a step that has.
+    /// The step's rows, if it has `for_each` or continues a step that has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows: Option<Box<RowsView>>,
 }
 
 impl StepView {
-    /// Whether it failed by its own fault, and that is not allowed.
+    /// Whether the step failed by its own fault, and that is not allowed.
     pub fn fails_its_run(&self) -> bool {
         self.outcome.as_ref().is_some_and(Outcome::is_users_failure) && !self.failure_allowed
     }
@@ -136,18 +138,18 @@ impl StepView {
 /// A rebuild of a step's files (P20).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RebuildView {
-    /// The name of its log: `build~1` for the first rebuild of `build`.
+    /// The name of the rebuild's log: `build~1` for the first rebuild of `build`.
     pub name: StepName,
-    /// Its own execution.
+    /// The rebuild's own execution.
     pub execution: ExecutionId,
-    /// Why the files were lost, for people. `None` if they had been removed because no step needed them, until files behind
-    /// them were lost.
+    /// Why the files were lost. `None` if they were deleted as unneeded, and became necessary again when a later step's
+    /// files were lost.
     pub because: Option<String>,
-    /// What it is doing now.
+    /// What the rebuild is doing now.
     pub phase: StepPhase,
-    /// How it ended, once it is settled.
+    /// How the rebuild ended, once it is settled.
     pub outcome: Option<Outcome>,
-    /// Every attempt, the first one first.
+    /// All attempts, oldest first.
     pub attempts: Vec<AttemptView>,
 }
 
@@ -155,61 +157,61 @@ pub struct RebuildView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StepPhase {
-    /// For other steps, its turn, or the backoff of a retry.
+    /// The step is waiting for other steps, its turn, or the backoff of a retry.
     Waiting,
-    /// For a worker: its job is on a queue.
+    /// The step is waiting for a worker: its job is on a queue.
     Queued,
-    /// A worker has claimed it and prepares its container.
+    /// A worker has claimed the step and prepares its container.
     Preparing,
-    /// Its command runs.
+    /// The step's command runs.
     Running,
-    /// It has its final outcome.
+    /// The step has its final outcome.
     Settled,
 }
 
 /// One attempt at a step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AttemptView {
-    /// Its number, from 1.
+    /// The attempt's number, from 1.
     pub attempt: Attempt,
-    /// Its owner.
+    /// The worker that claimed the attempt.
     pub worker: Option<WorkerId>,
-    /// Its container's name.
+    /// The attempt's container's name.
     pub container: Option<String>,
-    /// When its job was put on a queue.
+    /// When the attempt's job was put on a queue.
     pub dispatched_at_ms: Millis,
-    /// When a worker claimed it.
+    /// When a worker claimed the attempt.
     pub accepted_at_ms: Option<Millis>,
-    /// When its command started.
+    /// When the attempt's command started.
     pub started_at_ms: Option<Millis>,
-    /// When it ended.
+    /// When the attempt ended.
     pub ended_at_ms: Option<Millis>,
-    /// How it ended. `None` also if its job reached no worker or was withdrawn.
+    /// How the attempt ended. `None` also if its job reached no worker or was withdrawn.
     pub outcome: Option<Outcome>,
-    /// The snapshot of its files.
+    /// The snapshot of the attempt's files.
     pub snapshot: Option<SnapshotId>,
-    /// Whether its container was parked, so that a child could continue in it.
+    /// Whether the attempt's container was parked, so that a child could continue in it.
     #[serde(default)]
     pub parked: bool,
-    /// Final offsets, once known.
+    /// The final length of each output stream, once known.
     pub output: Option<Offsets>,
     /// How long each phase took.
     pub phases: Option<Phases>,
-    /// What its command used, if a supervisor could measure it.
+    /// What the attempt's command used, if a supervisor could measure it.
     #[serde(default)]
     pub usage: Option<Usage>,
-    /// The limits that it hit, and the hosts that it asked its proxy for.
+    /// The limits that the attempt hit, and the hosts that it asked its proxy for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed: Option<Box<Observed>>,
-    /// What its test reports say.
+    /// What the attempt's test reports say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tests: Option<Box<TestReport>>,
-    /// Whether its log will not grow any more.
+    /// Whether the attempt's log will not grow any more.
     pub log_closed: bool,
-    /// The equal step that ran the command in its place.
+    /// The equal step that ran the command instead of this attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
-    /// Of a row: where its container came from.
+    /// For a row: where its container came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_use: Option<ContainerUse>,
 }
@@ -218,50 +220,50 @@ pub struct AttemptView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct WorkerView {
-    /// Its id.
+    /// The worker's id.
     pub worker: WorkerId,
-    /// Its host's name.
+    /// The worker's host's name.
     pub host: String,
-    /// The Engine beside it.
+    /// The Docker Engine that the worker uses.
     pub engine: EngineId,
-    /// The pool that it serves.
+    /// The pool that the worker serves.
     pub pool: PoolName,
-    /// Its version, with its commit after a `+` if that is known.
+    /// The worker's version, with its commit after a `+` if that is known.
     pub version: String,
-    /// What it can do: `transfers`, `features`, `chained_builds`. Empty from older coordinators.
+    /// What the worker can do: `transfers`, `features`, `chained_builds`. Empty from older coordinators.
     #[serde(default)]
     pub capabilities: Capabilities,
-    /// How many steps it runs at the same time.
+    /// How many steps the worker runs at the same time.
     pub slots: u32,
-    /// The memory, processors and devices that it has for them. Absent for workers before 0.3.0.
+    /// The memory, CPUs and GPUs that the worker has for steps. Absent for workers before 0.3.0.
     #[serde(default, skip_serializing_if = "Capacity::is_unknown")]
     pub capacity: Capacity,
     /// How many slots are free, as last reported.
     pub slots_free: u32,
-    /// How many attempts it has claimed and not finished. `None` from older coordinators.
+    /// How many attempts the worker has claimed and not finished. `None` from older coordinators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<u32>,
-    /// How many sandboxes it has beside those, if any.
+    /// How many sandboxes the worker has in addition to its running attempts, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sandboxes: Option<std::num::NonZeroUsize>,
-    /// Whether its lease holds.
+    /// Whether the worker's lease is still valid.
     pub alive: bool,
-    /// Seconds since its last heartbeat (P8).
+    /// Seconds since the worker's last heartbeat (P8).
     pub silent_ticks: u32,
-    /// The snapshots on its Engine.
+    /// The snapshots on the worker's Engine.
     pub snapshots: u32,
-    /// Its parked containers.
+    /// The worker's parked containers.
     #[serde(default)]
     pub parked: u32,
-    /// Free bytes on its Engine's disk, if it can see them.
+    /// Free bytes on the worker's Engine's disk, if it can see them.
     pub disk_free_bytes: Option<u64>,
-    /// Whether it takes no steps, because that disk is nearly full.
+    /// Whether the worker takes no steps because its Docker Engine's disk is nearly full.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
-    /// Whether it takes no steps, because an operator has drained it.
+    /// Whether the worker takes no steps, because an operator has drained it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
-    /// Whether it takes no steps, because the API refuses its token.
+    /// Whether the worker takes no steps, because the API refuses its token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub token_refused: bool,
 }
@@ -284,10 +286,10 @@ pub struct RunningStep {
 /// A snapshot that live workers have listed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotView {
-    /// Its name as an image.
+    /// The snapshot's name as an image.
     pub snapshot: SnapshotId,
-    /// The workers whose Engines have it.
+    /// The workers whose Engines have the snapshot.
     pub workers: Vec<WorkerId>,
-    /// Whether a step of an open run may still start from it.
+    /// Whether a step of an open run may still start from the snapshot.
     pub needed: bool,
 }

@@ -9,7 +9,8 @@ use crate::journal::{Counted, Earlier, Verdict};
 use crate::state::{AttemptState, member_of};
 
 impl Core {
-    /// The step of a row, by its index; `None` for any other. The caller adds its [last line](RowView::last_line).
+    /// The view of a row's step, by its index. `None` for any other step. The caller adds its [last
+    /// line](RowView::last_line).
     pub fn row_view(&self, run: RunId, index: usize) -> Option<RowView> {
         let run = self.state.runs.get(&run)?;
         let step = run.steps.get(index)?;
@@ -38,7 +39,7 @@ impl Core {
 }
 
 impl RowView {
-    /// What a retry of it must know. `None` while it is open.
+    /// The parts of the row's result that a retry needs. `None` while the row is open.
     pub fn as_earlier(&self) -> Option<Earlier> {
         let attempts = &self.view.attempts;
         let container = attempts.last().and_then(|attempt| attempt.container_use);

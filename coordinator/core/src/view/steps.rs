@@ -22,14 +22,15 @@ impl Core {
         Some(RunView { summary: summary(run, state), steps })
     }
 
-    /// One step of a run, by its index. Hidden steps have no view, and those of rows [another](Self::row_view).
+    /// One step of a run, by its index. Hidden steps have no view, and the steps of rows have [their own
+    /// view](Self::row_view).
     pub fn step_view(&self, run: RunId, index: usize) -> Option<StepView> {
         let run = self.state.runs.get(&run)?;
         run.steps.listed.get(index)?.rebuild_of.is_none().then(|| step_view(run, index))
     }
 
-    /// Whether a step that this one waits for, directly or not, has failed, was lost or was cancelled. An allowed failure
-    /// does not count.
+    /// Whether a step that this one waits for, directly or not, has failed, was lost or was cancelled. An allowed
+    /// failure does not count.
     pub fn follows_failure(&self, run: RunId, index: usize) -> bool {
         let Some(run) = self.state.runs.get(&run) else { return false };
         let has_failed = |step: &usize| {
@@ -233,7 +234,7 @@ fn attempt_view(number: u32, attempt: &AttemptState) -> AttemptView {
     }
 }
 
-/// The survey of a step's sources is only for the cache.
+/// The outputs that users see. The survey of the step's sources is omitted, because only the cache uses it.
 fn shown_outputs(outputs: &Outputs) -> Option<Box<Outputs>> {
     let shown = Outputs { survey: None, ..outputs.clone() };
     (outputs.survey.is_none() || shown != Outputs::default()).then(|| Box::new(shown))

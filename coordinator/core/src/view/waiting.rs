@@ -14,30 +14,30 @@ use crate::state::{Run, Stage, is_of_row};
 pub enum WaitsFor {
     /// Steps that have not passed.
     Steps(Vec<StepName>),
-    /// The end of an older run of its concurrency group.
+    /// The end of an older run of the step's concurrency group.
     Run(RunId),
     /// A person's approval.
     Approval,
-    /// The backoff of its retry.
+    /// The backoff of the step's retry.
     Backoff {
-        /// Its end, in milliseconds since the Unix epoch.
+        /// The backoff's end, in milliseconds since the Unix epoch.
         until_ms: Millis,
     },
-    /// A rebuild of its parent's lost files (P20).
+    /// A rebuild of the step's parent's lost files (P20).
     Rebuild {
-        /// Its parent.
+        /// The step's parent.
         of: StepName,
     },
-    /// A worker that has its parent's files, or could rebuild them.
+    /// A worker that has the step's parent's files, or could rebuild them.
     Files {
-        /// Its parent.
+        /// The step's parent.
         of: StepName,
-        /// The worker that had them last.
+        /// The worker that had the files last.
         worker: WorkerId,
     },
-    /// A host of its pool that has fetched the files that it starts from (P23).
+    /// A host of the step's pool that has fetched the files that it starts from (P23).
     Transfer,
-    /// A worker's answer to what its image's name stands for (P24).
+    /// A worker's answer to the request to resolve the step's image (P24).
     Image {
         /// The name.
         reference: String,
@@ -49,7 +49,7 @@ pub enum WaitsFor {
         /// The seconds until a worker tries a pull again.
         probe_in_secs: u64,
     },
-    /// A place in its concurrency group.
+    /// A place in the step's concurrency group.
     Group {
         /// The group's name.
         group: String,
@@ -57,51 +57,51 @@ pub enum WaitsFor {
         max: u32,
         /// The steps that hold a place, until their attempts have ended (P11).
         held_by: Vec<(RunId, StepName)>,
-        /// The number of steps that wait before it.
+        /// The number of steps that wait ahead of this step.
         before: usize,
     },
-    /// A worker of its pool: none is alive.
+    /// A worker of the step's pool: none is alive.
     Worker {
         /// The pool.
         pool: PoolName,
     },
-    /// A worker of its pool that has what its run needs (P28).
+    /// A worker of the step's pool that has what its run needs (P28).
     AbleWorker {
         /// The pool.
         pool: PoolName,
         /// What the workers lack.
         lacking: Capabilities,
     },
-    /// A worker of its pool with enough devices.
+    /// A worker of the step's pool with enough GPUs.
     Gpus {
         /// The pool.
         pool: PoolName,
-        /// How many the step needs.
+        /// How many GPUs the step needs.
         wanted: u32,
-        /// The most that a worker has.
+        /// The most GPUs that any worker has.
         most: u32,
     },
-    /// Memory, processors or devices: no worker that can run it has enough free, or has that for a step before it.
+    /// Free memory, CPUs or GPUs. No suitable worker has enough for this step, or for a step ahead of it.
     Room {
-        /// What it needs.
+        /// What the step needs.
         size: Size,
-        /// The worker that keeps room for it, if it is the first of those that wait.
+        /// The worker that keeps room for the step, if it is the first of those that wait.
         kept_by: Option<WorkerId>,
     },
-    /// Its turn: the queues that it could go to are full.
+    /// The step's turn: the queues that it could go to are full.
     Turn {
         /// The pool.
         pool: PoolName,
-        /// The slots of its live workers that can run the step; 0 if none takes steps.
+        /// The slots of the pool's live workers that can run the step; 0 if none takes steps.
         slots: usize,
-        /// Unclaimed jobs in the queue that it waits for.
+        /// Unclaimed jobs in the queue that the step waits for.
         queued: usize,
         /// The steps that wait for the same queue, this one included.
         waiting: usize,
-        /// Its priority: within a tenant, the highest goes first.
+        /// The step's priority: within a tenant, the highest goes first.
         priority: i32,
     },
-    /// A worker that claims its job, which is on this queue.
+    /// A worker that claims the step's job, which is on this queue.
     Claim(JobQueue),
 }
 

@@ -13,7 +13,7 @@ pub(super) fn missed(key: &str, look: Option<&CacheLook>, owner: Option<&WorkerI
     format!("no snapshot was found for its cache key {key}{reason}")
 }
 
-/// The same for a step that is cached by its content.
+/// A sentence about a cache miss of a step that is cached by its content.
 pub(super) fn no_result(step: &PlannedStep) -> String {
     let rule = step.cache.as_ref();
     let content = if rule.is_some_and(|rule| !rule.files.is_empty()) { "`files`" } else { "sources" };

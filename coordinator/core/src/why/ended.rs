@@ -1,4 +1,4 @@
-//! How an attempt ended, and whose retries that uses up.
+//! How an attempt ended, and which retry limit that counts against.
 
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::outcome::InfraCause;
@@ -7,7 +7,7 @@ use longshore_protocol::{Attempt, Outcome, WorkerId};
 use super::{Charge, words};
 use crate::journal::End;
 
-/// Failures that are charged to nobody.
+/// Failures that count against no retry limit.
 const FREE: [InfraCause; 5] = [
     InfraCause::HandedBack,
     InfraCause::GoVoid,
@@ -16,7 +16,7 @@ const FREE: [InfraCause; 5] = [
     InfraCause::RateLimited,
 ];
 
-/// Whose retries the end of an attempt uses up. `None` if it needs no retry.
+/// Which retry limit the end of an attempt counts against. `None` if it needs no retry.
 pub(super) fn charge(end: &End) -> Option<Charge> {
     match end {
         End::Finished(AttemptResult { outcome, .. }) => match outcome {

@@ -7,7 +7,7 @@
 //! * [`now`] adds what only the live core knows: the queue before the step, silent workers, unreachable files;
 //! * [`progress`] how far the other steps of the run are; [`words`] what things are called in a sentence.
 //!
-//! Pure: entries in, sentences out.
+//! This module does no I/O: it turns journal entries into sentences.
 
 mod cache;
 mod ended;
@@ -36,29 +36,29 @@ pub struct Why {
     pub step: StepName,
     /// What the step is doing.
     pub phase: StepPhase,
-    /// Its final outcome, once it is settled.
+    /// The step's final outcome, once it is settled.
     pub outcome: Option<Outcome>,
-    /// What happened to it so far, from the journal, the newest last.
+    /// What happened to the step so far, from the journal, the newest last.
     #[serde(rename = "told")]
     pub timeline: Vec<TimelineEntry>,
-    /// What it waits for now. Empty once it is settled.
+    /// What the step waits for now. Empty once it is settled.
     pub now: Vec<String>,
 }
 
 /// One thing that happened to a step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TimelineEntry {
-    /// When it was journalled.
+    /// When the entry was journalled.
     pub at_ms: Millis,
-    /// What it is about, for programs.
+    /// What the entry is about, for programs.
     pub about: About,
-    /// The attempt, if it is about one.
+    /// The attempt, if the entry is about one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<Attempt>,
-    /// For the end of an attempt: whose retries it uses up.
+    /// For the end of an attempt: which retry limit it counts against.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub charge: Option<Charge>,
-    /// For a retry: why.
+    /// The reason for the retry, if the entry is about a retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<RetryCause>,
     /// A sentence for people.
@@ -71,39 +71,39 @@ pub struct TimelineEntry {
 pub enum About {
     /// The run was submitted or reopened.
     Asked,
-    /// The steps that it waits for.
+    /// The steps that the step waits for.
     Waits,
     /// An attempt's job was put on a queue.
     Dispatched,
-    /// Whether its cache key was found.
+    /// Whether the step's cache key was found.
     Cache,
     /// A worker claimed an attempt.
     Claimed,
-    /// Its command started.
+    /// The step's command started.
     Started,
     /// An attempt ended.
     Ended,
-    /// It is retried.
+    /// The step is retried.
     Retried,
-    /// Its files, or its parent's, were lost or rebuilt (P20).
+    /// The step's files, or its parent's, were lost or rebuilt (P20).
     Files,
-    /// It, or its run, was cancelled.
+    /// The step, or its run, was cancelled.
     Cancelled,
-    /// Its final outcome.
+    /// The step's final outcome.
     Settled,
-    /// Its log.
+    /// The step's log.
     Log,
 }
 
-/// Whose retries the end of an attempt uses up.
+/// Which retry limit the end of an attempt counts against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Charge {
-    /// The fleet's: the step did nothing wrong (promise 5).
+    /// The limit on infrastructure retries, because the step did nothing wrong (promise 5).
     Fleet,
-    /// The user's: the command failed.
+    /// The user's `retry` rule, because the command failed.
     User,
-    /// Nobody's.
+    /// No retry limit.
     Nobody,
 }
 

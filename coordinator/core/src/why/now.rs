@@ -5,7 +5,8 @@ use super::timeline::Timeline;
 use super::words::{self, counted, list, time};
 use crate::view::{LiveStep, Reach, StepPhase, WaitsFor};
 
-/// Sentences about the present; none once the step is settled. Without the live core, only what the journal says.
+/// Sentences about what the step is doing now. Empty once the step is settled. Without the live core, they use only the
+/// journal.
 pub(super) fn now(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
     if let (StepPhase::Running, Some(origin)) = (timeline.phase(), timeline.follows) {
         return vec![format!("it waits for the result of {} of run {}", origin.step, origin.run)];
@@ -186,7 +187,7 @@ fn at_worker(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String>
     now
 }
 
-/// What a step does that another one waits for.
+/// Describes what a dependency of the step is doing.
 fn does(progress: &Progress<'_>) -> String {
     match (progress.phase, progress.outcome) {
         (StepPhase::Settled, Some(outcome)) => words::ended(outcome),

@@ -7,8 +7,8 @@ use longshore_protocol::{ExecutionId, Outcome, StepName};
 use crate::journal::Entry;
 use crate::view::StepPhase;
 
-/// The progress of a run's steps, for one step of it. An entry costs the same even if the step waits for ten thousand
-/// others.
+/// The progress of a run's steps, as seen by one step. Processing an entry takes the same time even if the step waits
+/// for ten thousand others.
 #[derive(Debug, Default)]
 pub(super) struct RunProgress<'a> {
     /// All steps except those that nothing has happened to.
@@ -18,7 +18,7 @@ pub(super) struct RunProgress<'a> {
     /// The steps that the step waits for, in its order.
     needed: Vec<ExecutionId>,
     names: BTreeMap<ExecutionId, &'a StepName>,
-    /// Those of them that have not passed.
+    /// The steps in `needed` that have not passed.
     missing: BTreeSet<ExecutionId>,
 }
 

@@ -67,7 +67,7 @@ impl Timeline<'_> {
         }
     }
 
-    /// Why the user's rule did not retry it (again).
+    /// Why the user's rule did not retry the step (again).
     fn why_not_retried(&self, failure: &Outcome) -> String {
         let rule = &self.step.retry;
         if self.cancelled {

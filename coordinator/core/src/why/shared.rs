@@ -9,7 +9,7 @@ use crate::journal::{Entry, Millis};
 
 impl<'a> Timeline<'a> {
     pub(super) fn follow_shared(&mut self, at: Millis, entry: &'a Entry) {
-        // Transfers for its siblings explain nothing about a step that a worker has, or that is over.
+        // Transfers for siblings are irrelevant to a step that a worker already has, or that has ended.
         let waits = self.attempt.is_none() && self.outcome().is_none();
         match (entry, &self.step.parent) {
             (Entry::Transferred { execution: Some(of), worker, transfer, .. }, _)
@@ -53,7 +53,8 @@ impl<'a> Timeline<'a> {
                 let text = "its command goes on, because equal steps wait for its result".to_owned();
                 self.add_of(*attempt, at, About::Cancelled, text);
             }
-            // Every other entry ends here. They are named, so that the compiler asks what `why` says of a new one.
+            // All other entries are listed explicitly, so that the compiler forces a decision about what `why` says for
+            // a new kind of entry.
             (
                 Entry::Submitted { .. }
                 | Entry::CancelAsked { .. }

@@ -21,9 +21,9 @@ pub(super) struct Timeline<'a> {
     pub(super) entries: Vec<TimelineEntry>,
     pub(super) execution: ExecutionId,
     pub(super) step: &'a PlannedStep,
-    /// Not that of `step`, if it is an instance of a computed matrix.
+    /// The step's name. It differs from the name in `step` for an instance of a computed matrix.
     name: StepName,
-    /// The step whose files it continues with.
+    /// The step whose files this step continues with.
     parent: Option<ExecutionId>,
     pub(super) progress: RunProgress<'a>,
     /// The current attempt.
@@ -31,14 +31,14 @@ pub(super) struct Timeline<'a> {
     pub(super) backoff_until: Option<Millis>,
     pub(super) retries: Retries,
     pub(super) cancelled: bool,
-    /// It waits for an approval.
+    /// The step waits for an approval.
     pub(super) is_asking: bool,
-    /// The user has cancelled its run.
+    /// The user has cancelled the step's run.
     run_cancelled: bool,
-    /// The equal step that its current attempt follows.
+    /// The equal step that the step's current attempt follows.
     pub(super) follows: Option<&'a Origin>,
     no_cache: bool,
-    /// It stands for rows.
+    /// Whether the step has rows.
     pub(super) has_rows: bool,
 }
 
@@ -139,12 +139,12 @@ impl<'a> Timeline<'a> {
         self.progress.of(self.execution).outcome.cloned()
     }
 
-    /// The steps that it waits for and that are not settled.
+    /// The steps that the step waits for and that are not settled.
     pub(super) fn missing_steps(&self) -> Vec<(&'a StepName, Progress<'a>)> {
         self.progress.missing().collect()
     }
 
-    /// The name of the unfinished rebuild of its parent's files.
+    /// The name of the unfinished rebuild of the step's parent's files.
     pub(super) fn rebuild_of_parent(&self) -> Option<String> {
         let rebuild = self.progress.rebuilds_of(self.parent?).find(|rebuild| !self.progress.is_settled(*rebuild))?;
         Some(self.name_of(rebuild))
@@ -164,7 +164,7 @@ impl<'a> Timeline<'a> {
         &self.step.spec.pool
     }
 
-    /// The name of the step whose files it continues with; empty if it starts from an image.
+    /// The name of the step whose files this step continues with; empty if it starts from an image.
     pub(super) fn parent_name(&self) -> &'a str {
         match &self.step.parent {
             Parent::Step(parent) => parent.as_str(),
@@ -319,7 +319,7 @@ impl<'a> Timeline<'a> {
             NotPassed::NotRun => "missing",
         };
         let which = match only {
-            // The second is how a plain retry is journalled in a run with failed rows.
+            // The second pattern is how a plain retry is journalled in a run with failed rows.
             [] | [NotPassed::Infra, NotPassed::NotRun] => "it".to_owned(),
             only => format!("the {} steps and those that need them", list(only.iter().map(word))),
         };
@@ -436,7 +436,7 @@ impl<'a> Timeline<'a> {
 /// Whether a step or one of its ancestors has `for_each`.
 fn has_rows(pipeline: &Pipeline, step: &PlannedStep) -> bool {
     let mut wanted = &step.name;
-    // A parent stands before its children.
+    // A parent is listed before its children.
     for step in pipeline.steps.iter().rev() {
         match &step.parent {
             _ if step.name != *wanted => {}

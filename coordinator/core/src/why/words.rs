@@ -4,7 +4,7 @@ use longshore_protocol::{Outcome, WorkerId};
 
 use crate::journal::{JobQueue, Millis};
 
-/// `0.4 s`, `12 s`, `3 min 05 s`, `1 h 02 min`.
+/// Formats a duration, for example as `0.4 s`, `12 s`, `3 min 05 s`, `1 h 02 min`.
 pub(super) fn time(ms: Millis) -> String {
     let secs = (ms + 500) / 1_000;
     match secs {
@@ -15,9 +15,10 @@ pub(super) fn time(ms: Millis) -> String {
     }
 }
 
-/// `a`, `a and b`, `a, b and c`. Of more than eight, the first eight and how many more.
+/// Formats a list as `a`, `a and b`, `a, b and c`. A longer list shows the first eight items and the number of
+/// remaining ones.
 pub(super) fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
-    /// These fill a line of a terminal.
+    /// This many names fill a line of a terminal.
     const NAMED: usize = 8;
     let mut names: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     let more = names.len().saturating_sub(NAMED);
@@ -58,7 +59,7 @@ pub(super) fn ended(outcome: &Outcome) -> String {
     }
 }
 
-/// `1 slot`, `2 slots`.
+/// Formats a count, for example as `1 slot`, `2 slots`.
 pub(super) fn counted(n: u32, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }

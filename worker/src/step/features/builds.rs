@@ -19,13 +19,13 @@ use crate::step::image::{check_resolved, has_appeared};
 use crate::step::task::{End, Task, unless_stopped};
 use crate::workspace::commit;
 
-/// How many lines of progress may wait for the spool. Behind that the build waits.
+/// How many lines of progress may wait for the spool. Beyond this limit the build blocks.
 pub(crate) const LINES_MAX: usize = 64;
 
 /// How much of a build's progress the log takes: the worker's own lines do not count against the limits of output.
 const PROGRESS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// What an Engine has of a build.
+/// The bases and the built image that an Engine has for a build.
 pub(crate) struct Present {
     /// The image's name with these bases.
     pub(crate) reference: String,
@@ -33,7 +33,8 @@ pub(crate) struct Present {
     pub(crate) image: Option<Image>,
 }
 
-/// The image, if it was built on the contents that the run has pinned. The Engine need not have those any more.
+/// Finds the built image, if it was built on the bases that the run has pinned. The Engine no longer needs to have the
+/// bases themselves.
 pub(super) async fn find_on_pins<E: Engine>(
     images: &RunImages<'_, E>,
     tenant: &str,
@@ -62,7 +63,7 @@ pub(crate) async fn find<E: Engine>(
     };
     let mut bases = ImageContents::new();
     for name in &build.bases {
-        // The build says what is wrong with one, if it needs it.
+        // Ignore errors here. If the build needs this base, the build reports the problem.
         let mut base = context.find_image(&on_this_platform(name)).await.ok().flatten();
         if images.rules.pinned.contains_key(name) || (base.is_some() && !images.accepts_any()) {
             base = Some(images.get_named(name).await?.image);
@@ -104,7 +105,8 @@ async fn ensure_one<E: Engine>(context: &Context<E>, task: &mut Task, build: &Bu
         let turn = context.rebuilt.turn(task.job.run, &reference);
         let mut is_built = unless_stopped(&mut stop, InfraStage::Prepare, turn.lock()).await?;
         if !*is_built {
-            // Or the old one would stay without a name. The Engine keeps it while a container has it.
+            // Delete the old image, which would otherwise be left dangling. The Engine keeps it while a container uses
+            // it.
             commit::remove_snapshot(context, &SnapshotId(reference.clone())).await;
             return make(context, task, build, &reference).await.inspect(|_| *is_built = true);
         }
@@ -137,7 +139,7 @@ async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, r
     }
 }
 
-/// Builds it from its packed directory, after the builds that it begins with.
+/// Builds an image from its packed directory, after building the images that it is based on.
 pub(crate) async fn run<E: Engine>(
     images: &RunImages<'_, E>,
     tenant: &str,
@@ -172,13 +174,13 @@ pub(crate) async fn run<E: Engine>(
             .map(|((), image)| image)
     };
     context.retrying("build_image", call).await.map_err(|error| {
-        // Only the text of `BuildKit` says which image a build has missed.
+        // Only the error message from `BuildKit` says which image a build could not find.
         let text = error.to_string();
         missing.into_iter().find(|(digest, _)| text.contains(digest)).map_or(error, |(_, of_registry)| of_registry)
     })
 }
 
-/// What a Dockerfile names in place of its bases.
+/// The references that replace the base images in a Dockerfile.
 #[derive(Default)]
 struct Renamed {
     names: BTreeMap<String, String>,
@@ -186,8 +188,9 @@ struct Renamed {
     missing: BTreeMap<String, EngineError>,
 }
 
-/// P24: a pinned base gets the name of the run's content. One that the run has not found gets a digest that no image
-/// has, or `BuildKit` might pull it by itself. A stage that is not built may name that too.
+/// P24: replaces each pinned base with a reference to the pinned content. A base that the run has not found gets a
+/// digest that no image has, so that `BuildKit` cannot pull it by itself. Such a base is not an error yet, because it
+/// may appear only in a stage that is not built.
 async fn rename_bases<E: Engine>(images: &RunImages<'_, E>, build: &Build) -> Result<Renamed, EngineError> {
     let mut renamed = Renamed::default();
     for name in &build.bases {
@@ -215,7 +218,8 @@ fn is_of_other_platform(error: &EngineError) -> bool {
     matches!(error, EngineError::NoImage { reason, .. } if reason.contains("no matching manifest"))
 }
 
-/// A base has come or gone since the attempt looked for it. That is no fault of the step's author.
+/// The error for a base image that has appeared or disappeared since the attempt looked for it. This is not the fault
+/// of the step's author.
 fn base_changed(reason: String) -> EngineError {
     EngineError::Refused { operation: "build", status: 409, reason }
 }

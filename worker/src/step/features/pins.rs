@@ -13,7 +13,7 @@ use crate::state::images::RunImages;
 use crate::step::task::{End, Task, unless_stopped};
 
 /// Tries every pinned image, and leaves those that the host cannot get out of the task's `other_images`. So one attempt
-/// tells the coordinator all that must move.
+/// tells the coordinator about every image that must be transferred.
 pub(super) async fn find_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let images = RunImages::of_job(context, &task.job);
     let features = &task.job.spec.features;

@@ -1,4 +1,4 @@
-//! The containers beside a step: their images, their start, their logs and their end.
+//! Manages a step's service containers: gets their images, starts them, collects their logs and removes them.
 
 use std::time::Duration;
 
@@ -16,14 +16,14 @@ use crate::state::images::RunImages;
 use crate::step::image::check_resolved;
 use crate::step::task::{End, Task, unless_stopped};
 
-/// The pause between two probes doubles up to the maximum: each costs the Engine a process.
+/// The pause between two probes doubles up to the maximum, because the Engine starts a process for each probe.
 const PROBE_PAUSE_FIRST: Duration = Duration::from_millis(25);
 const PROBE_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// How much of the end of a service's log is kept. It passes through memory.
 const LOG_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// How much of the log of a service that failed is repeated in the step's.
+/// How many lines of a failed service's log are copied into the step's log.
 const LAST_LINES: usize = 20;
 const LAST_BYTES_MAX: usize = 16 * 1024;
 
@@ -59,12 +59,13 @@ pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task
     task.other_images.keys().try_for_each(|name| check_resolved(&images.rules, name))
 }
 
-/// Starts all services, and waits until they are ready. The log of one that is not goes into the step's.
+/// Starts all services, and waits until they are ready. If a service does not become ready, its log is copied into the
+/// step's log.
 pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let began = Instant::now();
     let services = task.job.spec.features.services.clone();
     let ready = async {
-        // Never dropped half-way: the Engine could create a service after its step was removed.
+        // Never cancel these futures, or the Engine could create a service after its step was removed.
         let started = join_all(services.iter().map(|service| start_one(context, task, service))).await;
         started.into_iter().collect::<Result<(), End>>()?;
         let waits =
@@ -111,7 +112,7 @@ async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Servi
 
 fn not_started(service: &Service, error: EngineError) -> End {
     match error {
-        // A run with `--no-cache` is building it again.
+        // A run with `--no-cache` is building the image again.
         EngineError::NoImage { .. } if service.build.is_some() => End::unprepared(error),
         EngineError::NoImage { .. } | EngineError::CannotStart { .. } => {
             End::error(format!("the service `{}`: {error}", service.name))
@@ -196,7 +197,7 @@ fn describe(ServiceExit { code, oom_killed }: ServiceExit, service: &Service) ->
 async fn read_log<E: Engine>(context: &Context<E>, task: &Task, name: &str) -> Result<Log, EngineError> {
     let read = || context.engine.service_log(task.workspace.container(), name, LOG_BYTES_MAX);
     let bytes = context.retrying("service_log", read).await?;
-    // A log that was cut may begin with the rest of a secret, which no mask finds.
+    // A truncated log may begin with the tail of a secret, which masking would not recognise.
     let whole_lines = match memchr::memchr(b'\n', &bytes) {
         _ if bytes.len() < LOG_BYTES_MAX => &bytes[..],
         Some(at) => &bytes[at + 1..],
@@ -208,7 +209,7 @@ async fn read_log<E: Engine>(context: &Context<E>, task: &Task, name: &str) -> R
 async fn note_unread(task: &mut Task, name: &str, log: Result<Log, EngineError>) -> Option<Log> {
     match log {
         Ok(log) => Some(log),
-        // It was never started.
+        // The service was never started.
         Err(EngineError::Gone { .. }) => None,
         Err(error) => {
             task.note(&format!("the log of the service `{name}` cannot be read: {error}")).await;
@@ -224,7 +225,8 @@ async fn note_last_lines(task: &mut Task, log: &Log) {
     }
 }
 
-/// P11: removes the services before the step's end is reported. If that fails, they go with the step's container.
+/// P11: removes the services before the step's end is reported. If that fails, they are removed with the step's
+/// container.
 pub(super) async fn remove<E: Engine>(context: &Context<E>, container: &ContainerName) {
     if let Err(error) = context.retrying("remove_services", || context.engine.remove_services(container)).await {
         tracing::warn!(%container, %error, "cannot remove the services of a step yet");
