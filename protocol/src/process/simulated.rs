@@ -27,9 +27,9 @@ pub type Points = Arc<dyn Fn(&Process) + Send + Sync>;
 
 /// One process. Clones refer to the same one.
 #[derive(Clone)]
-pub struct Process(Arc<State>);
+pub struct Process(Arc<ProcessState>);
 
-struct State {
+struct ProcessState {
     name: String,
     dead: AtomicBool,
     frozen: AtomicBool,
@@ -58,7 +58,7 @@ impl std::fmt::Debug for Process {
 impl Process {
     /// A process that starts now, with `wall_ms` on its clock and random numbers from `seed`.
     pub fn new(name: impl Into<String>, wall_ms: u64, seed: u64, points: Points) -> Self {
-        Self(Arc::new(State {
+        Self(Arc::new(ProcessState {
             name: name.into(),
             dead: AtomicBool::default(),
             frozen: AtomicBool::default(),

@@ -16,14 +16,14 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 
 #[derive(Debug)]
 struct Shared<T> {
-    state: RwLock<State<T>>,
+    state: RwLock<ChannelState<T>>,
     changed: Notify,
     /// Notified when the last receiver is dropped.
     closed: Notify,
 }
 
 #[derive(Debug)]
-struct State<T> {
+struct ChannelState<T> {
     value: T,
     version: u64,
     senders: usize,
@@ -31,11 +31,11 @@ struct State<T> {
 }
 
 impl<T> Shared<T> {
-    fn read(&self) -> RwLockReadGuard<'_, State<T>> {
+    fn read(&self) -> RwLockReadGuard<'_, ChannelState<T>> {
         self.state.read()
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, State<T>> {
+    fn write(&self) -> RwLockWriteGuard<'_, ChannelState<T>> {
         self.state.write()
     }
 }
@@ -53,7 +53,7 @@ pub struct Receiver<T> {
 
 /// A reference to the value, which cannot change while this is held.
 #[derive(Debug)]
-pub struct Ref<'a, T>(RwLockReadGuard<'a, State<T>>);
+pub struct Ref<'a, T>(RwLockReadGuard<'a, ChannelState<T>>);
 
 impl<T> Deref for Ref<'_, T> {
     type Target = T;
@@ -71,7 +71,7 @@ pub struct Closed;
 impl<T> Sender<T> {
     /// Creates a sender that has no receivers yet.
     pub fn new(value: T) -> Self {
-        let state = State { value, version: 0, senders: 1, receivers: 0 };
+        let state = ChannelState { value, version: 0, senders: 1, receivers: 0 };
         Self(Arc::new(Shared { state: RwLock::new(state), changed: Notify::new(), closed: Notify::new() }))
     }
 

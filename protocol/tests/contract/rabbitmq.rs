@@ -16,7 +16,7 @@ use crate::outage::{rabbitmqctl, target};
 use crate::{amqp_broker, amqp_uri};
 
 /// Declares a queue as another program, or another version of Longshore, would.
-async fn declare(uri: &str, queue: &Queue, queue_type: Option<&str>, (name, number): (&str, i64)) {
+async fn declare(uri: &str, queue: &Queue, queue_type: Option<&str>, name: &str, number: i64) {
     let mut arguments = FieldTable::default();
     arguments.insert(name.into(), number.into());
     if let Some(queue_type) = queue_type {
@@ -49,14 +49,14 @@ async fn heartbeats_do_not_depend_on_the_default_queue_type() {
         rabbitmqctl(&["add_vhost", &host, "--default-queue-type", "quorum"]);
         rabbitmqctl(&["set_permissions", "--vhost", &host, "guest", ".*", ".*", ".*"]);
         let uri = format!("{}/{host}", amqp_uri());
-        let ttl = ("x-message-ttl", i64::try_from(LEASE.as_millis()).unwrap());
+        let ttl = i64::try_from(LEASE.as_millis()).unwrap();
         let mut expected = Vec::new();
         // A queue from before the default became quorum; one of an earlier version after that; a new one.
         for (existing, queue_type) in [(Some(Some("classic")), "classic"), (Some(None), "quorum"), (None, "classic")] {
             let fixture = Fixture::new(AmqpBroker::new(&uri, "contract").unwrap());
             let heartbeats = fixture.topology.heartbeats(Shard(0));
             if let Some(existing) = existing {
-                declare(&uri, &heartbeats, existing, ttl).await;
+                declare(&uri, &heartbeats, existing, "x-message-ttl", ttl).await;
             }
             fixture.broker.declare(std::slice::from_ref(&heartbeats)).await.unwrap();
             let mut consumer = fixture.broker.consume(&heartbeats, 1).await.unwrap();
@@ -108,7 +108,7 @@ async fn the_suggested_command_deletes_queues_with_other_settings() {
         let queues = fixture.topology.of_coordinator(Shard(0));
         let [letters, events, heartbeats, output] = &queues[..] else { panic!("{queues:?}") };
         for queue in [letters, output] {
-            declare(&amqp_uri(), queue, Some("quorum"), ("x-delivery-limit", 7)).await;
+            declare(&amqp_uri(), queue, Some("quorum"), "x-delivery-limit", 7).await;
         }
         let reason = follow_hint(fixture.broker.declare(&queues).await);
         for (queue, differs) in [(letters, true), (events, false), (heartbeats, false), (output, true)] {

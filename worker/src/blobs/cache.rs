@@ -61,7 +61,7 @@ impl Cache {
             return Ok(kept);
         }
         let saved = match self.create(source.bytes).await {
-            Ok(file) => self.save(file, store.get(&source.blob).await?, source).await,
+            Ok((file, path)) => self.save(file, path, store.get(&source.blob).await?, source).await,
             Err(error) => Err(error),
         };
         count(if saved.is_ok() { "miss" } else { "bypass" });
@@ -90,7 +90,8 @@ impl Cache {
     /// Does not check the hash: the code that reads the file does that.
     async fn save(
         &self,
-        (mut file, path): (Section, tempfile::TempPath),
+        mut file: Section,
+        path: tempfile::TempPath,
         mut download: Download,
         source: &Source,
     ) -> io::Result<Section> {

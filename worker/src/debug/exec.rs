@@ -14,8 +14,10 @@ use super::user::{Failed, User};
 /// Returns the exit code.
 pub(super) async fn run<E: Engine>(
     engine: &E,
-    (container, own): (&ContainerName, CommandSpec),
-    (argv, terminal): (Vec<String>, Option<&Terminal>),
+    container: &ContainerName,
+    own: CommandSpec,
+    argv: Vec<String>,
+    terminal: Option<&Terminal>,
     user: &User,
     inputs: mpsc::Receiver<DebugInput>,
 ) -> Result<u8, Failed> {

@@ -24,8 +24,10 @@ const SIGINT: u8 = 2;
 /// Returns the exit code.
 pub(super) async fn run<E: Engine>(
     engine: &E,
-    (container, own): (&ContainerName, CommandSpec),
-    (argv, terminal): (Vec<String>, Option<&Terminal>),
+    container: &ContainerName,
+    own: CommandSpec,
+    argv: Vec<String>,
+    terminal: Option<&Terminal>,
     user: &User,
     inputs: mpsc::Receiver<DebugInput>,
 ) -> Result<u8, Failed> {

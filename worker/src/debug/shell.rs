@@ -42,11 +42,11 @@ pub(super) async fn run<E: Engine>(
         user.note(format!("a session does not get the step's {left_out}")).await;
     }
     let argv = if request.command.is_empty() { script(DEFAULT_SHELL) } else { request.command.clone() };
-    let wanted = (argv, request.terminal.as_ref());
+    let terminal = request.terminal.as_ref();
     if own.provided.sandbox {
-        Box::pin(sandbox::run(&context.engine, (&container, own), wanted, user, inputs)).await
+        Box::pin(sandbox::run(&context.engine, &container, own, argv, terminal, user, inputs)).await
     } else {
-        Box::pin(exec::run(&context.engine, (&container, own), wanted, user, inputs)).await
+        Box::pin(exec::run(&context.engine, &container, own, argv, terminal, user, inputs)).await
     }
 }
 

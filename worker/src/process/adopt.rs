@@ -67,7 +67,7 @@ pub(super) async fn resume<E: Engine>(context: &Arc<Context<E>>, adopted: Adopte
             let _ = context.attempts.stop(attempt.key, StopReason::Cancelled(by));
         }
         context.sender_tasks.spawn(sender::run(Arc::clone(context), attempt.clone()));
-        run::spawn(context, record.job, attempt, found, (Instant::now(), slot), ());
+        run::spawn(context, record.job, attempt, found, Instant::now(), slot, ());
     }
 }
 

@@ -28,12 +28,12 @@ pub(crate) struct HostDisk {
     pub(crate) full: watch::Sender<bool>,
     /// Changes whenever an image turns out to be gone or damaged.
     pub(crate) image_lost: watch::Sender<()>,
-    state: Mutex<State>,
+    state: Mutex<EvictionState>,
     touches: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct EvictionState {
     /// The snapshots that attempts and transfers are using, with one entry per user.
     held: Vec<SnapshotId>,
     /// The last uses by this process, ms since the Unix epoch. More exact than what the Engine knows.
@@ -48,7 +48,7 @@ struct State {
     offers: u32,
 }
 
-impl State {
+impl EvictionState {
     fn is_held(&self, snapshot: &SnapshotId) -> bool {
         self.held.iter().any(|name| snapshot.is_under(name))
     }

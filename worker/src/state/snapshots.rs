@@ -8,17 +8,17 @@ use parking_lot::Mutex;
 
 /// The list of known snapshots.
 #[derive(Debug, Default)]
-pub(crate) struct Snapshots(Mutex<State>);
+pub(crate) struct Snapshots(Mutex<KnownSnapshots>);
 
 #[derive(Debug, Default)]
-struct State {
+struct KnownSnapshots {
     /// Newest first.
     known: Vec<SnapshotId>,
     /// While a listing is in progress, holds the changes since it began, which the listing may have missed.
     during_listing: Option<Vec<SnapshotChange>>,
 }
 
-impl State {
+impl KnownSnapshots {
     fn apply(&mut self, change: SnapshotChange) {
         let (SnapshotChange::Made(id) | SnapshotChange::Removed(id)) = &change;
         self.known.retain(|known| known != id);

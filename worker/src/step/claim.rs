@@ -145,7 +145,7 @@ async fn take<E: Engine>(
     tracing::info!(step = %job.step, attempt = %context.fence(&attempt.claim), "claimed");
     context.sender_tasks.spawn(sender::run(Arc::clone(&context), attempt.clone()));
     let in_use = use_snapshots(&context, &job);
-    run::spawn(&context, *job, attempt, Found::default(), (delivered, Some(slot)), in_use);
+    run::spawn(&context, *job, attempt, Found::default(), delivered, Some(slot), in_use);
 }
 
 /// P27: notes the use of the snapshots that a job starts from, and protects them and the job's own snapshot from

@@ -58,7 +58,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     let mut snapshot = end.snapshot.clone();
     let finished = finished(&task, end, output, fate == Fate::Park);
     let release =
-        task.workspace.release(context, (fate, &finished.result.outcome), task.attempt.claim.clone(), snapshot.clone());
+        task.workspace.release(context, fate, &finished.result.outcome, task.attempt.claim.clone(), snapshot.clone());
     let reported = report(context, &task.attempt, finished, release.parked()).await;
     drop(task.values_room);
     release.complete(context, reported).await;

@@ -95,9 +95,8 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                 return Box::pin(start_from_staged(context, task, staged, Some(fork))).await;
             }
             let parent = Fence { execution, attempt, owner: context.id.clone() };
-            let child = (&task.attempt, &task.job);
-            let parent = (&parent, snapshot);
-            let inherited = task.workspace.inherit(context, child, parent, &mut task.spool).await;
+            let inherited =
+                task.workspace.inherit(context, &task.attempt, &task.job, &parent, snapshot, &mut task.spool).await;
             match inherited.map_err(|error| End::infra(InfraStage::Prepare, error.to_string()))? {
                 Inherited::Container => {}
                 Inherited::Snapshot(fork) => {

@@ -29,7 +29,8 @@ pub(crate) fn spawn<E: Engine>(
     job: Job,
     attempt: AttemptHandle,
     found: Found,
-    (delivered, slot): (Instant, Option<OwnedSemaphorePermit>),
+    delivered: Instant,
+    slot: Option<OwnedSemaphorePermit>,
     held: impl Send + 'static,
 ) {
     let sandbox = job.spec.features.sandbox.as_ref().map(|_| attempt.key);

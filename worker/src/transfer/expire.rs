@@ -12,7 +12,8 @@ const UNRELEASED_FOR: Duration = Duration::from_hours(24);
 
 /// Runs until it is dropped. Returns at once without a registry.
 pub(super) async fn run<E: Engine>(shared: &Shared<E>) {
-    let (context, Some(address)) = (&shared.context, &shared.address) else { return };
+    let Some(address) = &shared.address else { return };
+    let context = &shared.context;
     loop {
         tokio::time::sleep(context.config.heartbeat).await;
         let pushed = shared.manifests.lock().await.clone();

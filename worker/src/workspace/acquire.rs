@@ -36,8 +36,10 @@ impl Workspace {
     pub(crate) async fn inherit<E: Engine>(
         &mut self,
         context: &Context<E>,
-        (child, job): (&AttemptHandle, &Job),
-        (parent, snapshot): (&Fence, Option<SnapshotId>),
+        child: &AttemptHandle,
+        job: &Job,
+        parent: &Fence,
+        snapshot: Option<SnapshotId>,
         log: &mut SpoolWriter,
     ) -> Result<Inherited, TakeError> {
         let key = AttemptKey::new(parent.execution, parent.attempt);

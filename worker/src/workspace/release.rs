@@ -31,7 +31,8 @@ impl Workspace {
     pub(crate) fn release<E: Engine>(
         self,
         context: &Context<E>,
-        (fate, outcome): (Fate, &Outcome),
+        fate: Fate,
+        outcome: &Outcome,
         claim: AttemptId,
         committed: Option<SnapshotId>,
     ) -> Release {

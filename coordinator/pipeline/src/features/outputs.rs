@@ -27,7 +27,8 @@ pub(crate) struct RawInput {
 
 pub(crate) fn read(
     reader: &mut impl Reader,
-    (key, written): (&str, &[String]),
+    key: &str,
+    written: &[String],
     list: Option<&Node>,
     values: &Values,
 ) -> Option<Vec<String>> {

@@ -27,6 +27,6 @@ pub(crate) fn read(
     match written.map(|reports| &reports.junit) {
         None => Some(Vec::new()),
         Some(Either::Short(one)) => Some(vec![reader.checked(one, place, values, outputs::written_output)?]),
-        Some(Either::Long(list)) => outputs::read(reader, ("junit", list), place, values),
+        Some(Either::Long(list)) => outputs::read(reader, "junit", list, place, values),
     }
 }

@@ -95,7 +95,8 @@ impl Limits {
     pub(crate) fn read(
         &mut self,
         reader: &mut impl Reader,
-        (limit, text): (Limit, &str),
+        limit: Limit,
+        text: &str,
         place: Option<&Node>,
         values: &Values,
     ) -> Option<()> {
@@ -129,7 +130,7 @@ pub(crate) fn read(
         // Skip templates that a later layer overrides, so that a step without rows can override a template in
         // `defaults`.
         for (limit, text) in raw.limits().filter(|(limit, text)| !text.contains(OPEN) || !is_overridden(*limit)) {
-            valid &= limits.read(reader, (limit, text), place(limit.key()), values).is_some();
+            valid &= limits.read(reader, limit, text, place(limit.key()), values).is_some();
         }
         let shm = reader.size(raw.shm.as_ref(), place("shm"), values, memory_dir);
         valid &= shm.is_some();

@@ -32,7 +32,7 @@ pub(super) fn expand(
             let parent = parent_of(at).and_then(|parent| all[parent].as_ref());
             let cases = parent.map(|parent| parent.cases.clone()).unwrap_or_default();
             let parent = Pairing::new(parent.map(|parent| parent.instances.as_slice()).unwrap_or_default());
-            let own = reader.expand(&steps[at], &nodes[at], (&parent, cases), diagnostics);
+            let own = reader.expand(&steps[at], &nodes[at], &parent, cases, diagnostics);
             count += own.instances.len();
             if count > STEPS_MAX {
                 let error = Diagnostic::new(format!("the matrices expand to more than {STEPS_MAX} steps"));

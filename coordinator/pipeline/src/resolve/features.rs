@@ -23,7 +23,7 @@ impl Resolver<'_> {
             None => (defaults.resources.disk.as_ref(), self.root.get("defaults")),
         };
         let disk_bytes = self.size(disk, of.and_then(|of| of.get("resources")?.get("disk")), values, shape::disk);
-        let outputs = outputs::read(self, ("outputs", &step.outputs), node.get("outputs"), values);
+        let outputs = outputs::read(self, "outputs", &step.outputs, node.get("outputs"), values);
         let junit = reports::read(self, step.reports.as_ref(), node.get("reports"), values);
         let secrets = secrets::read(self, either(step.secrets.as_ref(), defaults.secrets.as_ref()), of_secrets, values);
         let services = either(step.services.as_ref(), defaults.services.as_ref());

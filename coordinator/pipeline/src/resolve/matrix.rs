@@ -40,7 +40,8 @@ impl MatrixReader<'_> {
         &mut self,
         step: &RawStep,
         node: &Node,
-        (parent, mut cases): (&Pairing<'_>, Cases),
+        parent: &Pairing<'_>,
+        mut cases: Cases,
         diagnostics: &mut Diagnostics,
     ) -> Expansion {
         let inherited = || parent.inherit(vec![Values::new()]);
@@ -52,7 +53,7 @@ impl MatrixReader<'_> {
             self.cases(entry, &read, parent, &mut cases);
         }
         self.check_includes(place, &cases);
-        let known_values = |(key, axis): (&String, &Axis)| match axis {
+        let known_values = |key: &String, axis: &Axis| match axis {
             Axis::Values(values) => Some((key.clone(), matrix::choices(key, values))),
             Axis::Computed(_) => None,
         };

@@ -18,7 +18,8 @@ pub(super) fn values(
     root: &Node,
     diagnostics: &mut Diagnostics,
 ) -> Option<BTreeMap<String, Json>> {
-    let (set, flag) = (&submission.parameters, submission.parameter_flag.unwrap_or("--set "));
+    let set = &submission.parameters;
+    let flag = submission.parameter_flag.unwrap_or("--set ");
     let mut errors = Vec::new();
     for (name, _) in set.iter().filter(|(name, _)| !raw.parameters.contains_key(name)) {
         let error = Diagnostic::new(format!("{flag}{name}: the pipeline has no such parameter"));

@@ -42,7 +42,7 @@ impl Resolver<'_> {
         let timeout = step.timeout.as_ref().or(defaults.timeout.as_ref());
         let mut own_limits = Limits::new(Some(TIMEOUT_DEFAULT_MS));
         let timeout =
-            timeout.map_or(Some(()), |it| own_limits.read(self, (Limit::Timeout, &it.text), place("timeout"), values));
+            timeout.map_or(Some(()), |it| own_limits.read(self, Limit::Timeout, &it.text, place("timeout"), values));
         let pool = match step.pool.as_ref().or(defaults.pool.as_ref()) {
             Some(pool) => self.render(pool, place("pool"), values).and_then(|pool| {
                 self.check(pool.parse::<PoolName>().map_err(|error| error.to_string()), place("pool"))

@@ -14,7 +14,8 @@ use crate::{limits, units};
 impl Resolver<'_> {
     /// The timeout of the whole run.
     pub(super) fn run_timeout(&mut self) -> Option<Option<u64>> {
-        let (timeout, place) = (self.raw.timeout.as_ref(), self.root.get("timeout"));
+        let timeout = self.raw.timeout.as_ref();
+        let place = self.root.get("timeout");
         self.duration(timeout, place, &Values::new(), limits::timeout_ms)
     }
 

@@ -191,8 +191,8 @@ impl<'t> Reader<'t> {
                 _ => {}
             }
         }
-        let first = self.next()?;
-        let root = self.node(first, 0)?;
+        let (first, first_span) = self.next()?;
+        let root = self.node(first, first_span, 0)?;
         loop {
             match self.next()? {
                 (Event::StreamEnd, _) => return Ok(root),
@@ -228,7 +228,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    fn node(&mut self, (event, span): (Event<'t>, Span), depth: usize) -> Read<Node> {
+    fn node(&mut self, event: Event<'t>, span: Span, depth: usize) -> Read<Node> {
         check_depth(depth, &span)?;
         let (id, tag, node) = match event {
             Event::Scalar(text, style, id, tag) => {
@@ -258,7 +258,7 @@ impl<'t> Reader<'t> {
                 (Event::SequenceEnd, end) => {
                     return Ok(Node { span: start.start..end.end.max(start.end), value: Value::List(items) });
                 }
-                event => items.push(self.node(event, depth + 1)?),
+                (event, span) => items.push(self.node(event, span, depth + 1)?),
             }
         }
     }
@@ -271,13 +271,13 @@ impl<'t> Reader<'t> {
                 (Event::MappingEnd, end) => {
                     return Ok(Node { span: start.start..end.end.max(start.end), value: Value::Map(merged(entries)) });
                 }
-                event => self.node(event, depth + 1)?,
+                (event, span) => self.node(event, span, depth + 1)?,
             };
             let Value::Scalar { text, .. } = key.value else {
                 return Err(Box::new(Diagnostic::new("a key must be a string").at(key.span, "not a string")));
             };
-            let value = self.next()?;
-            let node = self.node(value, depth + 1)?;
+            let (value, value_span) = self.next()?;
+            let node = self.node(value, value_span, depth + 1)?;
             if let Some(first) = seen.get(&text) {
                 let error = Diagnostic::new(format!("duplicate key `{text}`"));
                 self.duplicates.push(error.at(key.span, "again").at(first.clone(), "first here"));

@@ -10,13 +10,13 @@ use crate::broker::Delivery;
 /// Deliveries that the caller has not taken yet. Bounded by the prefetch: the broker sends no more.
 #[derive(Default)]
 pub(super) struct Inbox {
-    state: Mutex<State>,
+    state: Mutex<InboxState>,
     /// At most one task waits, because `next` borrows the consumer mutably.
     changed: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct InboxState {
     deliveries: VecDeque<Delivery>,
     closed: bool,
 }

@@ -21,7 +21,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Gives access to the current connection.
 #[derive(Clone)]
 pub(super) struct Link {
-    state: watch::Receiver<State>,
+    state: watch::Receiver<LinkState>,
 }
 
 /// The task that keeps a [`Link`] connected.
@@ -29,11 +29,11 @@ pub(super) struct Keeper {
     uri: AMQPUri,
     name: String,
     declared: Arc<Declared>,
-    state: watch::Sender<State>,
+    state: watch::Sender<LinkState>,
 }
 
 #[derive(Clone)]
-enum State {
+enum LinkState {
     /// Not connected. That includes refused credentials, because a user, a vhost or an authentication service may be
     /// added later. [`AmqpBroker::probe`](super::AmqpBroker::probe) tells an unreachable broker from refused
     /// credentials.
@@ -45,22 +45,22 @@ enum State {
 impl Link {
     /// Creates a link, and the task that must run to keep it connected.
     pub(super) fn new(uri: AMQPUri, name: String, declared: Arc<Declared>) -> (Self, Keeper) {
-        let (sender, receiver) = watch::channel(State::Down);
+        let (sender, receiver) = watch::channel(LinkState::Down);
         (Self { state: receiver }, Keeper { uri, name, declared, state: sender })
     }
 
     /// Waits for a connection.
     pub(super) async fn session(&self) -> Result<Arc<Session>, BrokerError> {
         let mut state = self.state.clone();
-        let state = state.wait_for(|state| !matches!(state, State::Down)).await;
+        let state = state.wait_for(|state| !matches!(state, LinkState::Down)).await;
         match state.as_deref() {
-            Ok(State::Up(session)) => Ok(Arc::clone(session)),
-            Ok(State::Closed | State::Down) | Err(_) => Err(BrokerError::Closed),
+            Ok(LinkState::Up(session)) => Ok(Arc::clone(session)),
+            Ok(LinkState::Closed | LinkState::Down) | Err(_) => Err(BrokerError::Closed),
         }
     }
 
     pub(super) fn is_up(&self) -> bool {
-        matches!(&*self.state.borrow(), State::Up(_))
+        matches!(&*self.state.borrow(), LinkState::Up(_))
     }
 }
 
@@ -68,8 +68,8 @@ impl Keeper {
     /// Keeps the link connected until `stop`, then closes the connection.
     pub(super) async fn run(self, stop: CancellationToken) {
         stop.run_until_cancelled(self.keep_connected()).await;
-        let last = self.state.send_replace(State::Closed);
-        if let State::Up(session) = last {
+        let last = self.state.send_replace(LinkState::Closed);
+        if let LinkState::Up(session) = last {
             session.ended.cancel();
             session.close().await;
         }
@@ -83,10 +83,10 @@ impl Keeper {
             if number > 1 {
                 tracing::info!(connection = self.name, "reconnected to the broker");
             }
-            self.state.send_replace(State::Up(Arc::clone(&session)));
+            self.state.send_replace(LinkState::Up(Arc::clone(&session)));
             let reason = session.until_lost().await;
             session.ended.cancel();
-            self.state.send_replace(State::Down);
+            self.state.send_replace(LinkState::Down);
             tracing::warn!(connection = self.name, reason, "lost the connection to the broker");
         }
     }

@@ -39,7 +39,11 @@ impl Publisher {
 
     pub(super) async fn publish(&self, messages: &[Outgoing]) -> Result<(), PublishError> {
         let Some(first) = messages.first() else { return Ok(()) };
-        let ready = messages.iter().enumerate().map(Ready::new).collect::<Result<Vec<_>, _>>()?;
+        let ready = messages
+            .iter()
+            .enumerate()
+            .map(|(index, message)| Ready::new(index, message))
+            .collect::<Result<Vec<_>, _>>()?;
         let _permit = self.permits.acquire().await.map_err(|_| BrokerError::Closed)?;
         let (session, channel) = loop {
             let session = self.link.session().await?;
@@ -87,7 +91,7 @@ struct Ready<'a> {
 }
 
 impl<'a> Ready<'a> {
-    fn new((index, message): (usize, &'a Outgoing)) -> Result<Self, BrokerError> {
+    fn new(index: usize, message: &'a Outgoing) -> Result<Self, BrokerError> {
         let mut headers = FieldTable::default();
         for (key, text) in &message.headers {
             headers.insert(address::name(key)?, AMQPValue::LongString(LongString::from(text.as_str())));

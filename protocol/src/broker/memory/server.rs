@@ -19,7 +19,7 @@ pub(super) const ROOM_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Server {
-    state: Mutex<State>,
+    state: Mutex<ServerState>,
     /// Notified when a queue may have room again.
     room: Notify,
     room_timeout: Duration,
@@ -29,7 +29,7 @@ pub(super) struct Server {
 pub(super) struct ConsumerId(u64);
 
 #[derive(Debug, Default)]
-struct State {
+struct ServerState {
     queues: HashMap<String, QueueState>,
     bindings: HashMap<Address, BTreeSet<String>>,
     /// In the order of their creation, so that they also return messages in a fixed order.
@@ -256,13 +256,13 @@ impl Server {
         self.room.notify_waiters();
     }
 
-    fn lock_open(&self, connection: u64) -> Result<MutexGuard<'_, State>, BrokerError> {
+    fn lock_open(&self, connection: u64) -> Result<MutexGuard<'_, ServerState>, BrokerError> {
         let state = self.state.lock();
         if state.connections.contains(&connection) { Ok(state) } else { Err(BrokerError::Closed) }
     }
 }
 
-impl State {
+impl ServerState {
     fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
