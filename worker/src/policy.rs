@@ -1,21 +1,23 @@
 //! The rules for a [workspace](crate::workspace)'s container. This module does no I/O.
 //!
-//! | question | answer |
-//! |---|---|
-//! | May a step reuse it? | A child its parent's parked one, or a spare one that [a sibling](leaves_container_to_sibling) has left; either only without a [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, devices, services, entrypoint or `fresh` |
-//! | Is it committed after its command? | [`commit_cause`], by the job's [`Handover`] |
-//! | Does it wait for another step then, or is it removed? | [`fate`] |
-//! | How many wait, and for how long? | [`limit`], by `--parked`, `--parked-for` and `--failed-for` |
+//! - A child may reuse its parent's parked container, or a spare container that [a
+//!   sibling](leaves_container_to_sibling) has left. In both cases there must be no
+//!   [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, devices, services, entrypoint or
+//!   `fresh`.
+//! - [`commit_cause`] decides from the job's [`Handover`] whether the container is committed after its command.
+//! - [`fate`] decides whether the container then waits for another step or is removed.
+//! - [`limit`] decides how many containers wait and for how long, from `--parked`, `--parked-for` and `--failed-for`.
 //!
 //! The coordinator's core chooses the hand-over, since it knows the step's children (`handover_of` in
-//! `decide/dispatch.rs`):
+//! `decide/dispatch.rs`). A step that passes has one of these hand-overs:
 //!
-//! | a step that passes, and | hands over | committed |
-//! |---|---|---|
-//! | has no child, or caches only its result | `Nothing` | no |
-//! | has one child, which fits the container, is in the same pool and has no `retry` | `Live` | only when needed |
-//! | has any other child (a placeholder or a row's step too) or several, or has services or GPUs, or is exclusive or approved | `Snapshot` | at once |
-//! | caches its files, or has `snapshot: always` | `Cached`, `Always` | at once |
+//! - `Nothing`: the step has no child, or caches only its result. The container is not committed.
+//! - `Live`: the step has one child, which fits the container, is in the same pool and has no `retry`. The container is
+//!   committed only when needed.
+//! - `Snapshot`: the step has several children or any other kind of child (including a placeholder or a row's step), or
+//!   has services or GPUs, or is exclusive or approved. The container is committed immediately.
+//! - `Cached` or `Always`: the step caches its files, or has `snapshot: always`. The container is committed
+//!   immediately.
 //!
 //! These rules apply if the step ended cleanly. A container in which something may still run, or whose attempt was
 //! abandoned, is removed at once. A cancelled step's container is committed only for a clean-up step, and never parked.
@@ -23,11 +25,14 @@
 //! A waiting container is evicted when it has waited too long, when the worker stops, or when there are too many of its
 //! kind and it is the oldest. Each kind has further reasons:
 //!
-//! | a container that is | is also removed |
-//! |---|---|
-//! | parked | if it cannot be cleaned or take its child's limits, or the child does not fit; if a commit of it is in doubt. It is committed first, unless nobody needs its files; they are lost if that fails, or if a stopping worker runs out of time. A second waiting child has it committed too |
-//! | spare | if a sibling's changes cannot be undone; if it cannot take a sibling's limits; if the sibling [may be committed](may_be_committed), and that would lose details of files that were put back; with its snapshot |
-//! | retired | if it cannot be stopped; when an image has lost a layer |
+//! - A parked container is removed if it cannot be cleaned, cannot take its child's limits or does not fit the child,
+//!   or if a commit of it may still be running. It is committed first, unless nobody needs its files. The files are
+//!   lost if that commit fails, or if a stopping worker runs out of time. A parked container is also committed when a
+//!   second child is waiting for it.
+//! - A spare container is removed if a sibling's changes cannot be undone, if it cannot take a sibling's limits, or
+//!   when its snapshot is removed. It is also removed if the sibling [may be committed](may_be_committed), and the
+//!   commit would lose details of the restored files.
+//! - A retired container is removed if it cannot be stopped, or when an image has lost a layer.
 //!
 //! At startup, a worker adopts the containers that its records name, and removes its other containers. A debug
 //! session's own container is not a workspace, and is removed when the session ends.
@@ -181,8 +186,8 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
     Limit { count, time }
 }
 
-/// Whether a step may leave its container to a sibling, unless it is committed after all. A row does so through the child
-/// that continues in it, which only coordinators up to 0.3.0 ask for.
+/// Whether a step may leave its container to a sibling, unless it is committed after all. A row does so through the
+/// child that continues in it, which only coordinators up to 0.3.0 ask for.
 pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
     let features = &job.spec.features;
     let is_passed_on = job.handover == Handover::Live && features.row.is_some() && !job.hands_over_failed;

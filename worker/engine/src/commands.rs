@@ -35,8 +35,8 @@ pub trait Commands {
     /// immediately.
     fn connections(&self, container: &ContainerName) -> impl Future<Output = Result<UnixListener, EngineError>> + Send;
 
-    /// Supervised, P18: extends the [`CommandLease`] of the running command. `Ok` means that the supervisor will be told.
-    /// A lease is never shortened, and not extended once TERM was sent.
+    /// Supervised, P18: extends the [`CommandLease`] of the running command. `Ok` means that the supervisor will be
+    /// told. A lease is never shortened, and not extended once TERM was sent.
     fn extend(
         &self,
         container: &ContainerName,

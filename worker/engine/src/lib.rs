@@ -1,6 +1,7 @@
 //! What a worker needs of a container Engine: the trait [`Engine`]. `worker/docker` implements it.
 //!
-//! The tests have another implementation, in memory (`tests/fake-engine`). Both pass `worker/docker/tests/engine/contract`.
+//! The tests have another implementation, in memory (`tests/fake-engine`). Both pass
+//! `worker/docker/tests/engine/contract`.
 //!
 //! The worker and its Engines also share [`call_limits`], [`clock`], [`locks`], [`scratch`] and [`namespace_metrics`].
 

@@ -22,7 +22,8 @@ pub const OUTPUT_PIECES_MAX: usize = 16;
 #[derive(Debug)]
 pub struct Running {
     /// How the command ended: exactly one answer, after the last piece of output. A supervisor keeps it until the
-    /// container's next command, so a lost answer is found again by [`Containers::adopt`](super::Containers::adopt) (P16).
+    /// container's next command, so a lost answer is found again by [`Containers::adopt`](super::Containers::adopt)
+    /// (P16).
     pub exit: oneshot::Receiver<Result<Exit, EngineError>>,
     /// The command's output. It closes when both streams have ended, and also when the connection broke:
     /// [`exit`](Self::exit) tells the difference.

@@ -99,8 +99,8 @@ async fn adopt_attempt<E: Engine>(
     (record.clone(), attempt, Found { spool: Some(spool), taken, image: record.image, room, inherited_reports, state })
 }
 
-/// After a power cut the container may have empty files, so it must not be committed. The record may lack the start of the
-/// command, so the attempt must not begin again: its log would mix two runs.
+/// After a power cut the container may have empty files, so it must not be committed. The record may lack the start of
+/// the command, so the attempt must not begin again: its log would mix two runs.
 async fn state_after_reboot<E: Engine>(
     context: &Context<E>,
     record: &Unfinished,

@@ -172,8 +172,8 @@ impl<E: Engine> Worker<E> {
         context.take_failure().map_or(Ok(()), Err)
     }
 
-    /// Instead of [`run`](Self::run): serves one debug session for this process, and sends nothing to the broker. It ends
-    /// early if `outputs` is closed.
+    /// Instead of [`run`](Self::run): serves one debug session for this process, and sends nothing to the broker. It
+    /// ends early if `outputs` is closed.
     pub fn debug(
         self,
         order: DebugOrder,

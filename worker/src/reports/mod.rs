@@ -24,8 +24,8 @@ const NAME_BYTES_MAX: usize = 1024;
 const MESSAGE_BYTES_MAX: usize = 2 * 1024;
 const DETAILS_BYTES_MAX: usize = 8 * 1024;
 
-/// The reports that a container had before its step got any files: a hash of the name, the time and the content of each.
-/// Comparing these needs no clock, and a report that is written again with the same content still differs.
+/// The reports that a container had before its step got any files: a hash of the name, the time and the content of
+/// each. Comparing these needs no clock, and a report that is written again with the same content still differs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inherited(BTreeSet<BlobHash>);
 

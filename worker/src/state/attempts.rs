@@ -323,7 +323,8 @@ impl Attempts {
         }
     }
 
-    /// P29: gives an attempt its secrets. The first answer stays: the log is masked with the values that the command got.
+    /// P29: gives an attempt its secrets. The first answer stays: the log is masked with the values that the command
+    /// got.
     pub(crate) fn give_secrets(&self, key: AttemptKey, answer: Result<SecretValues, String>) {
         if let Some(row) = self.lock().attempts.get(&key).filter(|row| row.secrets.borrow().is_wanted()) {
             row.secrets.send_replace(Secrets::Answered(answer));

@@ -177,7 +177,8 @@ impl<E: Engine> Context<E> {
         Fence { execution: claim.execution, attempt: claim.attempt, owner: self.id.clone() }
     }
 
-    /// Free slots; none while the Engine does not answer, its disk is nearly full, or the worker is drained or stopping.
+    /// Free slots; none while the Engine does not answer, its disk is nearly full, or the worker is drained or
+    /// stopping.
     pub(crate) fn slots_free(&self) -> u32 {
         let is_full = *self.host_disk.full.borrow() || self.attempts.values.are_too_many();
         let is_cut_off = !*self.reachable.borrow() || *self.blobs.store.refused.borrow();

@@ -10,7 +10,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::disk::records::Records;
 
-/// How many answers to transfer orders may be unconfirmed. Others wait, which takes milliseconds while there is a broker.
+/// How many answers to transfer orders may be unconfirmed. Others wait, which takes milliseconds while there is a
+/// broker.
 pub(crate) const ANSWERS_MAX: usize = 8;
 
 /// Each sandbox may add its `started` and `finished`, and holds no slot. No host runs enough sandboxes to reach this

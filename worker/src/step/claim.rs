@@ -48,7 +48,8 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     }
 }
 
-/// Waits for a free slot, room in the heartbeats (P9), a good token, and an Engine that answers and has room on its disk (P27).
+/// Waits for a free slot, room in the heartbeats (P9), a good token, and an Engine that answers and has room on its
+/// disk (P27).
 async fn free_slot<E: Engine>(context: &Context<E>) -> OwnedSemaphorePermit {
     context.engine_back().await;
     let slot = Arc::clone(&context.slots).acquire_owned().await;

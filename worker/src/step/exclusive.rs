@@ -1,5 +1,5 @@
-//! Exclusive steps (P18, `docs/internals/decisions/exclusive.md`): when one may start, how its lease is extended, and how the
-//! worker makes sure that it has ended.
+//! Exclusive steps (P18, `docs/internals/decisions/exclusive.md`): when one may start, how its lease is extended, and
+//! how the worker makes sure that it has ended.
 
 use std::time::Duration;
 

@@ -23,7 +23,8 @@ use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
 use crate::workspace::Workspace;
 
-/// Runs a claimed attempt in a task of its own, or continues an adopted one from what was `found`. `held` is dropped at its end.
+/// Runs a claimed attempt in a task of its own, or continues an adopted one from what was `found`. `held` is dropped at
+/// its end.
 pub(crate) fn spawn<E: Engine>(
     context: &Arc<Context<E>>,
     job: Job,

@@ -32,7 +32,8 @@ impl Target<'_> {
         }
     }
 
-    /// Uploads a blob unless it is there, and returns whether it did. Retries by itself, so that a layer is packed once.
+    /// Uploads a blob unless it is there, and returns whether it did. Retries by itself, so that a layer is packed
+    /// once.
     pub(super) async fn put(
         &self,
         blob: &Descriptor,

@@ -1,4 +1,5 @@
-//! Removes waiting containers that cannot stay. A parked one is committed first, under the name that its children look for.
+//! Removes waiting containers that cannot stay. A parked one is committed first, under the name that its children look
+//! for.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

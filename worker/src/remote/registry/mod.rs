@@ -93,8 +93,8 @@ impl Registry {
             }
             http::send(request, body.map(|(_, content)| content))
         };
-        // Only a push asks for a blob with `HEAD`. Quay's challenge then names just `pull`, and it refuses an upload with
-        // that token without another challenge.
+        // Only a push asks for a blob with `HEAD`. Quay's challenge then names just `pull`, and it refuses an upload
+        // with that token without another challenge.
         let is_push = matches!(method, Method::HEAD | Method::POST | Method::PUT);
         let known = self.authorization().clone().filter(|(_, may_push)| *may_push || !is_push).map(|(known, _)| known);
         let answer = send(known).await?;

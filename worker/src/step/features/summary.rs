@@ -1,4 +1,5 @@
-//! Puts the summary that a command wrote into the blob store. It is only for people, so nothing here changes an outcome.
+//! Puts the summary that a command wrote into the blob store. It is only for people, so nothing here changes an
+//! outcome.
 
 use std::time::Duration;
 

@@ -34,7 +34,8 @@ pub(super) async fn check_allowed<E: Engine>(context: &Context<E>, job: &Job) ->
     refusal(context, &job.tenant, &job.spec, image).await.map_or(Ok(()), |reason| Err(End::error(reason)))
 }
 
-/// Why a tenant's step may not run on this host, for its author. `image` is the one that it starts from, if it has no parent.
+/// Why a tenant's step may not run on this host, for its author. `image` is the one that it starts from, if it has no
+/// parent.
 pub(crate) async fn refusal<E: Engine>(
     context: &Context<E>,
     tenant: &str,

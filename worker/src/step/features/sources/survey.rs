@@ -1,5 +1,5 @@
-//! Records what a cached step has done to its sources (P36). Without that record, a run with other sources only misses the
-//! cache, so nothing here changes an outcome.
+//! Records what a cached step has done to its sources (P36). Without that record, a run with other sources only misses
+//! the cache, so nothing here changes an outcome.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -38,7 +38,8 @@ pub(super) async fn apply<E: Engine>(
     let update = load(context, survey, &tracked.inherited).await?;
     let mtime = time_after(update.built_at).await;
     if !update.cleared.is_empty() {
-        // An injected file replaces a directory with all its content, and the directory's own entry then replaces the file.
+        // An injected file replaces a directory with all its content, and the directory's own entry then replaces the
+        // file.
         let tar = empty_files(&update.cleared).map_err(|error| unprepared(error.to_string()))?;
         let clear = || context.engine.inject(to.container, Some("0:0"), "/", Cursor::new(tar.clone()));
         context.retrying("inject", clear).await.map_err(End::unprepared)?;
