@@ -53,7 +53,7 @@ impl MatrixReader<'_> {
             self.cases(entry, &read, parent, &mut cases);
         }
         self.check_includes(place, &cases);
-        let known_values = |key: &String, axis: &Axis| match axis {
+        let known_values = |(key, axis): (&String, &Axis)| match axis {
             Axis::Values(values) => Some((key.clone(), matrix::choices(key, values))),
             Axis::Computed(_) => None,
         };
