@@ -145,10 +145,13 @@ pub(super) async fn resume<E: Engine>(context: &Context<E>, task: &mut Task, run
 
 /// The listeners for the supervisor's additional connections: one for the command's proxy, and one for calls to a
 /// sandbox.
-type Listeners = (Option<Proxy>, Option<Arc<Served>>);
+struct Listeners {
+    proxy: Option<Proxy>,
+    sandbox: Option<Arc<Served>>,
+}
 
 async fn listen<E: Engine>(context: &Context<E>, task: &Task) -> Result<Listeners, End> {
-    Ok((Proxy::open(context, task).await?, sandboxes::open(context, task).await?))
+    Ok(Listeners { proxy: Proxy::open(context, task).await?, sandbox: sandboxes::open(context, task).await? })
 }
 
 async fn follow<E: Engine>(
@@ -156,7 +159,7 @@ async fn follow<E: Engine>(
     task: &mut Task,
     running: Running,
     ran: Duration,
-    (proxy, sandbox): Listeners,
+    Listeners { proxy, sandbox }: Listeners,
 ) -> End {
     task.started = true;
     let now = Instant::now();

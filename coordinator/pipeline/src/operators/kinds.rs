@@ -85,7 +85,11 @@ impl Kinds {
 type Checked<T = Kinds> = Result<T, Refusal>;
 
 /// A subexpression with its possible types.
-type Side<'a> = (&'a Expr<'a>, &'a Kinds);
+#[derive(Clone, Copy)]
+struct Side<'a> {
+    expression: &'a Expr<'a>,
+    kinds: &'a Kinds,
+}
 
 pub(super) fn check(expression: &Expr<'_>, context: &Value) -> Checked<()> {
     Checker { context }.kinds(expression).map(drop)
@@ -114,16 +118,22 @@ impl Checker<'_> {
             }
             Expr::UnaryOp(unary) => match (&unary.op, self.kinds(&unary.expr)?) {
                 (UnaryOpKind::Not, _) => Kinds::of(Bool),
-                (UnaryOpKind::Neg, kinds) => number((&unary.expr, &kinds))?,
+                (UnaryOpKind::Neg, kinds) => number(Side { expression: &unary.expr, kinds: &kinds })?,
             },
-            Expr::BinOp(both) => {
-                binary(both.op, (&both.left, &self.kinds(&both.left)?), (&both.right, &self.kinds(&both.right)?))?
-            }
+            Expr::BinOp(both) => binary(
+                both.op,
+                Side { expression: &both.left, kinds: &self.kinds(&both.left)? },
+                Side { expression: &both.right, kinds: &self.kinds(&both.right)? },
+            )?,
             Expr::Compare(chain) => {
                 let mut left = (&chain.expr, self.kinds(&chain.expr)?);
                 for next in &chain.ops {
                     let right = (&next.expr, self.kinds(&next.expr)?);
-                    binary(like(next.op), (left.0, &left.1), (right.0, &right.1))?;
+                    binary(
+                        like(next.op),
+                        Side { expression: left.0, kinds: &left.1 },
+                        Side { expression: right.0, kinds: &right.1 },
+                    )?;
                     left = right;
                 }
                 Kinds::of(Bool)
@@ -167,7 +177,7 @@ impl Checker<'_> {
         let first = self.all(filter.args.first().map(argument))?;
         Ok(match (filter.name, &filter.expr) {
             ("int" | "float" | "length" | "count", _) => Kinds::of(Number),
-            ("abs" | "round", Some(of)) => number((of, &input))?,
+            ("abs" | "round", Some(of)) => number(Side { expression: of, kinds: &input })?,
             ("min" | "max" | "sum", Some(of)) if input.entries.contains(&Text) => {
                 return Err(Refusal { message: format!("the entries of `{}` are texts", shown(of)), hint: AS_NUMBER });
             }
@@ -182,17 +192,17 @@ impl Checker<'_> {
     }
 
     fn test(&self, test: &Test<'_>) -> Checked {
-        let input = (&test.expr, &self.kinds(&test.expr)?);
+        let input = Side { expression: &test.expr, kinds: &self.kinds(&test.expr)? };
         let other = self.all(test.args.iter().map(argument))?;
-        let other = test.args.first().map(|first| (argument(first), &other));
+        let other = test.args.first().map(|first| Side { expression: argument(first), kinds: &other });
         match (test.name, other) {
             ("odd" | "even" | "divisibleby" | "number" | "integer" | "int" | "float", _) => number(input).map(drop)?,
-            ("true" | "false" | "boolean", _) if input.1.may_be_text() => {
-                return Err(is_text(input.0, "compare it with a text: `== \"true\"`"));
+            ("true" | "false" | "boolean", _) if input.kinds.may_be_text() => {
+                return Err(is_text(input.expression, "compare it with a text: `== \"true\"`"));
             }
             ("eq" | "equalto" | "ne" | "sameas", Some(other)) => comparable(input, other)?,
             ("lt" | "lessthan" | "le" | "gt" | "greaterthan" | "ge", Some(other)) => ordered(input, other)?,
-            ("in", Some((list, kinds))) => comparable(input, (list, &kinds.entry()))?,
+            ("in", Some(list)) => comparable(input, Side { expression: list.expression, kinds: &list.kinds.entry() })?,
             _ => {}
         }
         Ok(Kinds::of(Bool))
@@ -201,19 +211,20 @@ impl Checker<'_> {
 
 fn binary(operator: BinOpKind, left: Side<'_>, right: Side<'_>) -> Checked {
     use BinOpKind::{Add, Concat, Div, Eq, FloorDiv, Gt, Gte, In, Lt, Lte, Mul, Ne, Pow, Rem, ScAnd, ScOr, Sub};
-    let has_word = left.1.own == [Word] || right.1.own == [Word];
-    let both = || left.1.clone().or(right.1.clone());
+    let has_word = left.kinds.own == [Word] || right.kinds.own == [Word];
+    let both = || left.kinds.clone().or(right.kinds.clone());
     match operator {
         Eq | Ne => comparable(left, right).map(|()| Kinds::of(Bool)),
         Lt | Lte | Gt | Gte => ordered(left, right).map(|()| Kinds::of(Bool)),
-        In => comparable(left, (right.0, &right.1.entry())).map(|()| Kinds::of(Bool)),
+        In => comparable(left, Side { expression: right.expression, kinds: &right.kinds.entry() })
+            .map(|()| Kinds::of(Bool)),
         // This is the idiom `CONDITION and "a" or "b"`.
-        ScAnd if !left.1.may_be_text() => Ok(right.1.clone()),
+        ScAnd if !left.kinds.may_be_text() => Ok(right.kinds.clone()),
         ScAnd | ScOr => Ok(both()),
         Concat => Ok(Kinds::of(if has_word { Word } else { Text })),
         Add | Mul if has_word => Ok(Kinds::of(Word)),
-        Add if left.1.may_be_text() && right.1.may_be_text() => Err(is_text(left.0, JOIN)),
-        Add if left.1.may_be(List) => Ok(both()),
+        Add if left.kinds.may_be_text() && right.kinds.may_be_text() => Err(is_text(left.expression, JOIN)),
+        Add if left.kinds.may_be(List) => Ok(both()),
         Add | Sub | Mul | Div | FloorDiv | Rem | Pow => number(left).and(number(right)),
     }
 }
@@ -227,25 +238,35 @@ fn like(operator: CompareOpKind) -> BinOpKind {
     }
 }
 
-fn number((expression, kinds): Side<'_>) -> Checked {
+fn number(Side { expression, kinds }: Side<'_>) -> Checked {
     if kinds.may_be_text() { Err(is_text(expression, AS_NUMBER)) } else { Ok(Kinds::of(Number)) }
 }
 
 fn comparable(left: Side<'_>, right: Side<'_>) -> Checked<()> {
-    let differ = |(text, other): &(Side<'_>, Side<'_>)| text.1.may_be_text() && other.1.may_be_no_text();
+    let differ = |(text, other): &(Side<'_>, Side<'_>)| text.kinds.may_be_text() && other.kinds.may_be_no_text();
     let Some((text, other)) = [(left, right), (right, left)].into_iter().find(differ) else { return Ok(()) };
-    if let Some((mixed, _)) = [left, right].into_iter().find(|(_, kinds)| kinds.may_be_text() && kinds.may_be_no_text())
+    if let Some(mixed) = [left, right].into_iter().find(|side| side.kinds.may_be_text() && side.kinds.may_be_no_text())
     {
-        return Err(Refusal { message: format!("`{}` is only sometimes a text", shown(mixed)), hint: ONE_KIND });
+        return Err(Refusal {
+            message: format!("`{}` is only sometimes a text", shown(mixed.expression)),
+            hint: ONE_KIND,
+        });
     }
-    let hint = if matches!(text.0, Expr::Const(_)) { "write it without quotes" } else { QUOTE_OR_NUMBER };
-    Err(Refusal { message: format!("`{}` is a text, and `{}` is not", shown(text.0), shown(other.0)), hint })
+    let hint = if matches!(text.expression, Expr::Const(_)) { "write it without quotes" } else { QUOTE_OR_NUMBER };
+    Err(Refusal {
+        message: format!("`{}` is a text, and `{}` is not", shown(text.expression), shown(other.expression)),
+        hint,
+    })
 }
 
 fn ordered(left: Side<'_>, right: Side<'_>) -> Checked<()> {
     comparable(left, right)?;
-    if left.1.may_be(Text) && right.1.may_be(Text) {
-        let message = format!("`{}` and `{}` are texts, and as texts 10 comes before 9", shown(left.0), shown(right.0));
+    if left.kinds.may_be(Text) && right.kinds.may_be(Text) {
+        let message = format!(
+            "`{}` and `{}` are texts, and as texts 10 comes before 9",
+            shown(left.expression),
+            shown(right.expression)
+        );
         return Err(Refusal { message, hint: ORDER });
     }
     Ok(())
