@@ -6,13 +6,13 @@ use std::os::fd::AsFd;
 use rustix::fs::{fgetxattr, flistxattr};
 use rustix::io::Errno;
 
-/// Values by name.
+/// The values of extended attributes, keyed by name.
 pub type Attributes = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// The mount decides it for all files of a container, which can neither set nor remove it.
+/// The mount determines this label for all files of a container, which can neither set nor remove it.
 pub const SELINUX_LABEL: &[u8] = b"security.selinux";
 
-/// For all names, and for each value: as much as ext4 holds for one file.
+/// The size limit for the list of names, and for each value. It is as much as ext4 stores for one file.
 const BYTES_MAX: usize = 4096;
 
 /// The attributes of an open file that this process may see. Very large ones are an error.

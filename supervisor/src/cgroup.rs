@@ -24,13 +24,13 @@ pub(crate) struct Groups {
     cpu: Option<PathBuf>,
 }
 
-/// Since the container began; 0 where the host does not count.
+/// The counts since the container started. A count is 0 if the host does not provide it.
 #[derive(Clone, Copy)]
 pub(crate) struct Counts {
     /// The kernel counts before it kills: once a process was reaped, its kill is counted.
     pub(crate) oom_kills: u64,
     pub(crate) failed_forks: u64,
-    /// Periods in which the container had used up its share of the processors.
+    /// Periods in which the container had used up its share of the CPUs.
     pub(crate) throttled: u64,
 }
 
@@ -51,7 +51,7 @@ impl Groups {
         }
     }
 
-    /// One of the [`counts`](Self::counts).
+    /// Reads only the number of OOM kills, which is one of the [`counts`](Self::counts).
     pub(crate) fn oom_kills(&self) -> u64 {
         self.memory.as_deref().and_then(|path| OOM_KILLS.read(path)).unwrap_or(0)
     }
@@ -60,8 +60,8 @@ impl Groups {
         self.memory.is_some()
     }
 
-    /// What the kernel cannot drop to keep a limit, so not the page cache. The group's own peak has that, and spans
-    /// all commands of the container.
+    /// The memory in use that the kernel cannot reclaim, which excludes the page cache. The cgroup's own peak value is
+    /// not used, because it includes the page cache and spans all commands of the container.
     pub(crate) fn used_bytes(&self) -> Option<u64> {
         used_bytes(&fs::read_to_string(self.memory.as_deref()?.with_file_name("memory.stat")).ok()?)
     }
@@ -73,7 +73,7 @@ impl Counter {
     }
 }
 
-/// `shmem` has the files in memory too.
+/// `shmem` includes the files on a tmpfs.
 fn used_bytes(stat: &str) -> Option<u64> {
     Some(counter(stat, "anon").or_else(|| counter(stat, "rss"))? + counter(stat, "shmem").unwrap_or(0))
 }
@@ -82,8 +82,8 @@ fn counter(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
 }
 
-/// Where the file may be. A container sees its own part of the tree, named as on the host or, with a cgroup namespace,
-/// as `/`.
+/// The possible paths of a counter's file. A container sees its own part of the cgroup tree, named as on the host or,
+/// with a cgroup namespace, as `/`.
 fn candidates(counter: &Counter, own: &str, mounts: &[Mount]) -> Vec<PathBuf> {
     let place = |path: &str, mount: &Mount, file: &str| {
         let below = Path::new(path).strip_prefix(&mount.root).unwrap_or(Path::new(""));

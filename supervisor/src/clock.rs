@@ -1,8 +1,8 @@
-//! Two clocks: one for durations, one for people.
+//! Two clocks: one for durations, one for timestamps that are shown to users.
 
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
-/// Milliseconds since the host's start, its sleep included (P17).
+/// Milliseconds since the host booted, including the time that it was suspended (P17).
 pub(crate) fn boot_ms() -> u64 {
     millis(clock_gettime(ClockId::Boottime))
 }

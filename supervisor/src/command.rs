@@ -25,14 +25,15 @@ use crate::sandbox::Sandbox;
 use crate::sys;
 use crate::watch::Watch;
 
-/// KILL is sent again after this. A process that survives it is inside a system call, and ends when that returns;
-/// another one may have been started through the Engine meanwhile.
+/// KILL is sent again after this interval. A process that survives it is inside a system call, and ends when that
+/// returns; another one may have been started through the Engine meanwhile.
 const KILL_AGAIN_MS: u64 = 100;
 
-/// The number of that signal.
+/// The number of SIGKILL.
 pub(crate) const KILL: u8 = 9;
 
-/// The memory in use is read this often: briefly at first, then after a tenth of the time so far.
+/// The bounds of the interval at which memory use is sampled. Within them, the interval is a tenth of the command's run
+/// time so far.
 const SAMPLE_MS: RangeInclusive<u64> = 10..=100;
 
 /// One output stream.
@@ -46,8 +47,8 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// How many bytes may be read. Once the command's processes are gone, all of them: a pipe holds little,
-    /// and the exit must not wait for a worker that waits for the exit.
+    /// How many bytes may be read. Once the command's processes are gone, there is no limit: a pipe holds little, and
+    /// the exit must not wait for a worker that waits for the exit.
     pub(crate) fn room(&self, processes_gone: bool) -> usize {
         if processes_gone { usize::MAX } else { self.ring.room() }
     }
@@ -72,11 +73,11 @@ pub(crate) struct Command {
     pub(crate) id: String,
     pid: u32,
     started_ms: u64,
-    /// P17: when the supervisor kills it, whatever the worker does.
+    /// P17: when the supervisor kills the command, whatever the worker does.
     limit_at_ms: u64,
-    /// P18: the end of its lease. `None` once TERM was sent because of it.
+    /// P18: the command's lease. `None` once TERM was sent because the lease was expiring.
     lease: Option<Lease>,
-    /// When the limit or the lease ended it.
+    /// When the limit or the lease ended the command.
     timed_out_ms: Option<u64>,
     /// When KILL is sent, and then when it is sent again.
     kill_at_ms: Option<u64>,
@@ -84,29 +85,29 @@ pub(crate) struct Command {
     by: EndedBy,
     /// Standard output, standard error.
     pub(crate) sources: [Source; 2],
-    /// How its first process ended. From then on all others are killed.
+    /// How the command's first process ended. From then on all others are killed.
     main_status: Option<Status>,
     /// How long the first process ran.
     ran_ms: u64,
     /// No process but the supervisor is left.
     processes_gone: bool,
     usage: Usage,
-    /// When the memory in use is read next. `None` where the host does not say it.
+    /// When the memory in use is read next. `None` where the host does not report memory use.
     sample_at_ms: Option<u64>,
     watch: Watch,
-    /// Until its processes are gone.
+    /// The command's proxy, kept until the command's processes are gone.
     pub(crate) proxy: Option<Proxy>,
-    /// In place of a first process, until its time is over or it is killed.
+    /// Set for a sandbox, which has no first process. It is kept until the sandbox expires or is killed.
     pub(crate) sandbox: Option<Box<Sandbox>>,
-    /// Until its processes are gone.
+    /// The command's secret files and cache locks, kept until its processes are gone.
     provided: Option<Provided>,
-    /// Until its processes are gone.
+    /// The operator's CA certificates, kept until the command's processes are gone.
     authorities: Option<Rc<Authorities>>,
-    /// Why its files are not as they should be, now that its secrets are gone.
+    /// The error, if a file that a secret had displaced could not be restored.
     damage: Option<String>,
     /// Set when both streams have ended and nothing runs any more.
     pub(crate) exit: Option<Exit>,
-    /// Whether the worker was told on this connection.
+    /// Whether the worker was sent the exit on this connection.
     pub(crate) exit_sent: bool,
 }
 
@@ -182,7 +183,7 @@ impl Command {
         self.pid
     }
 
-    /// Its state, for a hello.
+    /// The command's state, as reported in a hello message.
     pub(crate) fn state(&self) -> CommandState {
         let of = |f: fn(&Ring) -> u64| Offsets { stdout: f(&self.sources[0].ring), stderr: f(&self.sources[1].ring) };
         let progress = Progress {
@@ -222,7 +223,7 @@ impl Command {
         self.terminate(EndedBy::Stopped, clock::boot_ms().saturating_add(stop.grace_ms), stop.grace_ms);
     }
 
-    /// P18: the lease ends later. It never ends earlier.
+    /// P18: extends the lease. A lease is never shortened.
     pub(crate) fn extend(&mut self, dead_by_ms: u64) {
         if let Some(lease) = &mut self.lease {
             lease.dead_by_ms = lease.dead_by_ms.max(dead_by_ms);
@@ -236,7 +237,7 @@ impl Command {
         if self.by == EndedBy::Itself {
             self.by = by;
         }
-        // Nothing reads what a sandbox's processes would do with their grace.
+        // A sandbox's processes get no grace period, because nothing would read what they produce during it.
         let (kill_at_ms, grace_ms) = if self.sandbox.is_some() { (0, 0) } else { (kill_at_ms, grace_ms) };
         if self.kill_at_ms.is_none() && grace_ms > 0 {
             sys::signal_all(libc::SIGTERM);
@@ -265,7 +266,7 @@ impl Command {
         self.main_status.is_some() && !self.processes_gone
     }
 
-    /// Whether only the rest of its output is still to be read.
+    /// Whether only the rest of the command's output is still to be read.
     pub(crate) fn is_draining(&self) -> bool {
         self.processes_gone && self.exit.is_none()
     }
@@ -300,7 +301,7 @@ impl Command {
         }
         let limited = !self.killed && now_ms >= self.limit_at_ms;
         if limited || self.kill_at_ms.is_some_and(|at| now_ms >= at) {
-            // P17: a worker that works would have stopped it earlier.
+            // P17: a healthy worker would have stopped the command earlier.
             if self.by == EndedBy::Itself {
                 self.by = EndedBy::Limit;
                 self.timed_out_ms.get_or_insert(now_ms);

@@ -1,6 +1,6 @@
 //! Open directories of the container, found as a process in it finds them. What is missing can be made.
 //!
-//! Each directory is opened by itself, from the one above it: so its path is known without links.
+//! A path is opened one component at a time, so each directory's real path, without links, is known.
 
 use std::ffi::OsStr;
 use std::io;
@@ -42,8 +42,8 @@ impl Directory {
         Ok(Self { path: PathBuf::from("/"), opened: rustix::fs::open("/", flags, Mode::empty())? })
     }
 
-    /// Opens the directory at `path`, seen from this one. With `owner`, missing ones are made and belong to it.
-    /// `is_own_link` names the links that are not to be followed, by their own paths.
+    /// Opens the directory at `path`, relative to this directory. With `owner`, missing directories are created for
+    /// that owner. `is_own_link` names the links that are not to be followed, by their own paths.
     pub(crate) fn enter(
         &self,
         path: &Path,
@@ -64,7 +64,7 @@ impl Directory {
             at = match files::open_dir(&at.opened, &name) {
                 Ok(opened) => Self { path, opened },
                 Err(Errno::NOENT) if owner.is_some() => Self { opened: at.make(&name, owner)?, path },
-                // What open says of a link that it may not follow.
+                // `open` returns these errors for a symbolic link that it may not follow.
                 Err(Errno::NOTDIR | Errno::LOOP) => {
                     let Ok(to) = rustix::fs::readlinkat(&at.opened, &name, Vec::new()) else {
                         return Err(WalkError::NoDirectory(path));

@@ -1,5 +1,5 @@
-//! A file that makes room for a secret's, and comes back after the command. Meanwhile it has no name, so the command
-//! can neither copy nor delete it.
+//! A file that is unlinked to make room for a secret's file, and is restored after the command. Meanwhile it has no
+//! name, so the command can neither copy nor delete it.
 
 use std::ffi::{CString, OsStr};
 use std::fs::{File, FileTimes, Permissions};
@@ -16,7 +16,7 @@ pub(crate) enum Displaced {
 }
 
 impl Displaced {
-    /// Removes a name. `None` if nothing has it.
+    /// Unlinks a file and keeps it for later. Returns `None` if no file has this name.
     pub(crate) fn take(directory: impl AsFd, name: &OsStr) -> io::Result<Option<Self>> {
         let found = match statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => return Ok(None),
@@ -36,7 +36,7 @@ impl Displaced {
         Ok(Some(displaced))
     }
 
-    /// With its content, owner, mode and time.
+    /// Restores the file with its content, owner, mode and time.
     pub(crate) fn put_back(self, directory: impl AsFd, name: &OsStr) -> io::Result<()> {
         match self {
             Self::File(mut old) => {

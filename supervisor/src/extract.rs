@@ -1,6 +1,6 @@
-//! Packs the files that a step hands out, and sends them to the worker.
+//! Packs a step's output files, and sends them to the worker.
 //!
-//! They go through a connection of their own, so that this can simply block: no command runs meanwhile.
+//! The files use a separate connection. Writing to it may block, because no command runs meanwhile.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, Read, Write};
@@ -12,14 +12,14 @@ use std::time::Duration;
 use longshore_supervisor::extraction::{Extract, Extracted, FileInfo, PackError, Packer, Pattern};
 use longshore_supervisor::injection::Kind;
 
-/// Large enough that the worker's work for each chunk does not count.
+/// Large enough that the worker's work for each chunk is negligible.
 const CHUNK_BYTES: usize = 512 * 1024;
 
 /// What a search from `/` leaves out.
 const NO_FILES: [&str; 3] = ["/dev", "/proc", "/sys"];
 
 /// Sends chunks of the tar (`length u32 LE | bytes`), an empty one, and an [`Extracted`] as JSON. After an error the
-/// worker sees the connection end early. P17: one that reads nothing for `patience` is gone.
+/// worker sees the connection end early. P17: a worker that reads nothing for `patience` is considered gone.
 pub(crate) fn send(socket: &Path, key: &[u8], request: &Extract, patience: Duration) -> io::Result<()> {
     let mut worker = UnixStream::connect(socket)?;
     worker.set_write_timeout(Some(patience))?;
@@ -35,7 +35,7 @@ pub(crate) fn send(socket: &Path, key: &[u8], request: &Extract, patience: Durat
 
 /// Walks in the order of names. Only the links on the way to `base` are followed.
 fn pack(packer: &mut Packer<impl Write>, pattern: &Pattern, base: &Path) -> Result<(), PackError> {
-    // A stack, because directories may be deeper than this process's own.
+    // Use an explicit stack, because recursing into deep directories could overflow the call stack.
     let mut ahead = vec![base.to_owned()];
     while let Some(path) = ahead.pop() {
         let below = path.strip_prefix(base).unwrap_or(&path);
@@ -79,7 +79,7 @@ fn open(path: &Path, metadata: &Metadata) -> io::Result<Option<(Kind, Option<Fil
     })
 }
 
-/// Writes each piece behind its length.
+/// Writes each piece with a length prefix.
 struct Chunks<'a>(&'a UnixStream);
 
 impl Write for Chunks<'_> {

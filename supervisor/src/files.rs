@@ -12,7 +12,7 @@ use rustix::io::Errno;
 /// How many names of a directory are held at once: some tens of KiB.
 const NAMES_MAX: usize = 512;
 
-/// Set under another runtime: gVisor ignores `O_NOFOLLOW` beside `O_DIRECTORY`.
+/// Set under another runtime: gVisor ignores `O_NOFOLLOW` in combination with `O_DIRECTORY`.
 pub(crate) static MAY_FOLLOW_LINKS: AtomicBool = AtomicBool::new(false);
 
 /// Opens a directory. The last component may not be a link.
@@ -82,7 +82,7 @@ pub(crate) fn empty(directory: impl AsFd) -> Result<(), String> {
             return Ok(());
         }
         for name in names {
-            // Each round removes some of its entries.
+            // Each round removes some of the directory's entries.
             while let Err(error) = remove_shallow(directory, &name) {
                 if error != Errno::NOTEMPTY {
                     return Err(explain(&name, error));
@@ -115,11 +115,11 @@ pub(crate) fn remove(directory: impl AsFd, name: &CStr) -> Result<(), String> {
     }
 }
 
-/// Removes a file or an empty directory. A missing one is no error.
+/// Removes a file or an empty directory. A missing one is not an error.
 fn remove_shallow(directory: impl AsFd, name: &CStr) -> Result<(), Errno> {
     let directory = directory.as_fd();
     match rustix::fs::unlinkat(directory, name, AtFlags::empty()) {
-        // How unlink answers for a directory: on Linux, and by POSIX.
+        // The errors of `unlink` for a directory: Linux returns `EISDIR`, and POSIX specifies `EPERM`.
         Err(Errno::ISDIR | Errno::PERM) => match rustix::fs::unlinkat(directory, name, AtFlags::REMOVEDIR) {
             Err(Errno::NOENT) => Ok(()),
             Err(Errno::EXIST) => Err(Errno::NOTEMPTY),

@@ -6,7 +6,7 @@
 const BYTES_MAX: u64 = 16 << 20;
 const INODES_MAX: u64 = 1024;
 
-/// On a small disk, the limit is this part of the whole.
+/// On a small disk, the limit is the disk's size divided by this number.
 const DIVISOR: u64 = 200;
 
 /// Whether a disk of `total` bytes has next to none available.
@@ -14,7 +14,8 @@ pub fn is_out_of_bytes(available: u64, total: u64) -> bool {
     available < (total / DIVISOR).min(BYTES_MAX)
 }
 
-/// The same for inodes. A file system without a limit on them, such as Btrfs, reports a `total` of zero.
+/// Whether a disk has almost no inodes available. A file system without an inode limit, such as Btrfs, reports a
+/// `total` of zero.
 pub fn is_out_of_inodes(available: u64, total: u64) -> bool {
     available < (total / DIVISOR).min(INODES_MAX)
 }

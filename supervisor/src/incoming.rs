@@ -20,7 +20,7 @@ pub(crate) struct Incoming<'a> {
     current: Vec<u8>,
     at: usize,
     ended: bool,
-    /// P17: a worker that sends nothing for so long is gone.
+    /// P17: a worker that sends nothing for this long is gone.
     patience_ms: u64,
 }
 

@@ -1,11 +1,11 @@
-//! Under another runtime the supervisor proves itself with a key, and shows that the Engine sees what is written here.
+//! Under another runtime the supervisor authenticates with a key, and shows that the Engine sees what is written here.
 
 use std::path::Path;
 use std::{fs, io};
 
 use longshore_supervisor::wire::{KEY_FILE, PROBE_FILES};
 
-/// Empty if the kernel vouches for this process.
+/// The supervisor's key. It is empty if the worker identifies the supervisor by its process id instead.
 pub(crate) struct Key {
     bytes: Vec<u8>,
     has_probes: bool,
@@ -21,7 +21,7 @@ impl Key {
         let has_probes = !bytes.is_empty();
         crate::files::MAY_FOLLOW_LINKS.store(has_probes, std::sync::atomic::Ordering::Relaxed);
         for probe in PROBE_FILES.iter().filter(|_| has_probes) {
-            // The worker notices one that is missing.
+            // Errors are ignored, because the worker notices a missing probe file.
             drop(fs::write(probe, ""));
         }
         Ok(Self { bytes, has_probes })

@@ -3,7 +3,7 @@
 //! - [`wire`]: the messages between them;
 //! - [`calls`]: what a coordinator asks of a sandbox;
 //! - [`injection`]: which files may be injected into a container;
-//! - [`extraction`]: which files a step hands out, and their tar;
+//! - [`extraction`]: which files are a step's outputs, and their tar;
 //! - [`mask`]: how secrets are hidden in output;
 //! - [`attributes`]: how both read extended attributes;
 //! - [`overlay`]: what a step did to its container's files, and what undoes that.

@@ -15,20 +15,21 @@ use crate::key::Key;
 
 /// A worker that restarts is back in some 100 ms.
 const RETRY_MS_MIN: u64 = 20;
-/// When no worker comes for long: about a thousand attempts before the container ends as an orphan, which cost nothing.
+/// The longest retry interval. If no worker returns, the supervisor makes about a thousand cheap attempts before the
+/// container ends as an orphan.
 const RETRY_MS_MAX: u64 = 500;
 
 /// How much is encoded before the socket takes it. The socket's own buffer is about 200 KiB: this is enough that
 /// neither side waits.
 pub(crate) const AHEAD_BYTES_MAX: usize = 256 * 1024;
 
-/// With this much waiting for it, a worker that sends requests and does not read the answers is not read any further.
+/// If this many bytes of responses are waiting for the worker to read them, the supervisor stops reading requests.
 const ANSWERS_BYTES_MAX: usize = 1 << 20;
 
-/// One read: more than one frame of a tar, which has pieces of 64 KiB.
+/// The size of the read buffer. It holds more than one frame of a tar, which has pieces of 64 KiB.
 const READ_BYTES: usize = 128 * 1024;
 
-/// Why a connection is closed. Another one follows.
+/// Why a connection is closed. The supervisor then reconnects.
 #[derive(Debug)]
 pub(crate) enum Lost {
     /// The worker closed it, or is gone.
@@ -118,7 +119,7 @@ impl Link {
         self.connection.as_ref().is_some_and(|connection| connection.greeted)
     }
 
-    /// Whether this is under another runtime.
+    /// Whether the supervisor has a key, which means that it runs under another runtime.
     pub(crate) fn has_key(&self) -> bool {
         !self.key.bytes().is_empty()
     }
@@ -148,10 +149,10 @@ impl Link {
         self.connection.as_mut().map(|connection| &mut connection.out)
     }
 
-    /// Queues a message. Without a connection it is dropped: the next hello says the same.
+    /// Queues a message. Without a connection it is dropped: the next hello carries the same information.
     pub(crate) fn send(&mut self, message: &FromSupervisor) {
         if let Some(connection) = &mut self.connection {
-            // It cannot be too long: reasons are the only long texts, and those are cut where they are made.
+            // The message cannot be too long: reasons are the only long texts, and those are cut where they are made.
             let _ = encode(message, &mut connection.out);
         }
     }

@@ -1,11 +1,11 @@
-//! The supervisor: process 1 of a container. `docs/internals/decisions/supervisor.md` says why it is as it is.
+//! The supervisor: process 1 of a container. `docs/internals/decisions/supervisor.md` explains its design.
 //!
 //! Read [`supervisor`], the loop, first. It talks to the worker through a [`link`], starts a [`command`] that was
 //! [`prepare`]d and [`provide`]d for, keeps its output in a [`ring`], [`unpack`]s tars, [`extract`]s files, and
 //! [`clean`]s the container for the next command. It keeps a [`watch`] on the command's limits, and may offer it a
 //! [`proxy`]. A command without a program of its own is a [`sandbox`]. A second process of this program may [`probe`] a
-//! service, or give the operator's [`authorities`] to a service or a build.
-//! There is one thread, for ever: when a step has filled the process table, nothing here needs a new entry to end it.
+//! service, or give the operator's [`authorities`] to a service or a build. The supervisor only ever has one thread, so
+//! it can end a step even when that step has filled the process table.
 
 mod authorities;
 mod cgroup;
@@ -62,20 +62,20 @@ fn main() -> ExitCode {
     let socket = arguments.next();
     let orphan = arguments.next();
     let more = arguments.next();
-    // P17: it also counts if the worker dies before it ever connects.
+    // P17: the orphan timeout is an argument, so that it applies even if the worker dies before the first connection.
     let orphan_ms = orphan.map_or(Some(ORPHAN_MS_DEFAULT), |orphan| orphan.to_str()?.parse().ok());
     let (Some(socket), Some(orphan_ms), None) = (socket, orphan_ms, more) else {
         eprintln!("usage: longshore-supervisor SOCKET [ORPHAN_MS], as process 1 of a container");
         return ExitCode::from(EXIT_USAGE);
     };
     if std::process::id() != 1 {
-        // The supervisor often kills "every process". Outside a container that would be the host's.
+        // The supervisor often kills "every process". Outside a container that would kill the host's processes.
         eprintln!("longshore-supervisor is not process 1: refused");
         return ExitCode::from(EXIT_USAGE);
     }
     sys::hide();
     raise_open_files();
-    // New files get the modes that are asked for, less what Docker's default masks.
+    // Use Docker's default umask.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     match sys::close_on_exec_all().and_then(|()| Supervisor::new(socket.into(), orphan_ms)) {
         Ok(supervisor) => match supervisor.run() {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-/// One line of it.
+/// One line of `/proc/self/mountinfo`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mount {
     /// Which part of its file system is mounted; `/` is all of it.
@@ -12,7 +12,7 @@ pub(crate) struct Mount {
     pub(crate) at: PathBuf,
     pub(crate) read_only: bool,
     pub(crate) kind: String,
-    /// Of the file system: for a cgroup of version 1 its controllers.
+    /// The file system's options. For cgroup v1 they name the controllers.
     pub(crate) options: String,
 }
 

@@ -23,12 +23,12 @@ pub(crate) fn for_input(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
     Ok((writer, reader))
 }
 
-/// It belongs to the command's user, as a container runtime makes it: opening `/dev/stdout` opens the pipe again, which
-/// needs the permission.
+/// Creates a pipe that belongs to the command's user, as a container runtime does: opening `/dev/stdout` opens the pipe
+/// again, which needs the permission.
 fn of_user(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
     if uid != 0 && fchown(&writer, Some(Uid::from_raw(uid)), None).is_err() {
-        // Under gVisor a pipe stays with whoever has made it.
+        // Under gVisor a pipe's owner cannot be changed after it is created.
         return Ok(sys::acting_as(uid, 0, || pipe_with(PipeFlags::CLOEXEC))?);
     }
     Ok((reader, writer))

@@ -62,8 +62,8 @@ fn make_workdir(workdir: &str, owner: Owner) -> Result<(), String> {
     Ok(())
 }
 
-/// Completes the environment as Docker does. Of two variables with one name the last one counts, at the place of the
-/// first.
+/// Completes the environment as Docker does. If two variables have the same name, the last value wins and takes the
+/// first one's position.
 fn environment(given: &[(String, String)], home: &str) -> Vec<(String, String)> {
     let mut env: Vec<(String, String)> = Vec::with_capacity(given.len() + 3);
     for (name, value) in given {
@@ -80,7 +80,7 @@ fn environment(given: &[(String, String)], home: &str) -> Vec<(String, String)> 
     };
     add("PATH", PATH_DEFAULT.to_owned(), true);
     add("HOSTNAME", rustix::system::uname().nodename().to_string_lossy().into_owned(), true);
-    add("HOME", home.to_owned(), false); // to a container runtime, an empty one is not set
+    add("HOME", home.to_owned(), false); // to a container runtime, an empty HOME is not set
     env
 }
 

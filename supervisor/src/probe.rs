@@ -8,7 +8,7 @@ use std::time::Duration;
 /// A service that takes longer for an answer is asked again.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// Connects to a port of the loopback. With a path, it must also answer a `GET` with a status below 400.
+/// Connects to a port of the loopback. With a path, the service must also answer a `GET` with a status below 400.
 pub(crate) fn probe(host: &str, port: u16, path: Option<&str>) -> io::Result<()> {
     let connect = |address: IpAddr| TcpStream::connect_timeout(&SocketAddr::new(address, port), ANSWER_MAX);
     let mut stream =

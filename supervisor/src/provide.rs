@@ -1,5 +1,5 @@
-//! What a command gets for as long as it runs: its secrets' files, its row, the files for its values and summary, and its
-//! caches.
+//! What a command gets for as long as it runs: its secrets' files, its row, the files for its values and summary, and
+//! its caches.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -16,15 +16,15 @@ use rustix::io::Errno;
 use crate::directory::{Directory, Owner};
 use crate::displaced::Displaced;
 
-/// The exit code of a step whose secret's file cannot be made, or taken away: a shell's for "cannot execute".
+/// The exit code of a step whose secret's file cannot be made, or taken away: a shell's code for "cannot execute".
 pub(crate) const SECRET_FAILED: u8 = 126;
 
 /// Dropping it unlocks the caches and removes the secrets.
 #[derive(Default)]
 pub(crate) struct Provided {
     locks: Vec<File>,
-    /// Secrets' files, and the links to them. Their directories are open, because the command may move them.
-    /// With what had the name before.
+    /// Secrets' files, and the links to them. Their directories are kept open, because the command may move them. Each
+    /// entry includes the file that it displaced, if any.
     remove: Vec<(Directory, OsString, Option<Displaced>)>,
 }
 
@@ -43,7 +43,7 @@ impl Provided {
             }
         }
         for path in [start.values.then_some(VALUES_PATH), start.summary.then_some(SUMMARY_PATH)].into_iter().flatten() {
-            // Everybody may write: a script may switch users.
+            // The files are world-writable, because a script may switch users.
             let failed = |error| cannot(None, Fault::Container, format!("{path}: {error}"));
             let file = create(Path::new(path), owner).map_err(failed)?;
             rustix::fs::fchmod(&file, rustix::fs::Mode::from_raw_mode(0o666)).map_err(|error| failed(error.into()))?;
@@ -78,14 +78,14 @@ impl Provided {
         Ok(linked?)
     }
 
-    /// Removes the secrets. Fails if a file that one had displaced is lost.
+    /// Removes the secrets. Fails if a file that a secret had displaced is lost.
     pub(crate) fn withdraw(&mut self) -> Result<(), String> {
         let mut result = Ok(());
-        // Also a file in a link's place: `sed -i` and many other programs put a changed copy there.
+        // Also remove a file that has replaced a link: `sed -i` and many other programs put a changed copy there.
         for (directory, name, displaced) in self.remove.drain(..).rev() {
             let _ = unlinkat(&directory.opened, &name, AtFlags::empty()); // the command may have removed it
             match displaced.map(|file| file.put_back(&directory.opened, &name)) {
-                // Or its directory.
+                // `NotFound` is not an error: the command may have removed the file's directory.
                 Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
                     result = Err(format!("the file {} cannot be put back after its secret: {error}", name.display()));
                 }
@@ -98,12 +98,13 @@ impl Provided {
 
 impl Drop for Provided {
     fn drop(&mut self) {
-        let _ = self.withdraw(); // after a start that failed, which is the error
+        let _ = self.withdraw(); // after a failed start, the start's own error is reported
     }
 }
 
-/// An Engine makes a mount point for root, and nothing in the container can reach it under its mount. So it comes into a
-/// snapshot like that, also in a user's home.
+/// Gives a former mount point to the owner of its parent directory. The Engine creates mount points owned by root, and
+/// nothing in the container can reach them under their mounts. So a snapshot has them owned by root, even in a user's
+/// home.
 fn give_back(mount_point: &Path) -> io::Result<()> {
     let own = fs::symlink_metadata(mount_point)?;
     let above = fs::metadata(mount_point.join(".."))?;
@@ -113,7 +114,8 @@ fn give_back(mount_point: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Everybody may read it: a script may switch users. It goes when `/dev` is cleaned.
+/// Writes the row's file. It is world-readable, because a script may switch users. It is deleted when `/dev` is
+/// cleaned.
 fn add_row(row: &str, owner: Owner) -> io::Result<()> {
     let mut file = create(Path::new(ROW_PATH), owner)?;
     rustix::fs::fchmod(&file, rustix::fs::Mode::from_raw_mode(0o444))?;
@@ -126,14 +128,14 @@ pub(crate) fn has_summary() -> bool {
 
 fn create(path: &Path, owner: Owner) -> io::Result<File> {
     DirBuilder::new().recursive(true).mode(0o711).create(PRIVATE_DIR)?;
-    let _ = fs::remove_file(path); // of a start that failed
+    let _ = fs::remove_file(path); // a failed start may have left the file
     let file = OpenOptions::new().write(true).create_new(true).mode(0o400).open(path)?;
     fchown(&file, Some(owner.uid), Some(owner.gid))?;
     Ok(file)
 }
 
-/// `None` if another command has it. The kernel keeps the lock, so it holds among all workers of a host, and ends with
-/// the container.
+/// Locks a cache. Returns `None` if another command holds the lock. The kernel keeps the lock, so it holds among all
+/// workers of a host, and ends with the container.
 fn lock(cache: &CacheMount, owner: Owner) -> io::Result<Option<File>> {
     let directory = File::open(&cache.path)?;
     let operation =
@@ -142,7 +144,7 @@ fn lock(cache: &CacheMount, owner: Owner) -> io::Result<Option<File>> {
         Err(Errno::WOULDBLOCK) => return Ok(None),
         locked => locked?,
     }
-    // The Engine makes it for root.
+    // The Engine creates the cache's directory with root as its owner.
     if owner.uid != 0 && directory.metadata()?.uid() == 0 {
         fchown(&directory, Some(owner.uid), Some(owner.gid))?;
     }

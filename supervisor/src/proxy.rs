@@ -1,5 +1,5 @@
-//! The proxy on the container's loopback. It only passes bytes on: each connection gets a socket of its own to the worker,
-//! which reads the request and judges it.
+//! The proxy on the container's loopback. It only passes bytes on: each connection gets a socket of its own to the
+//! worker, which reads the request and allows or refuses it.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -13,7 +13,8 @@ use crate::link;
 use crate::relay::Relay;
 use crate::sys::Ready;
 
-/// Further ones wait. npm opens 15 for each host, uv 50. Each may hold two reads, which count as the step's memory.
+/// Further connections wait. npm opens 15 for each host, uv 50. Each connection may hold two read buffers, which count
+/// as the step's memory.
 const CONNECTIONS_MAX: usize = 256;
 
 pub(crate) struct Proxy {
@@ -42,7 +43,7 @@ impl Proxy {
             && self.connections.len() < CONNECTIONS_MAX
             && let Ok((client, _)) = self.listener.accept()
         {
-            // While the worker is away, the client sees its connection end.
+            // While the worker is disconnected, the client sees its connection end.
             if let (Ok(()), Ok(()), Ok(worker)) =
                 (client.set_nonblocking(true), client.set_nodelay(true), link::connect_to(&self.worker))
             {

@@ -6,12 +6,13 @@ use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 
-/// Reads of one direction in one turn: enough that the poll does not count, and the command's output does not wait.
+/// The most reads in one direction per loop iteration. It is large enough to make the cost of polling negligible, and
+/// small enough not to delay the command's output.
 const READS_MAX: usize = 16;
 
 pub(crate) struct Relay([Side; 2]);
 
-/// One socket, and what is on its way to it.
+/// One socket, and the bytes that are waiting to be written to it.
 struct Side {
     socket: OwnedFd,
     unsent: Vec<u8>,
@@ -33,12 +34,12 @@ impl Relay {
             let mut flags = PollFlags::empty();
             flags.set(PollFlags::IN, other.unsent.is_empty() && !other.is_complete);
             flags.set(PollFlags::OUT, !own.unsent.is_empty());
-            // The end of one that is not waited for would wake the loop again and again.
+            // Do not poll a socket that we are not waiting for. Its hang-up would wake the loop again and again.
             (!flags.is_empty()).then(|| (own.socket.as_fd(), flags))
         })
     }
 
-    /// Returns whether it is still open.
+    /// Returns whether the relay is still open.
     pub(crate) fn advance(&mut self, scratch: &mut [u8]) -> bool {
         let [a, b] = &mut self.0;
         pass(a, b, scratch).and_then(|()| pass(b, a, scratch)).is_ok() && !(a.is_complete && b.is_complete)
@@ -57,7 +58,7 @@ fn pass(from: &Side, to: &mut Side, scratch: &mut [u8]) -> rustix::io::Result<()
         match recv(&from.socket, &mut *scratch, RecvFlags::empty()) {
             Ok((0, _)) => {
                 to.is_complete = true;
-                // It may be closed already, with an answer that is still to be read.
+                // The socket may be closed already, with an answer that is still to be read.
                 let _ = shutdown(&to.socket, Shutdown::Write);
             }
             Ok((read, _)) => to.unsent = scratch[send_some(&to.socket, &scratch[..read])?..read].to_vec(),
@@ -71,7 +72,7 @@ fn pass(from: &Side, to: &mut Side, scratch: &mut [u8]) -> rustix::io::Result<()
 fn send_some(socket: &OwnedFd, bytes: &[u8]) -> rustix::io::Result<usize> {
     match send(socket, bytes, SendFlags::NOSIGNAL) {
         Err(Errno::AGAIN | Errno::INTR) => Ok(0),
-        // Nobody reads there any more. What it has sent before must still arrive.
+        // The peer has stopped reading. The data that it sent earlier must still be delivered.
         Err(Errno::PIPE) => Ok(bytes.len()),
         sent => sent,
     }

@@ -1,4 +1,5 @@
-//! What the worker asks of the supervisor: to start, extend and stop commands, to unpack and pack tars, and to clean up.
+//! What the worker asks of the supervisor: to start, extend and stop commands, to unpack and pack tars, and to clean
+//! up.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ impl Supervisor {
     /// Reads once from the worker, and does what it asks. Returns whether anything was read.
     pub(crate) fn receive(&mut self) -> Result<bool, Lost> {
         let any = self.link.read()?;
-        // Messages before an error count, those behind it do not.
+        // Messages before an error are handled, and those after it are dropped.
         while let (None, Some(message)) = (self.end, self.next_message()?) {
             if self.link.is_greeted() {
                 self.handle(message)?;
@@ -54,7 +55,7 @@ impl Supervisor {
                 }
                 Ok(())
             }
-            // A worker of another version may say only this.
+            // This is the only message that a worker with another protocol version may send.
             ToSupervisor::End => {
                 self.end = Some(End::Requested);
                 Ok(())
@@ -96,7 +97,7 @@ impl Supervisor {
             }
             // The rest of a tar that has failed.
             ToSupervisor::InjectData(_) | ToSupervisor::InjectEnd => {}
-            // It would keep the loop from ending the command in time.
+            // An extraction blocks, which would keep the loop from ending the command in time.
             ToSupervisor::Extract(_) if self.is_busy() => {}
             ToSupervisor::Extract(request) => {
                 let socket = self.link.path().with_file_name(EXTRACT_SOCKET);
@@ -136,7 +137,7 @@ impl Supervisor {
             return self.link.send(&FromSupervisor::Started(started));
         }
         if let Some(reason) = self.reason_against(start) {
-            // Not kept for the next hello: that goes on to report the command that runs.
+            // This refusal is not stored for the next hello, which must still report the running command.
             let cannot =
                 CannotStart { id: start.id.clone(), exit: None, reason: reason.to_owned(), fault: Fault::Container };
             return self.link.send(&FromSupervisor::CannotStart(cannot));
@@ -168,7 +169,7 @@ impl Supervisor {
         } else if !self.clean {
             Some("the container was not cleaned since its last command")
         } else if start.lease.is_some_and(|lease| clock::boot_ms() >= lease.term_at_ms()) {
-            // P18: the worker may have been stopped between its own look at the clock and this one.
+            // P18: the worker may have been stopped after its own check of the lease.
             Some("its lease has ended")
         } else {
             None

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 
 use longshore_supervisor::wire::OUTPUT_BYTES_MAX;
 
-/// Per stream. The worker acknowledges whole lines, of at most 64 KiB and a line end: much more than one of them must
-/// fit, or a line would never end. Behind a full buffer the command blocks on its pipe, so a restart of the worker
-/// (some seconds) costs a chatty command a pause. The memory counts against the container's limit, so it is not larger.
+/// The buffer size for each stream. The worker acknowledges whole lines, of at most 64 KiB and a line end: much more
+/// than one of them must fit, or a line would never end. When the buffer is full, the command blocks on its pipe, so a
+/// restart of the worker (some seconds) costs a chatty command a pause. The memory counts against the container's
+/// limit, so it is not larger.
 pub(crate) const RING_BYTES_MAX: usize = 1 << 20;
 
-/// How many times of reads are remembered. Beyond that, bytes get the time of the bytes before them. With one read a
+/// How many read timestamps are remembered. Beyond that, bytes get the time of the bytes before them. With one read a
 /// millisecond this lasts four seconds, and takes 64 KiB.
 const MARKS_MAX: usize = 4096;
 
@@ -108,7 +109,7 @@ impl Ring {
         Some(Piece { offset: self.sent, at_ms, parts })
     }
 
-    /// So many bytes of [`Self::next`] were sent.
+    /// This many bytes of [`Self::next`] were sent.
     pub(crate) fn sent(&mut self, bytes: usize) {
         self.sent = (self.sent + bytes as u64).min(self.have());
     }

@@ -25,7 +25,7 @@ const LOOK_MS_MAX: u64 = 60_000;
 /// signals their end.
 const KILLING_MS: u64 = 10;
 
-/// A tenth of what the worker waits.
+/// The heartbeat interval, which is a tenth of the worker's timeout.
 const SPEAK_EVERY_MS: u64 = 1000;
 
 /// Why the supervisor ends.
@@ -62,7 +62,7 @@ pub(crate) struct Supervisor {
 struct Readable {
     link: bool,
     streams: [bool; 2],
-    /// Among the descriptors of the command's proxy and sandbox.
+    /// The ready descriptors of the command's proxy and sandbox.
     others: Ready,
 }
 
@@ -116,7 +116,7 @@ impl Supervisor {
         if let Some(sandbox) = self.command.as_mut().and_then(|command| command.sandbox.as_mut()) {
             sandbox.advance(&ready.others, &self.groups, &mut self.scratch);
         }
-        // One read a turn: a worker that sends without end must not keep the streams waiting.
+        // Read only once per iteration: a worker that sends without end must not keep the streams waiting.
         if ready.link && self.receive().is_err() {
             self.disconnect();
         }
@@ -135,10 +135,10 @@ impl Supervisor {
         self.end.or(orphaned.then_some(End::Orphaned))
     }
 
-    /// Polls until something can be read, or a deadline has come.
+    /// Polls until something can be read, or a deadline is reached.
     fn wait(&self) -> Readable {
         let streams: [_; 2] = std::array::from_fn(|which| {
-            // Not polled while its buffer is full: the end of a stream would wake the loop again and again.
+            // A stream is not polled while its buffer is full: the end of a stream would wake the loop again and again.
             let command = self.command.as_ref()?;
             let source = &command.sources[which];
             source.pipe.as_ref().filter(|_| source.room(command.is_draining()) > 0)
@@ -165,7 +165,7 @@ impl Supervisor {
             let others = proxy.iter().flat_map(Proxy::interest).chain(sandbox.iter().flat_map(|it| it.interest()));
             fds.extend(others.map(|(descriptor, flags)| PollFd::from_borrowed_fd(descriptor, flags)));
         }
-        // An error is a signal that came between, or a lack of memory: either way there is another turn.
+        // An error means an interrupting signal or a lack of memory. In both cases the loop simply runs again.
         let _ = poll(&mut fds, Some(&timespec(timeout_ms)));
         let is_ready = |at: usize| !fds[at].revents().is_empty();
         if is_ready(0) {
@@ -188,7 +188,8 @@ impl Supervisor {
         next_ms.saturating_sub(now_ms)
     }
 
-    /// P17, in both of its forms: there is no worker, or it does nothing about a command that the limit ended.
+    /// P17: when the container ends as an orphan. That happens if there is no worker, or if the worker does nothing
+    /// about a command that its limit has ended.
     fn orphan_at_ms(&self) -> Option<u64> {
         let alone = self.alone_since_ms.map(|since| since.saturating_add(self.orphan_ms));
         let abandoned = self.command.as_ref().and_then(|command| command.abandoned_at_ms(self.orphan_ms));
@@ -226,7 +227,8 @@ impl Supervisor {
         self.alone_since_ms.get_or_insert_with(clock::boot_ms);
     }
 
-    /// Under another runtime a command can stop this process, and with it its own limits. The worker notices the silence.
+    /// Sends a heartbeat. Under another runtime a command can stop the supervisor, and so escape its limits. The worker
+    /// then notices the missing heartbeats.
     fn show_life(&mut self, now_ms: u64) {
         if let Some(command) = self.command.as_ref().filter(|command| command.exit.is_none())
             && self.link.has_key()
@@ -246,7 +248,7 @@ impl Supervisor {
             let ring = &mut command.sources[which].ring;
             let (Some(piece), Some(out)) = (ring.next(), self.link.out()) else { return };
             let sent = piece.len();
-            // It cannot fail: a piece is far below the longest frame.
+            // Encoding cannot fail: a piece is far below the longest frame.
             let _ = encode_output(&command.id, STREAMS[which], piece.at_ms, piece.offset, piece.parts, out);
             ring.sent(sent);
         }

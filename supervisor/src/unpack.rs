@@ -1,7 +1,8 @@
 //! Unpacks a tar into the container's file system, by the rules of [`injection`](longshore_supervisor::injection).
 //!
-//! Memory is constant, but for the names of the tar's links and directories. A directory of the tar that is a symbolic
-//! link in the image is where the link leads, and the link stays. Links of the tar's own are never followed.
+//! Memory use is constant, except for the names of the tar's links and directories. A directory of the tar that is a
+//! symbolic link in the image is unpacked at the link's target, and the link stays. Links that the tar itself creates
+//! are never followed.
 
 use std::collections::HashSet;
 use std::ffi::{CString, OsStr};
@@ -19,7 +20,7 @@ use rustix::io::Errno;
 use crate::directory::{Directory, Owner};
 use crate::files;
 
-/// One write of a file's content.
+/// The buffer size for copying a file's content.
 const COPY_BYTES: usize = 128 * 1024;
 
 /// The one extended attribute that outlives a commit.
@@ -51,7 +52,8 @@ struct Unpacker {
     owner: Owner,
     /// Symbolic links that this tar made, by their paths in the container: nothing is unpacked below them.
     links: HashSet<PathBuf>,
-    /// The directories' own times, by their paths in the container. Set last: every entry made in one changes it.
+    /// The directories' own times, by their paths in the container. They are set last, because creating an entry
+    /// changes its directory's time.
     times: Vec<(PathBuf, u64)>,
     /// The directory that was opened last, by its name in the tar: entries of one directory follow each other.
     parent: Option<(PathBuf, Rc<Directory>)>,
@@ -62,7 +64,7 @@ struct Unpacker {
 struct Place {
     directory: Rc<Directory>,
     name: CString,
-    /// In the container, without links.
+    /// The path in the container, with all links resolved.
     path: PathBuf,
 }
 
@@ -71,20 +73,20 @@ impl Place {
         self.directory.opened.as_fd()
     }
 
-    /// What has the name already.
+    /// The type of the file that already exists at this place, if any.
     fn kind(&self) -> Option<FileType> {
         let found = rustix::fs::statat(self.parent(), &self.name, AtFlags::SYMLINK_NOFOLLOW);
         found.ok().map(|stat| FileType::from_raw_mode(stat.st_mode))
     }
 
-    /// Removes what has the name, a directory with all below it: as the Engine does it.
+    /// Removes whatever exists at this place. A directory is removed recursively, as the Engine does.
     fn clear(&self) -> io::Result<()> {
         let removed = files::remove(self.parent(), &self.name);
         removed.map_err(|reason| io::Error::other(format!("cannot be replaced: {reason}")))
     }
 
-    /// A new file. What has the name already is rare, and looked for only then: in a union of directories that is the
-    /// more expensive half.
+    /// Creates a new file. An existing file is rare, so it is looked up only after the creation fails. On an overlay
+    /// the lookup costs more than the creation.
     fn create_file(&self) -> io::Result<OwnedFd> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let open = || rustix::fs::openat(self.parent(), &self.name, flags, Mode::RUSR | Mode::WUSR);
@@ -157,7 +159,8 @@ impl Unpacker {
             Ok(()) => {}
             Err(Errno::EXIST) => {
                 if let Some(found) = self.directory_behind(entry, &place)? {
-                    // The image's, and it stays as it is: the entry describes a directory in place of the link.
+                    // The link and its target belong to the image and stay unchanged. The entry's metadata describes a
+                    // directory in place of the link.
                     self.parent = Some((entry.path.clone(), Rc::new(found)));
                     return Ok(());
                 }
@@ -172,8 +175,8 @@ impl Unpacker {
         Ok(())
     }
 
-    /// A directory is to be where something is already. If that is a link of the image to a directory, answers with that
-    /// one. Else there is a directory of this name afterwards.
+    /// Handles a directory entry whose path already exists. If the path is a link of the image to a directory, returns
+    /// that directory. Otherwise the path is a directory afterwards.
     fn directory_behind(&self, entry: &Entry<'_>, place: &Place) -> Result<Option<Directory>, InjectError> {
         let kind = place.kind();
         if kind == Some(FileType::Symlink) && !self.links.contains(&place.path) {
@@ -231,7 +234,7 @@ impl Unpacker {
             linked.map_err(failed)?;
             self.replaced(&entry.path, &place.path);
         }
-        // A second name of a link is one, too.
+        // A hard link to a symbolic link is a symbolic link too.
         if self.links.contains(&target) {
             self.links.insert(place.path);
         }
@@ -247,7 +250,8 @@ impl Unpacker {
         Ok(set_mtime_by_name(place, entry.mtime)?)
     }
 
-    /// Something else has the name now, and no directory that was opened by it is there any more.
+    /// Records that another file now has this name, so directories that were opened through the name are no longer
+    /// valid.
     fn replaced(&mut self, name: &Path, path: &Path) {
         self.links.remove(path);
         if self.parent.as_ref().is_some_and(|(known, _)| known.starts_with(name)) {
@@ -255,7 +259,7 @@ impl Unpacker {
         }
     }
 
-    /// The owner comes first: a change of it takes the set-user-id bit and the capability away.
+    /// Set the owner first, because changing the owner clears the set-user-id bit and the file capability.
     fn set_metadata(&self, file: impl AsFd, entry: &Entry<'_>) -> Result<(), Errno> {
         let (uid, gid) = self.owner.ids();
         rustix::fs::fchown(&file, uid, gid)?;

@@ -1,4 +1,4 @@
-//! Finds the user that a command runs as, in the container's own tables.
+//! Finds the user that a command runs as, in the container's own `/etc/passwd` and `/etc/group`.
 //!
 //! The tables are parsed here: a static program that asks the C library for a name would load the image's modules for
 //! it. The rules are Docker's (moby `user.GetExecUser`).
@@ -10,23 +10,24 @@ use std::os::unix::fs::OpenOptionsExt;
 /// The largest table that is read: ten thousand users are about 1 MiB.
 const TABLE_BYTES_MAX: u64 = 8 << 20;
 
-/// A user in numbers.
+/// A user's numeric ids and home directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     /// All groups; `gid` comes first.
     pub(crate) groups: Vec<u32>,
-    /// From `/etc/passwd`; `/` for a user who is not in it.
+    /// The home directory from `/etc/passwd`, or `/` for a user who is not listed there.
     pub(crate) home: String,
 }
 
-/// `name|uid[:group|gid]`; empty is root. A number needs no entry, a name does.
+/// Resolves `name|uid[:group|gid]`. An empty string means root. A name needs an entry in the passwd or group file, but
+/// a number does not.
 pub(crate) fn find(user: &str) -> Result<Identity, String> {
     resolve(user, &read("/etc/passwd"), &read("/etc/group"))
 }
 
-/// The container's tables as they were when this was made.
+/// The container's user and group tables, as they were when this value was created.
 pub(crate) struct Names {
     passwd: String,
     group: String,
@@ -37,12 +38,12 @@ impl Names {
         Self { passwd: read("/etc/passwd"), group: read("/etc/group") }
     }
 
-    /// The number itself if it has no name.
+    /// Returns the user's name, or the uid if it has no name.
     pub(crate) fn of_user(&self, uid: u32) -> String {
         name_in(&self.passwd, uid)
     }
 
-    /// Likewise.
+    /// Returns the group's name, or the gid if it has no name.
     pub(crate) fn of_group(&self, gid: u32) -> String {
         name_in(&self.group, gid)
     }
@@ -87,7 +88,7 @@ fn resolve(user: &str, passwd: &str, group: &str) -> Result<Identity, String> {
         home: field(5).filter(|home| !home.is_empty()).unwrap_or("/").to_owned(),
     };
     if group_name.is_empty() {
-        // Docker gives the further groups only where the first one was not chosen.
+        // Docker adds supplementary groups only if no primary group was specified.
         let known = field(0).unwrap_or_default();
         identity.groups = table(group)
             .filter(|fields| fields.get(3).is_some_and(|members| members.split(',').any(|member| member == known)))
@@ -135,7 +136,7 @@ mod tests {
         assert_eq!(who("me:44"), (1000, 44, vec![44], "/home/me".into()));
         assert_eq!(who("4711:4712"), (4711, 4712, vec![4712], "/".into()));
         assert_eq!(who(":wheel"), (0, 10, vec![10], "/root".into()));
-        // A name that is a number comes before the number, as there.
+        // As in Docker, a user whose name is a number takes precedence over the user with that uid.
         assert_eq!(who("7"), (9, 9, vec![9], "/".into()));
         assert_eq!(who("0:12"), (0, 13, vec![13], "/root".into()));
     }

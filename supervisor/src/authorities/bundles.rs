@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{Environment, copies, value};
 
-/// The variables that name a bundle, each with the one that its program reads if it is not set.
+/// The variables that name a bundle. Each is paired with the variable that its program falls back to.
 const VARIABLES: [(&str, Option<&str>); 9] = [
     ("SSL_CERT_FILE", None), // OpenSSL, Python, Ruby, Go
     ("CURL_CA_BUNDLE", Some("SSL_CERT_FILE")),
@@ -27,7 +27,8 @@ const SYSTEM_BUNDLES: [&str; 5] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// A command may install the bundle that its image lacks, and must then still reach public servers.
+/// Returns the image's system bundle, or the host's if the image has none. A command may install the missing bundle,
+/// and must then still be able to reach public servers.
 pub(super) fn of_system(host_bundle: &Path) -> Vec<u8> {
     SYSTEM_BUNDLES.iter().map(Path::new).chain([host_bundle]).find_map(copies::read_original).unwrap_or_default()
 }

@@ -1,4 +1,5 @@
-//! Reads an image's certificates, and writes the extended copies. Those are in `/dev`, which is in no snapshot.
+//! Reads an image's certificates, and writes the extended copies. The copies are in `/dev`, which snapshots do not
+//! include.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -42,7 +43,8 @@ pub(super) fn is_copy(path: &str) -> bool {
     path.starts_with(PRIVATE_DIR)
 }
 
-/// A template may have recorded the values of an earlier command. Those count as not set.
+/// Whether a path names a copy that no longer exists. A template may have recorded such a path from an earlier command,
+/// and the variable then counts as not set.
 pub(super) fn is_stale(path: &str) -> bool {
     is_copy(path) && !Path::new(path).exists()
 }

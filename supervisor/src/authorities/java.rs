@@ -16,7 +16,7 @@ const OPTIONS: [&str; 6] =
 const STORE: &str = "-Djavax.net.ssl.trustStore=";
 const STORE_TYPE: &str = "-Djavax.net.ssl.trustStoreType=";
 
-/// Below a JDK's home, in the order in which Java tries them. JDK 8 has the directory `jre`.
+/// The paths of trust stores under a JDK's home, in the order in which Java tries them. JDK 8 has the directory `jre`.
 const JDK_STORES: [&str; 4] =
     ["lib/security/jssecacerts", "lib/security/cacerts", "jre/lib/security/jssecacerts", "jre/lib/security/cacerts"];
 
@@ -80,7 +80,8 @@ fn property<'a>(options: &'a str, prefix: &str) -> Option<&'a str> {
     }
 }
 
-/// `old` is a slice of `options`. The same path may also name a key store, which must stay.
+/// Replaces only the occurrence `old`, which is a slice of `options`. The same path may also name a key store elsewhere
+/// in `options`, and must stay unchanged there.
 fn replace(options: &str, old: &str, new: &str) -> String {
     let at = old.as_ptr().addr() - options.as_ptr().addr();
     [&options[..at], new, &options[at + old.len()..]].concat()

@@ -120,7 +120,7 @@ fn content(encoded: &[u8], tag: u8) -> Option<&[u8]> {
     }
 }
 
-/// Takes a length of `width` bytes, and then that many bytes.
+/// Consumes a length of `width` bytes, and then that many bytes.
 fn field<'a>(rest: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
     let length = number(rest, width)?;
     rest.split_off(..length)

@@ -18,7 +18,7 @@ use longshore_supervisor::wire::{CannotStart, Fault, HOST_CA_FILE, OPERATOR_CA_F
 
 use self::sudo::SudoRule;
 
-/// Of two variables with one name, the later one counts.
+/// If two variables have the same name, the later one wins.
 type Environment = Vec<(String, String)>;
 
 /// The operator's certificates. Dropping them removes the rule for sudo.

@@ -1,4 +1,5 @@
-//! Makes `sudo` keep the variables. It takes rules only from `/etc`, so a link is there while processes run.
+//! Makes `sudo` keep the certificate variables. `sudo` reads rules only from `/etc`, so a symbolic link to the rule
+//! exists there while processes run.
 
 use std::cell::Cell;
 use std::fs::{self, Permissions};

@@ -1,5 +1,5 @@
-//! The viewer: the only process of a container that reads the Engine's layers for a worker. It is a program of its own, so
-//! that the supervisor, which is in every container, stays small.
+//! The viewer: the only process of a container that reads the Engine's layers for a worker. It is a program of its own,
+//! so that the supervisor, which is in every container, stays small.
 
 use std::process::ExitCode;
 

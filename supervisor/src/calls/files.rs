@@ -1,4 +1,5 @@
-//! The files of a sandbox. Calls have root's rights; what they make belongs to their user.
+//! Calls that work on a sandbox's files. They run with root's rights, but the files that they create belong to the user
+//! named in the call.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A path as one user sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// `None`: the sandbox's.
+    /// The user. `None` means the sandbox's default user.
     pub user: Option<String>,
     /// Absolute, below `~`, or relative to the sandbox's working directory.
     pub path: String,
@@ -17,29 +18,29 @@ pub struct Place {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileAction {
-    /// Answered with its entry.
+    /// Describes the path. The reply is its entry.
     Stat,
-    /// The entries below a directory, each directory before its own, by name.
+    /// Lists the entries under a directory, sorted by name. Each directory precedes its contents.
     List {
-        /// 1: only its own.
+        /// How many levels to list. 1 lists only the directory's direct entries.
         depth: u32,
     },
-    /// Makes the directories above it too. Answered with its entry.
+    /// Creates a directory and its missing parents. The reply is the directory's entry.
     MakeDir,
-    /// Makes the directories above the new path. Answered with the new entry.
+    /// Moves a file or directory, and creates the missing parents of the new path. The reply is the new entry.
     Move {
-        /// As [`Place::path`].
+        /// The new path, in the same form as [`Place::path`].
         to: String,
     },
-    /// With all below it. It need not exist.
+    /// Removes the path recursively. The path need not exist.
     Remove,
-    /// Of a regular file.
+    /// Reads a regular file.
     Read,
     /// Makes or replaces a regular file, and makes the directories above it.
     Write {
-        /// The file's extended attributes whose names begin like this are replaced.
+        /// The file's extended attributes whose names begin with this prefix are replaced.
         prefix: String,
-        /// The new ones, with their whole names.
+        /// The new extended attributes, with their full names.
         attributes: BTreeMap<String, String>,
     },
 }
@@ -47,31 +48,31 @@ pub enum FileAction {
 /// What is at a path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Absolute.
+    /// The absolute path.
     pub path: String,
-    /// Of a link, that of its target.
+    /// The file type. For a link, this is the type of its target.
     pub kind: EntryKind,
-    /// Its length.
+    /// The size in bytes.
     pub bytes: u64,
-    /// The bits of its permissions; of a link, those of its target.
+    /// The permission bits. For a link, these are the bits of its target.
     pub mode: u32,
-    /// A name, or else a number.
+    /// The owner's name, or the uid if it has no name.
     pub owner: String,
-    /// Likewise.
+    /// The group's name, or the gid if it has no name.
     pub group: String,
-    /// In ms since the Unix epoch.
+    /// The modification time, in ms since the Unix epoch.
     pub modified_ms: i64,
-    /// Where it leads, if it is a link.
+    /// The link's target, if the entry is a link.
     pub target: Option<String>,
-    /// Its extended attributes below `user.`, with their whole names.
+    /// The extended attributes in the `user.` namespace, with their full names.
     pub attributes: BTreeMap<String, String>,
 }
 
-/// [`Entry::kind`].
+/// The file type of an [`Entry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EntryKind {
-    /// Also a device, a pipe or a socket.
+    /// A regular file, a device, a pipe or a socket.
     File,
     /// A directory.
     Directory,
@@ -79,40 +80,40 @@ pub enum EntryKind {
     BrokenLink,
 }
 
-/// A directory whose changes are wanted.
+/// A directory to watch for changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch {
     /// The directory.
     pub place: Place,
-    /// Whether those below it count too.
+    /// Whether subdirectories are watched too.
     pub recursive: bool,
-    /// Whether changes have their entries.
+    /// Whether each change includes the file's [`Entry`].
     pub entries: bool,
 }
 
 /// Something has happened in a watched directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// Relative to that directory.
+    /// The changed path, relative to the watched directory.
     pub name: String,
-    /// What.
+    /// What happened to the file.
     pub kind: ChangeKind,
-    /// If it was asked for, and still exists.
+    /// The file's entry, if entries were requested and the file still exists.
     pub entry: Option<Entry>,
 }
 
-/// [`Change::kind`].
+/// The kind of a [`Change`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeKind {
-    /// It was made, or moved here.
+    /// The file was created, or moved here.
     Created,
-    /// Its content has changed.
+    /// The file's content has changed.
     Written,
-    /// It was removed.
+    /// The file was removed.
     Removed,
-    /// It was moved away.
+    /// The file was moved away.
     Renamed,
-    /// Its owner, permissions or attributes have changed.
+    /// The file's owner, permissions or attributes have changed.
     Attributes,
 }

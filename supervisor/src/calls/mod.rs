@@ -1,4 +1,5 @@
-//! What a coordinator asks of a sandbox's supervisor, and what that answers. The worker between them only passes bytes on.
+//! The calls from a coordinator to a sandbox's supervisor, and the replies. The worker between them only forwards
+//! bytes.
 //!
 //! Each call has a connection of its own, so a slow reader holds up no other. The supervisor keeps a few connections to
 //! [`SOCKET`] open in advance, and the worker takes one for each call. A frame is `length u32 LE | kind u8 | payload`.
@@ -26,13 +27,13 @@ use serde::{Deserialize, Serialize};
 pub use self::files::{Change, ChangeKind, Entry, EntryKind, FileAction, Place, Watch};
 pub use self::processes::{Ended, HISTORY_BYTES, Listed, Size, Start, Which};
 
-/// The socket beside the usual one.
+/// The name of the socket for calls. It is in the same directory as the supervisor's main socket.
 pub const SOCKET: &str = "call";
 
-/// Of a payload. It holds the longest command line, and the largest piece of input in base64.
+/// The maximum size of a payload. It fits the longest command line, and the largest piece of input in base64.
 pub const PAYLOAD_BYTES_MAX: usize = 8 << 20;
 
-/// A sandbox that nobody has given a [time](Call::Live) ends after this.
+/// A sandbox ends after this time unless a [`Call::Live`] has set its lifetime.
 pub const UNCLAIMED_MS: u64 = 120_000;
 
 /// What a frame holds.
@@ -50,48 +51,48 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Call {
-    /// Lets the sandbox run for so long from now on, also if it was paused.
+    /// Sets how long the sandbox runs from now on, and resumes it if it was paused.
     Live {
-        /// Then it ends or pauses, also without a worker.
+        /// After this time the sandbox ends or pauses, even without a worker.
         for_ms: u64,
-        /// Whether it pauses.
+        /// Whether the sandbox pauses at that time instead of ending.
         pauses: bool,
-        /// What its commands get.
+        /// The defaults for the sandbox's commands.
         settings: Settings,
     },
     /// Stops all processes until the next `Live`. Calls about processes, files and ports fail meanwhile.
     Pause,
     /// Stops all processes for as long as this connection is open. Other calls wait meanwhile.
     Hold,
-    /// Answered with `Done` unless it is paused.
+    /// Answered with `Done` unless the sandbox is paused.
     Ping,
     /// Answered with `Usage`.
     Usage,
-    /// Starts a process and follows it. A repeat only follows it.
+    /// Starts a process and streams its output. A repeated call only streams the output.
     Start(Start),
-    /// Follows a process, which may have ended.
+    /// Streams the output of a process, which may have ended.
     Attach {
-        /// Which.
+        /// The process to attach to.
         process: Which,
-        /// The first byte, counted over both streams.
+        /// The offset of the first byte to send, counted over both streams.
         from: u64,
     },
     /// Answered with `Processes`.
     Processes,
-    /// Answered once the process has room for all of it.
+    /// Writes to a process's standard input. The reply comes once the process has accepted all of the data.
     Input {
-        /// Which.
+        /// The process to write to.
         process: Which,
-        /// In base64.
+        /// The input, in base64.
         data: String,
     },
     /// Ends the standard input of a process that has no terminal.
     CloseInput(Which),
-    /// Signals a process and all that it has started. KILL is answered when it has ended.
+    /// Signals a process and all its descendants. For KILL, the reply comes when the process has ended.
     Signal(Which, u8),
     /// Changes the size of a process's terminal.
     Resize(Which, Size),
-    /// Served by a process of its own, because a disk may be slow.
+    /// A file operation. A separate process serves it, because a disk may be slow.
     File(Place, FileAction),
     /// Answered with `Done`, then with `Changes` until the connection ends.
     Watch(Watch),
@@ -105,37 +106,38 @@ pub enum Call {
     Port(u16),
 }
 
-/// What commands get unless they say otherwise. What is not set is the image's.
+/// The defaults for a sandbox's commands. Whatever is not set here comes from the image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Settings {
-    /// On top of the image's.
+    /// Environment variables that add to or override those of the image.
     pub env: BTreeMap<String, String>,
     /// `name|uid[:group|gid]`
     pub user: Option<String>,
-    /// If the image has none either, the user's home.
+    /// The working directory. If the image sets none either, it is the user's home directory.
     pub workdir: Option<String>,
-    /// How many processors commands see. Without it, and with an older supervisor, they see all of the host's.
+    /// How many CPUs commands see. If this is not set, or the supervisor is too old to know it, they see all of the
+    /// host's CPUs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub processors: Option<usize>,
 }
 
-/// From the supervisor, or from the worker in its place.
+/// A reply from the supervisor, or from the worker on its behalf.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reply {
-    /// It has worked.
+    /// The call succeeded.
     Done,
-    /// It has not, or not to its end.
+    /// The call failed, possibly after doing part of its work.
     Failed(Failure),
-    /// The process that is followed.
+    /// Describes the process whose output follows.
     Started {
-        /// Its id in the sandbox.
+        /// The process id in the sandbox.
         pid: u32,
-        /// Whether its output is a terminal's.
+        /// Whether the process writes to a terminal.
         has_terminal: bool,
     },
-    /// So many bytes of output are no longer kept.
+    /// This many bytes of output are no longer kept.
     Gap(u64),
     /// The process has ended, and all its output was sent.
     Ended(Ended),
@@ -143,11 +145,11 @@ pub enum Reply {
     Processes(Vec<Listed>),
     /// A file or a directory.
     Entry(Entry),
-    /// A watcher's number.
+    /// The running processes.
     Watcher(u32),
-    /// In the order in which they happened.
+    /// File changes, in the order in which they happened.
     Changes(Vec<Change>),
-    /// Oldest first; the last one is of now.
+    /// Samples of resource usage, oldest first. The last sample is current.
     Usage(Vec<Sample>),
     /// From the worker: the size of a snapshot's own layer.
     Committed(u64),
@@ -156,15 +158,15 @@ pub enum Reply {
 /// What a sandbox used at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {
-    /// In ms since the Unix epoch.
+    /// The time of the sample, in ms since the Unix epoch.
     pub at_ms: u64,
-    /// Processor time since its start.
+    /// The CPU time used since the sandbox started.
     pub cpu_ms: u64,
-    /// Without the page cache.
+    /// The memory in use, excluding the page cache.
     pub memory_bytes: u64,
-    /// Of the disk that its files are on, which it shares with others.
+    /// The used space on the disk that holds the sandbox's files. Other containers share that disk.
     pub disk_used_bytes: u64,
-    /// The size of that disk.
+    /// The size of the disk that holds the sandbox's files.
     pub disk_bytes: u64,
 }
 
@@ -172,13 +174,13 @@ pub struct Sample {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{reason}")]
 pub struct Failure {
-    /// For programs.
+    /// The machine-readable cause.
     pub cause: Cause,
-    /// For people.
+    /// The human-readable explanation.
     pub reason: String,
 }
 
-/// [`Failure::cause`].
+/// The cause of a [`Failure`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
@@ -188,7 +190,7 @@ pub enum Cause {
     NotFound,
     /// The directory exists already.
     Exists,
-    /// The container's tables have no such user.
+    /// The user does not exist in the container.
     UnknownUser,
     /// The kernel does not allow it.
     Denied,
@@ -215,7 +217,7 @@ impl Cause {
 }
 
 impl Failure {
-    /// The kernel's error about something.
+    /// Builds a failure from a system error. `what` names the object that the error is about.
     pub fn of(what: impl Display, error: impl Into<io::Error>) -> Self {
         let error = error.into();
         let cause = match error.kind() {

@@ -9,69 +9,69 @@ use crate::wire::Status;
 /// How much of a process's last output is kept for a caller who attaches later, or again.
 pub const HISTORY_BYTES: usize = 2 << 20;
 
-/// [`Call::Start`](super::Call::Start).
+/// The arguments of [`Call::Start`](super::Call::Start).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Start {
-    /// Random. No two processes are started for one key.
+    /// A random idempotency key. At most one process is started for each key.
     pub key: u64,
     /// The program and its arguments.
     pub argv: Vec<String>,
-    /// On top of the sandbox's.
+    /// Environment variables that add to or override those of the sandbox.
     pub env: BTreeMap<String, String>,
-    /// `None`: the sandbox's.
+    /// The user. `None` means the sandbox's default user.
     pub user: Option<String>,
-    /// It must exist. `None`: the sandbox's.
+    /// The working directory, which must exist. `None` means the sandbox's default.
     pub workdir: Option<String>,
-    /// A name by which callers find it.
+    /// A name by which callers find the process.
     pub tag: Option<String>,
-    /// Whether it gets a pipe as its standard input, and not `/dev/null`.
+    /// Whether the process gets a pipe as its standard input, and not `/dev/null`.
     pub input: bool,
-    /// With this, all three streams are one terminal.
+    /// If set, all three standard streams are connected to one terminal of this size.
     pub terminal: Option<Size>,
-    /// After this it is killed, with all that it has started.
+    /// After this time the process is killed, with all its descendants.
     pub timeout_ms: Option<u64>,
-    /// Whether it starts exactly as the sandbox's step would, with `env` on top.
+    /// Whether the process starts exactly as the sandbox's step would, with `env` on top.
     pub as_step: bool,
 }
 
 /// The size of a terminal, in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
-    /// Its height.
+    /// The terminal's height.
     pub rows: u16,
-    /// Its width.
+    /// The terminal's width.
     pub columns: u16,
 }
 
-/// Names a process. Of several, the newest is meant.
+/// Selects a process. If several match, the newest is used.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Which {
     /// By [`Start::key`].
     Key(u64),
-    /// By its id in the sandbox.
+    /// By process id in the sandbox.
     Pid(u32),
     /// By [`Start::tag`].
     Tag(String),
 }
 
-/// A process that runs.
+/// A running process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listed {
-    /// Its id in the sandbox.
+    /// The process id in the sandbox.
     pub pid: u32,
-    /// What it was started with.
+    /// The request that started the process.
     pub start: Start,
 }
 
 /// How a process has ended. What it has started in the background may live on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ended {
-    /// As the kernel reported it.
+    /// The exit status that the kernel reported.
     pub status: Status,
-    /// It was killed for its timeout.
+    /// Whether the process was killed because its timeout expired.
     pub timed_out: bool,
-    /// It has failed, and the kernel has killed a process of the sandbox for lack of memory while it ran.
+    /// Whether the process failed, and the kernel OOM-killed some process of the sandbox while it ran.
     pub out_of_memory: bool,
 }

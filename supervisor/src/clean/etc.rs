@@ -13,7 +13,7 @@ const FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 /// by a command, and is cut to this length when it is compared.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The files as they were at the start. Those that are no mounts are the image's, and not restored.
+/// The files as they were at the start. Files that are not mounts belong to the image, and are not restored.
 pub(super) struct Files(Vec<Known>);
 
 struct Known {

@@ -13,7 +13,7 @@ const TABLES: [(IpcKind, &str, &str); 3] = [
 /// Removes every object in the container's IPC namespace.
 pub(super) fn remove_all() -> Result<(), String> {
     for (kind, path, id_column) in TABLES {
-        // A kernel without them has no table.
+        // A kernel without System V IPC has no such table.
         let Ok(table) = fs::read_to_string(path) else { continue };
         let found = objects(&table, id_column);
         if found.is_empty() {

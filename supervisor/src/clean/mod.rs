@@ -1,5 +1,5 @@
-//! Makes a container ready for the next command: that one sees its parent's *files*, as in a new container that was
-//! made from them, and nothing else.
+//! Prepares a container for the next command. That command sees its parent's *files* and nothing else, as it would in a
+//! new container created from a snapshot.
 
 mod dev;
 mod etc;
@@ -19,8 +19,8 @@ use crate::sys::{self, Reaped, Signals};
 /// How long killed processes may take to end. It takes longer only inside a system call that cannot be interrupted.
 const KILL_MS_MAX: u64 = 10_000;
 
-/// The kernel's clock for files is up to a tick of 10 ms behind. Much more would count the files of a snapshot that was
-/// unpacked just before.
+/// The kernel's clock for files is up to a tick of 10 ms behind. A much larger margin would count the files of a
+/// snapshot that was unpacked just before.
 const CTIME_BEHIND_MS: u64 = 20;
 
 /// How often to look for processes that are not our children (an `exec` through the Engine): nothing signals their end.
@@ -30,11 +30,11 @@ const LOOK_MS: i64 = 10;
 pub(crate) struct Baseline {
     dev: dev::DevNodes,
     etc: etc::Files,
-    /// Taken when the first command comes: that one names the volumes.
+    /// Recorded when the first command arrives, because that command names the volumes.
     scratch: Option<scratch::ScratchDirs>,
     /// When the container began, in milliseconds since the Unix epoch: the image's files are older.
     began: u64,
-    /// Nothing has run and nothing was unpacked since the last clean. A reset has three in a row.
+    /// Nothing has run and nothing was unpacked since the last clean. A reset has three cleans in a row.
     is_restored: bool,
 }
 

@@ -10,18 +10,18 @@ use rustix::process::{Gid, Uid};
 use crate::files;
 use crate::mounts::Mount;
 
-/// These and all below them belong to the Engine: no command writes there, and they are not emptied.
+/// These paths and everything under them belong to the Engine: no command writes there, and they are not emptied.
 const ENGINE_PATHS: [&str; 3] = ["/dev/longshore", "/proc", "/sys"];
 
-/// Not these themselves: `/` holds the files, and the nodes in `/dev` are restored by `dev`.
+/// These two mounts are not emptied themselves: `/` holds the files, and the nodes in `/dev` are restored by `dev`.
 const NOT_SCRATCH: [&str; 2] = ["/", "/dev"];
 
-/// All of them, as they were when the first command came.
+/// All scratch directories, as they were when the first command came.
 pub(super) struct ScratchDirs(Vec<ScratchDir>);
 
 struct ScratchDir {
     path: PathBuf,
-    /// Opened once: a command may change the links on the way to it, but not the mount.
+    /// The directory is opened only once. A command may change the links in its path, but cannot change the mount.
     directory: OwnedFd,
     stat: Stat,
     attributes: Option<Attributes>,

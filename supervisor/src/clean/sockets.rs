@@ -1,5 +1,5 @@
-//! Removes socket files: a commit does not keep them, so the next command must not see them either. Where all files are
-//! searched for them, this also notes what a commit would run into.
+//! Removes socket files: a commit does not keep them, so the next command must not see them either. When all files are
+//! searched for sockets, the search also records the problems that a commit would have.
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
@@ -31,7 +31,7 @@ pub(super) fn remove(clean: &Clean, began: u64, contents: &mut Option<Contents>)
     Ok(())
 }
 
-/// A path that is no socket, or does not exist any more, is left alone: the worker only guessed.
+/// A path that is not a socket, or does not exist any more, is left alone: the worker only guessed.
 fn remove_listed(root: impl AsFd, path: &Path) -> Result<(), Errno> {
     let Some(name) = path.file_name() else { return Ok(()) };
     let found = files::open_parent(root, path).and_then(|parent| {
@@ -49,7 +49,7 @@ fn remove_listed(root: impl AsFd, path: &Path) -> Result<(), Errno> {
 /// was made of directories leads through directories.
 fn search(root: impl AsFd, began: u64, contents: &mut Contents) -> Result<(), String> {
     let root = root.as_fd();
-    // Includes what is reserved for root: the Engine runs as root.
+    // The free space includes the blocks reserved for root, because the Engine runs as root.
     contents.free = rustix::fs::fstatvfs(root).ok().map(|stat| stat.f_bfree.saturating_mul(stat.f_frsize));
     // Mounts are known by path, not by device: a part of the same file system may be mounted.
     let mounted: HashSet<PathBuf> = mounts::read().into_iter().map(|mount| mount.at).collect();

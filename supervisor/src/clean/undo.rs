@@ -1,5 +1,5 @@
-//! Undoes what a step did to its container's files. The worker finds that, but may not change the layers of a mounted
-//! overlay.
+//! Undoes what a step did to its container's files. The worker finds the changes, but may not change the layers of a
+//! mounted overlay.
 
 use std::ffi::{CString, OsStr};
 use std::fs::File;
@@ -54,7 +54,7 @@ fn restore(root: impl AsFd, path: &Path, original: &Original, contents: Option<&
     if original.kind() == FileType::Directory {
         return restore_directory(root, path, original);
     }
-    // A new inode has nothing of the step's: no other name, no flag.
+    // A new inode keeps nothing that the step added, such as hard links or flags.
     let (directory, name) = clear(root, path)?;
     match original.kind() {
         FileType::RegularFile => {
@@ -95,11 +95,11 @@ fn restore_directory(root: impl AsFd, path: &Path, original: &Original) -> io::R
     Ok(set_settings(directory, original)?)
 }
 
-/// In this order: a new owner takes away file capabilities and the setuid bit, and an ACL changes the mode.
+/// The order matters: changing the owner clears file capabilities and the setuid bit, and an ACL changes the mode.
 fn set_settings(file: impl AsFd, original: &Original) -> Result<(), Errno> {
     let (user, group) = owner(original);
     fs::fchown(&file, user, group)?;
-    // Even a new file may have some: those of its directory's default ACL.
+    // Even a new file may have attributes, inherited from its directory's default ACL.
     let mut others = attributes::read(&file)?;
     for (name, value) in &original.attributes {
         if others.remove(name).as_ref() != Some(value) {

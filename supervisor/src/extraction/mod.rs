@@ -1,7 +1,7 @@
-//! The files that a step hands out: a [`Pattern`] says which, and a [`Packer`] writes them as a tar.
+//! A step's output files: a [`Pattern`] selects them, and a [`Packer`] writes them as a tar.
 //!
-//! The supervisor walks the container's files itself. Without one, the worker reads them from the Engine. Both get the
-//! same files.
+//! The supervisor walks the container's files itself. Without a supervisor, the worker reads them from the Engine. Both
+//! get the same files.
 
 mod packer;
 mod pattern;
@@ -14,11 +14,11 @@ pub use pattern::Pattern;
 /// What to pack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extract {
-    /// Where relative patterns begin. `None`: in `/`.
+    /// The directory that relative patterns start from. `None` means `/`.
     pub workdir: Option<String>,
-    /// Each is a [`Pattern`].
+    /// The files to pack. Each string is parsed as a [`Pattern`].
     pub patterns: Vec<String>,
-    /// The largest tar.
+    /// The maximum size of the tar.
     pub bytes_max: u64,
     /// Whether entries have their owners and modification times. Older supervisors write 0 for both.
     #[serde(default)]
@@ -29,15 +29,15 @@ pub struct Extract {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Extracted {
-    /// The tar is whole.
+    /// The tar is complete.
     Packed {
-        /// How many files and links it has.
+        /// How many files and links the tar contains.
         files: u64,
         /// The patterns that matched nothing.
         missing: Vec<String>,
     },
     /// The tar would be too large with this file, and is of no use.
     TooLarge(String),
-    /// A file cannot be read, and the tar is of no use. For people.
+    /// A file cannot be read, and the tar is of no use. The string is a human-readable reason.
     Unreadable(String),
 }

@@ -15,7 +15,7 @@ const BLOCK: u64 = 512;
 /// Why packing ends early.
 #[derive(Debug)]
 pub enum PackError {
-    /// The step's author must know this: never [`Extracted::Packed`].
+    /// An outcome that must be reported to the step's author. It is never [`Extracted::Packed`].
     Refused(Extracted),
     /// Reading or writing failed.
     Io(io::Error),
@@ -30,13 +30,14 @@ impl From<io::Error> for PackError {
 /// What the container's file system says of an entry.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FileInfo {
-    /// Only its permission bits are packed.
+    /// The file mode. Only the permission bits are packed.
     pub mode: u32,
-    /// Of a file, in bytes.
+    /// The size of a regular file, in bytes.
     pub size: u64,
-    /// In seconds since the Unix epoch.
+    /// The modification time, in seconds since the Unix epoch.
     pub mtime: u64,
-    /// The fraction of that second. A tar's header has no field for it, so it takes the place of the access time.
+    /// The nanoseconds of the modification time. A tar's header has no field for them, so they take the place of the
+    /// access time.
     pub mtime_nanos: u64,
     /// The owner.
     pub uid: u64,
@@ -49,7 +50,8 @@ pub struct Packer<W: Write> {
     tar: Builder<W>,
     bytes_left: u64,
     with_metadata: bool,
-    /// The names so far, because patterns may overlap. Not those of the last pattern: nothing can repeat them.
+    /// The names packed so far, to avoid duplicates when patterns overlap. The last pattern's names are not recorded,
+    /// because nothing can repeat them.
     seen: HashSet<PathBuf>,
     is_last: bool,
     files: u64,

@@ -16,12 +16,12 @@ pub struct Pattern {
     is_absolute: bool,
     /// The directories before the first wildcard; the whole path if there is none.
     base: PathBuf,
-    /// The rest, and how many levels it has unless there is a `**`.
+    /// The rest of the pattern after `base`, and its number of path components unless it contains `**`.
     rest: Option<(glob::Pattern, Option<usize>)>,
 }
 
 impl Pattern {
-    /// The error is for the step's author.
+    /// Parses a pattern. The error message is meant for the step's author.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut parts = Vec::new();
         for part in Path::new(text).components() {
@@ -43,7 +43,7 @@ impl Pattern {
         Ok(Self { is_absolute: text.starts_with('/'), base: base.iter().map(|part| &**part).collect(), rest })
     }
 
-    /// The name below which all its files are. It may be empty.
+    /// The path that contains all files that the pattern selects. It may be empty.
     pub fn base(&self) -> &Path {
         &self.base
     }
@@ -53,14 +53,14 @@ impl Pattern {
         Path::new("/").join(workdir.filter(|_| !self.is_absolute).unwrap_or("/")).join(&self.base)
     }
 
-    /// Whether it selects this path below its base.
+    /// Whether the pattern selects this path, which is relative to its base.
     pub fn selects(&self, below: &Path) -> bool {
         let Some((rest, _)) = &self.rest else { return true };
         let matches = |path: &Path| rest.matches_with(&path.to_string_lossy(), OPTIONS);
         below.ancestors().any(|path| !path.as_os_str().is_empty() && matches(path))
     }
 
-    /// Whether it may select something in this directory below its base.
+    /// Whether the pattern may select something in this directory, which is relative to its base.
     pub fn enters(&self, below: &Path) -> bool {
         let levels = self.rest.as_ref().and_then(|(_, levels)| *levels);
         levels.is_none_or(|levels| below.components().count() < levels) || self.selects(below)

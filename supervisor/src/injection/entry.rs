@@ -13,14 +13,14 @@ use super::walk::WalkError;
 /// The kernel takes no longer path, and a tar may hold one of any length.
 const NAME_BYTES_MAX: usize = 4096;
 
-/// A PAX record of an extended attribute: this, and then the attribute's name.
+/// The prefix of the PAX record for an extended attribute. The attribute's name follows it.
 pub const ATTRIBUTE_RECORD: &str = "SCHILY.xattr.";
 
-/// An entry that may be injected. Its owner in the tar does not count.
+/// An entry that may be injected. Its owner in the tar is ignored.
 pub struct Entry<'a> {
-    /// Relative to the target, without `.` and doubled slashes; never empty.
+    /// The path, relative to the target, without `.` and doubled slashes; never empty.
     pub path: PathBuf,
-    /// What it is.
+    /// The entry's type.
     pub kind: Kind,
     /// Permission bits.
     pub mode: u32,
@@ -32,26 +32,27 @@ pub struct Entry<'a> {
     pub size: u64,
     /// What a file holds.
     pub content: &'a mut dyn Read,
-    /// As the tar writes it, for messages.
+    /// The name as it appears in the tar, for error messages.
     name: String,
 }
 
 /// The kinds of entries that may be injected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Sparse ones included.
+    /// A regular file, which may be sparse.
     File,
-    /// Merged with one that is there.
+    /// A directory. It is merged with an existing directory.
     Directory,
-    /// Made as it is written: wherever it points, it is followed in the container only.
+    /// A symbolic link, created with its target unchanged. Wherever it points, it is only ever followed inside the
+    /// container.
     Symlink(PathBuf),
-    /// To a file below the target, by its path there.
+    /// A hard link to a file under the target directory. The path is relative to that directory.
     HardLink(PathBuf),
     /// A named pipe.
     Fifo,
 }
 
-/// Checks a target, and answers with its path without the leading `/`.
+/// Checks a target, and returns its path without the leading `/`.
 pub fn check_target(target: &str) -> Result<PathBuf, InjectError> {
     let refuse = |why| InjectError::Target { target: target.to_owned(), why };
     if !target.starts_with('/') {
@@ -74,7 +75,7 @@ pub fn each_entry(
     }
     let mut rest = archive.into_inner();
     if rest.has_ended {
-        // A tar ends in blocks of zeros. One that was cut between two entries looks whole but for them.
+        // A tar ends in blocks of zeros. Only their absence reveals a tar that was truncated between two entries.
         let cut = io::Error::new(io::ErrorKind::UnexpectedEof, "the tar ends without its end mark");
         return Err(InjectError::Input(cut));
     }
@@ -82,7 +83,7 @@ pub fn each_entry(
     Ok(())
 }
 
-/// Notes whether its end was reached.
+/// A reader that records whether it has reached its end.
 struct Input<R> {
     reader: R,
     has_ended: bool,
@@ -96,7 +97,8 @@ impl<R: Read> Read for Input<R> {
     }
 }
 
-/// `None` for what makes no file: the target's own directory, and headers that say something about later entries.
+/// Returns `None` for entries that create no file: the target's own directory, and headers that say something about
+/// later entries.
 fn check<'a, R: Read>(entry: &'a mut tar::Entry<'_, R>) -> Result<Option<Entry<'a>>, InjectError> {
     let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
     let refuse = |why| InjectError::Entry { entry: name.clone(), why };
@@ -153,7 +155,7 @@ fn check_kind(kind: EntryType, link: Option<&[u8]>) -> Result<Kind, Refusal> {
     }
 }
 
-/// Without `.` and doubled slashes; `None` where it would leave the directory that it is relative to.
+/// Normalizes a path by removing `.` and doubled slashes. Returns `None` if the path would escape its base directory.
 fn relative(path: &Path) -> Option<PathBuf> {
     let mut clean = PathBuf::new();
     for component in path.components() {
@@ -166,7 +168,7 @@ fn relative(path: &Path) -> Option<PathBuf> {
     Some(clean)
 }
 
-/// A tar keeps them in PAX records.
+/// Reads an entry's extended attributes from its PAX records.
 fn attributes<R: Read>(entry: &mut tar::Entry<'_, R>) -> io::Result<Vec<(String, Vec<u8>)>> {
     let Some(records) = entry.pax_extensions()? else { return Ok(Vec::new()) };
     let mut found = Vec::new();
@@ -180,17 +182,17 @@ fn attributes<R: Read>(entry: &mut tar::Entry<'_, R>) -> io::Result<Vec<(String,
 }
 
 impl Entry<'_> {
-    /// The directory that it lies in, relative to the target.
+    /// The entry's parent directory, relative to the target.
     pub fn parent(&self) -> &Path {
         self.path.parent().unwrap_or(Path::new(""))
     }
 
-    /// This entry is not allowed.
+    /// Returns the error for an entry that is not allowed.
     pub fn refuse(&self, why: Refusal) -> InjectError {
         InjectError::Entry { entry: self.name.clone(), why }
     }
 
-    /// No directory can be found for it.
+    /// Returns the error for an entry whose directory cannot be resolved.
     pub fn no_directory(&self, error: WalkError) -> InjectError {
         match error {
             WalkError::Io(error) => self.failed(error),
@@ -198,7 +200,7 @@ impl Entry<'_> {
         }
     }
 
-    /// The container could not take it.
+    /// Returns the error for an entry that could not be written to the container.
     pub fn failed(&self, error: impl Into<io::Error>) -> InjectError {
         let error = error.into();
         match error.kind() {
@@ -309,7 +311,7 @@ mod tests {
 
     #[test]
     fn the_input_is_read_to_its_very_end() {
-        /// Fails as a reader that checks a hash: behind the last byte.
+        /// A reader that fails after the last byte, like a reader that checks a hash.
         struct Checked<'a>(&'a [u8]);
         impl Read for Checked<'_> {
             fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {

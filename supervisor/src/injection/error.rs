@@ -9,23 +9,23 @@ use crate::wire::{Fault, InjectFailed};
 /// Why a tar was not injected, or only a part of it.
 #[derive(Debug, thiserror::Error)]
 pub enum InjectError {
-    /// The bytes cannot be read, or are no whole tar.
+    /// The bytes cannot be read, or are not a complete tar.
     #[error("{0}")]
     Input(io::Error),
-    /// Files cannot go there.
+    /// Files cannot be injected at the target path.
     #[error("the target {target:?} {why}")]
     Target {
-        /// As it was given.
+        /// The target, as it was given.
         target: String,
-        /// Why not.
+        /// Why the target is refused.
         why: Refusal,
     },
     /// The tar has an entry that is not allowed.
     #[error("the entry {entry:?} {why}")]
     Entry {
-        /// Its name in the tar.
+        /// The entry's name in the tar.
         entry: String,
-        /// Why not.
+        /// Why the entry is refused.
         why: Refusal,
     },
     /// The container could not take the files: its disk is full, say.
@@ -48,16 +48,16 @@ pub enum Refusal {
     /// A name is empty, and is not the target's own directory.
     #[error("has no name")]
     NoName,
-    /// The kernel takes no such path.
+    /// The path is longer than the kernel allows.
     #[error("has too long a name")]
     LongName,
-    /// No file can be called so.
+    /// The name contains a zero byte.
     #[error("has a zero byte in its name")]
     ZeroByte,
     /// Steps get no devices.
     #[error("is a device")]
     Device,
-    /// Its type is none that a directory of sources has.
+    /// The entry has a type that does not occur in a source directory.
     #[error("is of an unknown kind")]
     UnknownKind,
     /// A link, symbolic or hard, without a target.
@@ -75,13 +75,13 @@ pub enum Refusal {
     /// A link would replace all that the image has in that directory, its shell perhaps.
     #[error("is a link, and {} a directory that is not empty", absolute(.0))]
     ReplacesDirectory(PathBuf),
-    /// No directory can be found for it.
+    /// The directory of the entry or target cannot be resolved.
     #[error("has no place: {0}")]
     NoDirectory(WalkError),
 }
 
 impl InjectError {
-    /// No directory can be found at this target.
+    /// Returns the error for a target that does not resolve to a directory.
     pub fn no_target(target: &str, error: WalkError) -> Self {
         match error {
             WalkError::Io(error) => Self::Container(io::Error::new(error.kind(), format!("{target}: {error}"))),

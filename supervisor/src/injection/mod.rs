@@ -1,10 +1,10 @@
-//! Which files may be injected into a container, as a tar: the rules of `docs/containers.md`, and how a refusal reads.
+//! Which files may be injected into a container, as a tar: the rules of `docs/containers.md`, and the error messages.
 //!
-//! The supervisor unpacks by them. Where a container has no supervisor, the worker rewrites the tar by them and the
-//! Engine unpacks it.
+//! The supervisor applies these rules when it unpacks. Where a container has no supervisor, the worker rewrites the tar
+//! by the same rules and the Engine unpacks it.
 //!
 //! [`check_target`] checks the directory, [`each_entry`] what goes into it. A [`Walk`] follows the names and links that
-//! lead to a directory; whoever walks looks them up.
+//! lead to a directory; its caller looks each name up.
 
 mod entry;
 mod error;

@@ -1,33 +1,33 @@
-//! The way to a directory of a container, as a process in it goes: symbolic links are followed, and none leads out of
-//! the image.
+//! Resolves the path of a directory as a process in the container would. Symbolic links are followed, but none may lead
+//! out of the image.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-/// As many as the kernel follows in one path.
+/// As many symbolic links as the kernel follows in one path.
 const LINKS_MAX: u32 = 40;
 
-/// Gives the names on the way, one by one. `..` is one of them, and comes only out of links.
+/// Yields the components of a path one by one. A `..` component can come only from a link's target.
 #[derive(Debug)]
 pub struct Walk {
-    /// The next name stands last.
+    /// The remaining components, in reverse order.
     ahead: Vec<OsString>,
     links: u32,
-    /// The link that was followed last: a `..` above the root comes out of it.
+    /// The link that was followed last. It is blamed if a `..` leads above the root.
     link: PathBuf,
 }
 
 /// Why a path does not lead to a directory.
 #[derive(Debug, thiserror::Error)]
 pub enum WalkError {
-    /// Something else is in the way.
+    /// A component of the path is not a directory.
     #[error("{} is no directory", absolute(.0))]
     NoDirectory(PathBuf),
     /// This link has more `..` than there are directories above it.
     #[error("the link {} leads out of the image", absolute(.0))]
     LeadsOut(PathBuf),
-    /// The kernel would give up here as well.
+    /// The path has a loop, or more links than the kernel would follow.
     #[error("the link {} leads in a circle", absolute(.0))]
     Circle(PathBuf),
     /// A tar does not unpack through the links that it makes.
@@ -39,12 +39,12 @@ pub enum WalkError {
 }
 
 impl Walk {
-    /// Begins the way to this directory.
+    /// Starts resolving this path.
     pub fn new(path: &Path) -> Self {
         Self { ahead: names(path), links: 0, link: path.to_owned() }
     }
 
-    /// What was found at `link` is a symbolic link to `to`, which comes next. If that is absolute, it begins at the root.
+    /// Continues with `to`, the target of the symbolic link at `link`. An absolute target starts again at the root.
     pub fn follow(&mut self, link: PathBuf, to: &Path) -> Result<(), WalkError> {
         self.links += 1;
         if self.links > LINKS_MAX {
@@ -55,7 +55,7 @@ impl Walk {
         Ok(())
     }
 
-    /// A `..` came where nothing is above.
+    /// Returns the error for a `..` that leads above the root.
     pub fn leads_out(&self) -> WalkError {
         WalkError::LeadsOut(self.link.clone())
     }
@@ -79,7 +79,7 @@ fn names(path: &Path) -> Vec<OsString> {
     path.components().rev().filter_map(name).collect()
 }
 
-/// A path for people. Not everybody keeps paths with their leading `/`.
+/// Formats a path for messages, with the leading `/` that some callers omit.
 pub(super) fn absolute(path: &Path) -> String {
     format!("/{}", path.strip_prefix("/").unwrap_or(path).display())
 }

@@ -21,14 +21,15 @@ pub(super) fn base64_alone(secret: &[u8]) -> Vec<String> {
     forms
 }
 
-/// Within a longer text such as `user:SECRET`, where it can begin at three places of a group.
+/// The base64 forms of a secret inside a longer text such as `user:SECRET`. The secret can start at any of the three
+/// positions of a base64 group.
 pub(super) fn base64_within(secret: &[u8]) -> Vec<String> {
     let mut forms = Vec::new();
     for before in 0..3_usize {
         let encoded = STANDARD_NO_PAD.encode([&[0; 2][..before], secret].concat());
         // Only the characters that depend on nothing but the secret.
         let own = encoded.get((before * 8).div_ceil(6)..(before + secret.len()) * 8 / 6).unwrap_or_default();
-        // A line may end within its first few.
+        // A line break may fall within the first few characters of the encoded secret.
         for rest in (0..PART_BYTES_MIN).filter_map(|skipped| own.get(skipped..)) {
             forms.push(rest.to_owned());
             forms.push(rest.replace('+', "-").replace('/', "_"));

@@ -23,9 +23,9 @@ const ENCODED_VALUES_MAX: usize = 32;
 pub struct Masker {
     /// Every form of every secret, by its first byte.
     forms: Vec<Vec<Form>>,
-    /// The end of the stream, as far as a secret may begin in it.
+    /// The last bytes of the stream, held back because they may be the start of a secret.
     held: Vec<u8>,
-    /// How many of those bytes belong to a secret that is masked already.
+    /// How many of the held bytes belong to a secret that is masked already.
     covered: usize,
 }
 
@@ -33,7 +33,7 @@ pub struct Masker {
 #[derive(Clone, PartialEq)]
 struct Form {
     bytes: Vec<u8>,
-    /// Whether an encoder may have broken it into lines anywhere.
+    /// Whether an encoder may have broken this form into lines anywhere.
     wraps: bool,
     /// Set for a value of a JSON secret that may be harmless, such as a host's name. [`Masker::finds`] ignores it.
     only_masked: bool,
@@ -43,9 +43,9 @@ struct Form {
 #[derive(PartialEq)]
 enum Match {
     No,
-    /// That depends on what follows.
+    /// More bytes are needed to decide.
     Undecided,
-    /// With so many of its bytes.
+    /// The form matches this many bytes of the text.
     Yes(usize),
 }
 
@@ -53,7 +53,8 @@ impl Form {
     fn at(&self, text: &[u8]) -> Match {
         let mut at = 0;
         for (matched, byte) in self.bytes.iter().enumerate() {
-            // Not sooner: any line that ends with the form's first letter would be kept back.
+            // Allow line breaks only after the first few bytes. Otherwise any line that ends with the form's first
+            // letter would be held back.
             if self.wraps && matched >= PART_BYTES_MIN {
                 at += usize::from(text.get(at) == Some(&b'\r'));
                 at += usize::from(text.get(at) == Some(&b'\n'));
@@ -73,7 +74,7 @@ impl Form {
 }
 
 impl fmt::Debug for Masker {
-    /// Without the secrets.
+    /// Omits the secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Masker").finish_non_exhaustive()
     }
@@ -107,8 +108,8 @@ impl Masker {
         self.release(true)
     }
 
-    /// Whether a text contains a secret in any of its forms. A short one is part of many words by chance, so it counts
-    /// only as a word of its own.
+    /// Whether a text contains a secret in any of its forms. A short secret is part of many words by chance, so it
+    /// counts only as a word of its own.
     pub fn finds(&self, text: &[u8]) -> bool {
         let is_letter = |at: Option<usize>| at.and_then(|at| text.get(at)).is_some_and(u8::is_ascii_alphanumeric);
         let counts = |at: usize, length: usize| {
@@ -146,7 +147,7 @@ impl Masker {
 }
 
 fn forms_of(secret: &str) -> Vec<Form> {
-    // Without its last line end, which the log needs, and which a shell drops.
+    // Mask the secret without its trailing newline, which the log needs and which a shell drops.
     let trimmed = Some(secret.trim_end()).filter(|whole| !whole.is_empty()).unwrap_or(secret);
     let mut parts: Vec<String> = secret.lines().map(|line| line.trim().to_owned()).collect();
     let lines = secret.lines().map(str::trim).filter(|line| *line != trimmed && line.len() >= PART_BYTES_MIN);
@@ -262,7 +263,7 @@ mod tests {
         assert_eq!(masked(&["pa'ss\"word"], "pa&apos;ss&quot;word pa&#39;ss&#34;word"), "*** ***");
     }
 
-    /// With the programs themselves.
+    /// This test runs the real programs to get their quoting.
     #[test]
     fn a_secret_is_masked_as_programs_quote_it() {
         let scripts = [

@@ -1,6 +1,6 @@
 //! A secret as shells, JSON and other formats write it between their quotes.
 
-/// How one format writes a character, unless it leaves it as it is.
+/// How one format escapes a character. `None` means that the character is unchanged.
 type Escape = fn(char) -> Option<String>;
 
 const ESCAPES: [Escape; 23] = [
@@ -18,7 +18,7 @@ const ESCAPES: [Escape; 23] = [
     |c| if matches!(c, '<' | '>' | '&') { Some(utf16(c)) } else { json(c) },
     |c| json(c).map(|once| escaped(&once, json)),
     |c| json_in_ascii(c).map(|once| escaped(&once, json)),
-    // Python, of texts and of bytes. It prefers the quotes that are not in the text.
+    // Python's forms of `str` and `bytes`. Python prefers the kind of quotes that the text does not contain.
     |c| in_c(c, "\\"),
     |c| in_c(c, "\\").or_else(|| beyond_ascii(c, |byte| format!("\\x{byte:02x}"))),
     |c| in_c(c, "'\\").or_else(|| beyond_ascii(c, |byte| format!("\\x{byte:02x}"))),
@@ -34,7 +34,7 @@ const ESCAPES: [Escape; 23] = [
     |c| entity(c, Some("#34"), Some("#39")),
 ];
 
-/// Those that differ from the text itself.
+/// Returns the quoted forms that differ from the text itself.
 pub(super) fn forms(text: &str) -> impl Iterator<Item = String> {
     ESCAPES.into_iter().map(|escape| escaped(text, escape)).filter(move |form| form != text)
 }
@@ -74,7 +74,7 @@ fn utf16(c: char) -> String {
     c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect::<Vec<_>>().concat()
 }
 
-/// Writers differ in their names for the two quotes.
+/// XML and HTML writers use different entities for double and single quotes.
 fn entity(c: char, double: Option<&str>, single: Option<&str>) -> Option<String> {
     let name = match c {
         '&' => "amp",

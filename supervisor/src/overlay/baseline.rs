@@ -12,21 +12,22 @@ use super::unfit::{Obstacle, Unfit};
 use super::walk;
 use crate::wire::FileTime;
 
-/// Each reset looks at all entries again, some microseconds each. Beyond this, a container from the snapshot soon pays
-/// off: its upper directory starts empty.
+/// Each reset looks at all entries again, some microseconds each. With more entries than this, a container from the
+/// snapshot soon pays off: its upper directory starts empty.
 const ENTRIES_MAX: usize = 2_000;
 
 /// The kernel's clock for files advances every 10 ms or sooner. Two changes within one tick get the same time.
 const TICK_MAX: Duration = Duration::from_millis(20);
 
-/// The magic numbers of ext4, XFS and Btrfs. They also move a file's change time for a write through `mmap`; tmpfs may not.
+/// The magic numbers of ext4, XFS and Btrfs. They also move a file's change time for a write through `mmap`; tmpfs may
+/// not.
 const EXACT_FILE_SYSTEMS: [i128; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 
 /// What a reset returns to: the image, and over it the upper directory as it was.
 #[derive(Debug)]
 pub struct Baseline {
     pub(super) overlay: Overlay,
-    /// By their paths in the upper directory, whose own path is empty. Nothing else has these files.
+    /// The entries, keyed by their paths relative to the upper directory. No other copy of these files exists.
     pub(super) entries: HashMap<PathBuf, Entry>,
     /// Files that came into the upper directory later, and equal the image's for as long as they have these stamps.
     pub(super) copies: HashMap<PathBuf, Stamp>,
@@ -72,7 +73,7 @@ impl Baseline {
         if !self.times_show_changes(newest) || age(newest).is_none() {
             return Err(Obstacle::Unreadable.because("the times of the Engine's file system may not show every change"));
         }
-        // Usually zero: the container was committed meanwhile.
+        // The wait is usually zero, because committing the container has taken longer than a tick.
         std::thread::sleep(until_tick(newest));
         Ok(())
     }
@@ -82,8 +83,8 @@ impl Baseline {
         self.has_exact_times && sample.nanos != 0
     }
 
-    /// Checks that the upper directory is the root that the supervisor sees. The Engine may have another mount namespace,
-    /// in which the same path is another directory.
+    /// Checks that the upper directory is the root that the supervisor sees. The Engine may have another mount
+    /// namespace, in which the same path is another directory.
     pub(super) fn check_root(&self, changed: Option<FileTime>) -> Result<(), Unfit> {
         let changed = changed.ok_or_else(|| Obstacle::Unreadable.because("its supervisor is of an earlier release"))?;
         if changed == FileTime::changed(&fs::metadata(&self.overlay.upper)?) {

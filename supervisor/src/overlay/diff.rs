@@ -18,29 +18,32 @@ use crate::wire::{FileTime, Original, Undo};
 /// Removing more files takes longer than starting a container.
 const ENTRIES_MAX: usize = 10_000;
 
-/// So does writing more files back, or more bytes.
+/// Restoring more files or more bytes than these limits also takes longer than starting a container.
 const RESTORED_MAX: usize = 1_000;
 const RESTORED_BYTES_MAX: u64 = 32 << 20;
 
-/// The copies of the last reset, and as many that the step has rewritten.
+/// The most bytes to compare. This covers the files that the last reset restored, and as much again that the step has
+/// rewritten.
 const COMPARED_BYTES_MAX: u64 = 2 * RESTORED_BYTES_MAX;
 
-/// Of paths, link targets and attributes. As JSON a byte takes up to four, and an [`Undo`] must fit into one frame.
+/// The maximum total size of paths, link targets and attributes. As JSON a byte takes up to four, and an [`Undo`] must
+/// fit into one frame.
 const NAME_BYTES_MAX: usize = 512 * 1024;
 
-/// So many entries that no step has changed cost a comparison little beside its two messages.
+/// This many unchanged entries are free: checking them costs little compared with a comparison's two messages.
 const IDLE_FREE: usize = 100;
 
-/// Looking at so many more, in all comparisons together, has taken as long as a new container. It then gets one, which
-/// wastes at most twice as much as the best choice would.
+/// Checking this many further unchanged entries, summed over all comparisons, takes as long as creating a container.
+/// The container is then replaced, which wastes at most twice as much time as the best choice would.
 const IDLE_MAX: usize = 40_000;
 
 /// How a container differs from its baseline.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Difference {
-    /// What leads back.
+    /// The operations that restore the baseline.
     pub undo: Undo,
-    /// A commit also writes the copies of the image's files that resets have left. Whether it loses nothing of them.
+    /// Whether a commit would lose nothing of the image's files that resets have restored. A commit writes those copies
+    /// too.
     pub commits_exactly: bool,
     /// Whether a directory of the image was put back. Unlike in a new container, such a directory can be renamed.
     pub recreated_directory: bool,
@@ -50,7 +53,7 @@ pub struct Difference {
 }
 
 impl Difference {
-    /// Writes its [`ORIGINALS_FILE`](crate::wire::ORIGINALS_FILE).
+    /// Writes this difference's [`ORIGINALS_FILE`](crate::wire::ORIGINALS_FILE).
     pub fn write_originals(&self, out: &mut impl Write) -> io::Result<()> {
         for (source, bytes) in &self.sources {
             if io::copy(&mut entry::open(source)?.take(*bytes), out)? != *bytes {
@@ -62,7 +65,8 @@ impl Difference {
 }
 
 impl Baseline {
-    /// What leads back to the baseline. Notes the files that equal the image's, so that the next call need not read them.
+    /// Computes the operations that restore the baseline. Notes the files that equal the image's, so that the next call
+    /// need not read them.
     pub fn diff(&mut self, root: Option<FileTime>) -> Result<Difference, Unfit> {
         self.check_root(root)?;
         if let Some(layer) = self.overlay.lost_layer() {
@@ -72,7 +76,8 @@ impl Baseline {
             return Err(Obstacle::Worn.because("earlier steps left too many files to compare"));
         }
         let Diff { mut difference, mut copies, idle, .. } = Diff::of(self)?;
-        // Waiting for the clock's next tick would take longer than all the rest. A young copy is read once more.
+        // Waiting for the clock's next tick would take longer than all the rest. Instead, a very recent copy is
+        // compared again next time.
         copies.retain(|_, stamp| self.times_show_changes(stamp.changed) && until_tick(stamp.changed).is_zero());
         self.copies = copies;
         self.idle += idle.saturating_sub(IDLE_FREE);
@@ -102,13 +107,13 @@ pub(super) struct Diff {
 /// A directory of the parent whose entries are not compared yet.
 struct Pending<'a> {
     path: PathBuf,
-    /// The lower layers that showed through it in the parent.
+    /// The lower layers that showed through this directory in the parent's files.
     layers: Layers<'a>,
-    /// Whether they no longer do, because it was removed or recreated, or one above it.
+    /// Whether the lower layers are now hidden, because this directory or one above it was removed or recreated.
     hides: bool,
-    /// Its time in the parent.
+    /// The directory's modification time in the parent's files.
     modified: FileTime,
-    /// Its time in the upper directory. `None` if it is gone.
+    /// The directory's modification time in the upper directory. `None` if it is gone.
     now: Option<FileTime>,
 }
 
@@ -144,7 +149,7 @@ impl Diff {
         let Pending { path, layers, hides, modified, now } = directory;
         let changes = |diff: &Self| diff.difference.undo.added.len() + diff.difference.undo.restored.len();
         let changes_before = changes(self);
-        // What is hidden and not in the upper directory is gone, without a whiteout that says so.
+        // A hidden entry that is not in the upper directory has been deleted, although it has no whiteout.
         let hidden = image::names(path, if *hides { layers } else { &[] }, ENTRIES_MAX)?;
         let mut names = hidden.ok_or_else(|| Obstacle::TooMuch.at(path, "had too many files"))?;
         if now.is_some() {
@@ -183,7 +188,7 @@ impl Diff {
                 self.kept = self.kept + 1;
                 self.idle = self.idle + 1;
             }
-            // Another inode may mean that it was moved away, and a cache's mount with it.
+            // Another inode may mean that the directory was moved away, and a cache's mount with it.
             (Some(Entry::Directory(before)), Entry::Directory(now))
                 if before.inode == now.inode && (now.opaque || !before.opaque) =>
             {
@@ -293,8 +298,9 @@ impl Diff {
         Ok(())
     }
 
-    /// Checks that a new directory may be removed. What was moved into it is missing elsewhere, so only its size matters,
-    /// and that no directory of the image is in it: reading one of those fails.
+    /// Checks that a new directory may be removed. Files that were moved into it show up as missing elsewhere. So the
+    /// check covers only its size, and that it contains no directory of the image. Reading such a moved directory
+    /// returns an error.
     fn check_tree(&mut self, upper: &Path, prefix: &str) -> Result<(), Unfit> {
         walk(upper, |_, entry, kind| {
             if kind.is_dir() {

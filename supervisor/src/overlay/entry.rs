@@ -17,10 +17,11 @@ use crate::wire::{FileTime, Original};
 /// system sets others by itself, when a directory grows for example.
 const FLAGS: u32 = 0xff | 0x1_0000 | 0x80_0000 | 0x4000_0000;
 
-/// A file with more bytes of attributes is refused, because a baseline keeps them in memory. All that ext4 allows.
+/// A file with more bytes of attributes is refused, because a baseline keeps them in memory. This is the most that ext4
+/// allows.
 const ATTRIBUTE_BYTES_MAX: usize = 4096;
 
-/// Two files are compared in pieces of this size, which stay in the processor's cache.
+/// Two files are compared in pieces of this size, which stay in the CPU's cache.
 const PIECE_BYTES: u64 = 64 * 1024;
 
 #[derive(Clone, Debug)]
@@ -28,11 +29,11 @@ pub(super) enum Entry {
     Directory(Directory),
     /// Marks a file of a lower layer as deleted.
     Whiteout,
-    /// Any other kind.
+    /// Any file that is neither a directory nor a whiteout.
     File(Stamp),
 }
 
-/// Every change of a file's content, metadata or names moves `changed`.
+/// Every change of a file's content, metadata or names updates `changed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
     inode: u64,
@@ -43,18 +44,18 @@ pub(super) struct Stamp {
 #[derive(Clone, Debug)]
 pub(super) struct Directory {
     pub(super) inode: u64,
-    /// It hides the directories of this name in lower layers.
+    /// Whether the directory hides the directories of this name in lower layers.
     pub(super) opaque: bool,
     pub(super) details: Details,
 }
 
-/// What a container sees of a file, but its content.
+/// The metadata of a file, as a container sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Details {
     /// What a supervisor can set.
     pub(super) original: Original,
     pub(super) flags: u32,
-    /// Whether it has other names. No directory has.
+    /// Whether the file has other hard links. This is always false for a directory.
     pub(super) is_linked: bool,
 }
 
@@ -80,7 +81,8 @@ impl Directory {
         let opened = open(path)?;
         let attributes = attributes::read(&opened).map_err(io::Error::from)?;
         if own(&attributes, prefix, "redirect").is_some() {
-            // Its entries are in another directory of the lower layers, and a mount may have moved with it.
+            // The directory was renamed. Its entries are in another directory of the lower layers, and a mount may have
+            // moved with it.
             return Err(Obstacle::Irreversible.because("a directory of the image was renamed"));
         }
         let opaque = own(&attributes, prefix, "opaque").is_some_and(|value| value == b"y");
@@ -89,8 +91,8 @@ impl Directory {
 }
 
 impl Details {
-    /// Of a file that is no directory. `None` if no supervisor could make one like it: a device or a socket, or a file
-    /// whose content is in another layer.
+    /// Reads the details of a file that is not a directory. `None` if no supervisor could recreate the file: a device
+    /// or a socket, or a file whose content is in another layer.
     pub(super) fn read(path: &Path, prefix: &str) -> Result<Option<Self>, Unfit> {
         let about = fs::symlink_metadata(path)?;
         if about.is_file() {
@@ -137,7 +139,8 @@ impl Details {
         self.original.attributes.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 
-    /// Whether a commit keeps all its attributes, and a file's time. That of a directory it may lose anyway.
+    /// Whether a commit keeps all of the entry's attributes and, for a file, its modification time. A commit may lose a
+    /// directory's time in any case.
     pub(super) fn survives_commit(&self) -> bool {
         let Original { attributes, modified, .. } = &self.original;
         attributes.iter().all(|(name, _)| name == b"security.capability")
@@ -163,7 +166,8 @@ pub(super) fn have_same_content(one: &Path, other: &Path, bytes: u64) -> io::Res
     Ok(of_one == of_other)
 }
 
-/// Opens a directory or a regular file. Other containers see the access times of a layer, so they stay if possible.
+/// Opens a directory or a regular file. Other containers see the access times of a layer, so they are left unchanged if
+/// possible.
 pub(super) fn open(path: &Path) -> io::Result<File> {
     let how = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     match rustix::fs::open(path, how | OFlags::NOATIME, Mode::empty()) {

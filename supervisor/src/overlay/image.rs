@@ -16,7 +16,7 @@ pub(super) type Layers<'a> = Vec<&'a Path>;
 /// What an image has at a path.
 pub(super) enum Found<'a> {
     Directory(Details, Layers<'a>),
-    /// Any other kind, by its path on the host.
+    /// Any file that is not a directory, with its path on the host.
     File(PathBuf),
 }
 

@@ -1,10 +1,12 @@
-//! Finds what commands did to a container's files, in the directories of its overlay (`docs/internals/decisions/siblings.md`).
+//! Finds what commands did to a container's files, in the directories of its overlay
+//! (`docs/internals/decisions/siblings.md`).
 //!
-//! `mount` finds these directories, `entry` reads one file in them, and `image` merges the lower ones. `baseline` notes the
-//! upper directory, and `diff` compares it with both later. A worker that may not read them has a [`viewer`] do all that.
+//! `mount` finds these directories, `entry` reads one file in them, and `image` merges the lower ones. `baseline` notes
+//! the upper directory, and `diff` compares it with both later. A worker that may not read them delegates this work to
+//! a [`viewer`].
 //!
-//! All of this only reads, follows no link, blocks, and requires that nothing runs in the container. After any error the
-//! container cannot be reset.
+//! All of this only reads, follows no link, blocks, and requires that nothing runs in the container. After any error
+//! the container cannot be reset.
 
 mod baseline;
 mod diff;
@@ -32,7 +34,7 @@ pub fn walk<E: From<io::Error>>(
     while let Some(directory) = directories.pop() {
         for entry in std::fs::read_dir(root.join(&directory))? {
             let entry = entry?;
-            let kind = entry.file_type()?; // the directory has it: no look at the file itself
+            let kind = entry.file_type()?; // comes from the directory entry, without a `stat`
             let path = directory.join(entry.file_name());
             found(&path, &entry, kind)?;
             if kind.is_dir() {

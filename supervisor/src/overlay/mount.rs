@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-/// Its bit in a set of capabilities.
+/// The bit of `CAP_SYS_ADMIN` in a set of capabilities.
 const CAP_SYS_ADMIN: u64 = 1 << 21;
 
 /// Prefixes of the overlay's own extended attributes: usually, and under a rootless Engine.
@@ -18,51 +18,53 @@ const USER: &str = "user.overlay.";
 pub struct Overlay {
     /// All that the container has written.
     pub(super) upper: PathBuf,
-    /// The layers of its image, topmost first.
+    /// The layers of the container's image, topmost first.
     pub(super) lower: Vec<PathBuf>,
-    /// Whether it is mounted with `userxattr`.
+    /// Whether the overlay is mounted with `userxattr`.
     is_rootless: bool,
 }
 
 impl Overlay {
-    /// The root of a process. `upper` is its upper directory, if the Engine names it. Every user may ask this.
+    /// Finds the overlay that is a process's root. `upper` is its upper directory, if the Engine names it. This needs
+    /// no privileges.
     pub fn of(pid: i32, upper: Option<&Path>) -> io::Result<Self> {
         let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo"))?;
         Self::parse(&mounts, upper).ok_or_else(|| io::Error::other("its root is no plain overlay"))
     }
 
-    /// Checks that this process finds its directories.
+    /// Checks that this process finds the overlay's directories.
     pub fn check_seen(&self) -> io::Result<()> {
         fs::metadata(&self.upper)?;
-        // One proves that the paths are right. Another may have been deleted while the worker was away.
+        // One existing layer proves that the paths are right. Another may have been deleted while the worker was away.
         if !self.lower.iter().any(|layer| layer.exists()) {
             return Err(io::Error::other("its layers are not where the mount says"));
         }
         Ok(())
     }
 
-    /// The directory with all layers of its Engine.
+    /// The directory that holds all of the Engine's layers.
     pub fn home(&self) -> &Path {
         self.upper.ancestors().nth(2).unwrap_or(&self.upper)
     }
 
-    /// Whether its own attributes can be read without a capability, as under a rootless Engine.
+    /// Whether the overlay's own attributes can be read without a capability, as under a rootless Engine.
     pub fn is_rootless(&self) -> bool {
         self.is_rootless
     }
 
-    /// One of its directories that was deleted. The container runs on without those files.
+    /// Returns one of the overlay's directories that was deleted, if any. The container keeps running without those
+    /// files.
     pub fn lost_layer(&self) -> Option<&PathBuf> {
         self.lower.iter().chain([&self.upper]).find(|layer| matches!(layer.try_exists(), Ok(false)))
     }
 
-    /// The prefix of its own extended attributes.
+    /// The prefix of the overlay's own extended attributes.
     pub(super) fn prefix(&self) -> &'static str {
         if self.is_rootless { USER } else { TRUSTED }
     }
 
-    /// Checks that this process sees the overlay's own attributes. The kernel hides them without an error, and a replaced
-    /// directory would look unchanged.
+    /// Checks that this process sees the overlay's own attributes. The kernel hides them without an error, and a
+    /// replaced directory would look unchanged.
     pub(super) fn check_rights(&self) -> io::Result<()> {
         if !self.is_rootless && !sees_trusted_attributes()? {
             return Err(io::Error::other("reading the overlay's attributes needs CAP_SYS_ADMIN"));

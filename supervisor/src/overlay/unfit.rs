@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{because}")]
 pub struct Unfit {
-    /// For counting.
+    /// The category, for statistics.
     pub obstacle: Obstacle,
-    /// For people.
+    /// The human-readable reason.
     pub because: String,
 }
 
@@ -20,11 +20,11 @@ pub struct Unfit {
 pub enum Obstacle {
     /// A file or directory was changed that only the upper directory had.
     NoOriginal,
-    /// A file with several names was changed. Its copy would have one.
+    /// A file with several hard links was changed. A restored copy would have only one link.
     HardLink,
     /// A change of another kind that cannot be undone exactly.
     Irreversible,
-    /// Undoing it would take longer than a new container.
+    /// Undoing the changes would take longer than creating a container.
     TooMuch,
     /// Earlier steps have left so much in the upper directory that a new container pays off.
     Worn,

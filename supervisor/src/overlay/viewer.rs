@@ -1,8 +1,9 @@
 //! Keeps [`Baseline`]s for a worker that may not read the Engine's layers. The viewer (`src/bin/viewer.rs`) runs in a
-//! container that may.
+//! container that may read them.
 //!
-//! Each baseline has a connection, and ends with it. The viewer keeps one more waiting at the worker's socket, and ends
-//! when that is closed: so it never outlives its worker. Both are of one version, since no worker adopts a viewer.
+//! Each baseline has a connection, and ends with it. The viewer keeps one spare connection waiting at the worker's
+//! socket, and ends when that connection is closed: so it never outlives its worker. Worker and viewer always have the
+//! same version, since no worker adopts a viewer.
 //!
 //! ```text
 //! worker                                     viewer
@@ -58,13 +59,14 @@ impl Viewed {
         Ok(Self(Connection(BufReader::new(stream))))
     }
 
-    /// As [`Baseline::take`]. Called once, and first.
+    /// Runs [`Baseline::take`] in the viewer. It must be called once, before any other method.
     pub fn take(&mut self, overlay: &Overlay, root: Option<FileTime>) -> Result<(), Unfit> {
         self.0.send(&(overlay, root))?;
         self.0.receive()?
     }
 
-    /// As [`Baseline::diff`]. [`write_originals`](Self::write_originals) must follow, unless there is no content.
+    /// Runs [`Baseline::diff`] in the viewer. [`write_originals`](Self::write_originals) must follow, unless there is
+    /// no content.
     pub fn diff(&mut self, root: Option<FileTime>) -> Result<Difference, Unfit> {
         self.0.send(&root)?;
         self.0.receive()?

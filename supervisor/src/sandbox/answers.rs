@@ -18,7 +18,7 @@ use crate::command::KILL;
 use crate::relay::Relay;
 use crate::sys;
 
-/// Each takes one of the 128 that the host's root may have.
+/// Each watcher uses one of the 128 inotify instances that the host's root may have.
 const WATCHERS_MAX: usize = 16;
 
 /// The loopback answers at once, unless the server has stopped accepting. Nothing else is served meanwhile.
@@ -26,13 +26,13 @@ const CONNECT_MAX: Duration = Duration::from_millis(200);
 
 /// What becomes of a connection.
 enum Next {
-    /// It ends with this.
+    /// The connection closes after this reply.
     Last(Reply),
-    /// It gets a first reply, if there is one, and stays.
+    /// The connection gets a first reply, if there is one, and stays open.
     Stays(Option<Reply>, Stage),
-    /// Another process has it.
+    /// Another process now serves the connection.
     Served,
-    /// It leads to a port.
+    /// The connection is relayed to a port.
     Joined(TcpStream),
 }
 
@@ -152,7 +152,7 @@ impl Sandbox {
     /// Adds to what a caller is sent. Returns whether more is ready.
     fn continue_with(&mut self, caller: &mut Caller) -> bool {
         let last = match &mut caller.stage {
-            // Output that the caller has not taken stays in the history, where it holds its process back.
+            // Output that the caller has not taken stays in the history, where it applies backpressure to its process.
             Stage::Following { .. } if !caller.unsent.is_empty() => return true,
             Stage::Following { key, at } => match self.processes.get(*key) {
                 Some(process) if process.history.send_from(at, &mut caller.unsent) => return true,
@@ -185,7 +185,7 @@ impl Sandbox {
     }
 }
 
-/// Whether a call is of no use while nothing runs, or would change files then.
+/// Whether a call is useless while the processes are stopped, or would change files during that time.
 fn needs_processes(call: &Call) -> bool {
     !matches!(call, Call::Live { .. } | Call::Pause | Call::Hold | Call::Ping | Call::Usage)
 }

@@ -1,4 +1,4 @@
-//! One connection: its call, and what is on its way back.
+//! One connection to a sandbox, with its call and its unsent replies.
 
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 
@@ -13,34 +13,34 @@ use super::watcher::Watcher;
 pub(super) struct Caller {
     pub(super) socket: OwnedFd,
     pub(super) stage: Stage,
-    /// What has come of its call. Nothing follows that before a reply.
+    /// The bytes of the call that have arrived. The caller sends nothing more until it gets a reply.
     received: Vec<u8>,
     pub(super) unsent: Vec<u8>,
 }
 
 pub(super) enum Stage {
-    /// Its call has not come whole.
+    /// The call has not arrived completely.
     Calling,
-    /// Its call waits while the sandbox is held.
+    /// The call is waiting while the sandbox is held.
     Waiting(Box<Call>),
-    /// It gets the output of a process, from this byte on.
+    /// The caller receives the output of a process, from this byte on.
     Following {
         key: u64,
         at: u64,
     },
-    /// A process has no room for the rest of its input yet.
+    /// A process has no room for the rest of the caller's input yet.
     Feeding {
         key: u64,
         rest: Vec<u8>,
     },
-    /// It has killed a process that has not ended yet.
+    /// The caller has killed a process that has not ended yet.
     Killing {
         key: u64,
     },
     Watching(Watcher),
-    /// Nothing runs while it is there.
+    /// All processes stay stopped while the caller is connected.
     Holding,
-    /// It is closed once all is sent.
+    /// The connection is closed once all replies are sent.
     Answered,
 }
 
@@ -53,7 +53,7 @@ impl Caller {
         matches!(self.stage, Stage::Calling) && self.received.is_empty()
     }
 
-    /// Its socket is always read: that is how its end shows.
+    /// The socket is always polled for reading, because that is how a disconnect is detected.
     pub(super) fn interest<'a>(
         &'a self,
         processes: &'a Processes,
@@ -67,7 +67,7 @@ impl Caller {
         [(self.socket.as_fd(), flags)].into_iter().chain(other)
     }
 
-    /// Reads once. Returns whether it is still there.
+    /// Reads once. Returns whether the caller is still connected.
     pub(super) fn receive(&mut self, scratch: &mut [u8]) -> bool {
         match recv(&self.socket, &mut *scratch, RecvFlags::empty()) {
             Ok((read @ 1.., _)) if matches!(self.stage, Stage::Calling) => {
@@ -100,13 +100,13 @@ impl Caller {
         calls::message(reply, &mut self.unsent);
     }
 
-    /// Its last reply.
+    /// Queues the last reply.
     pub(super) fn finish(&mut self, reply: Result<Reply, Failure>) {
         self.reply(&reply.unwrap_or_else(Reply::Failed));
         self.stage = Stage::Answered;
     }
 
-    /// Sends what the socket takes. Returns whether it is still there.
+    /// Sends what the socket takes. Returns whether the caller is still connected.
     pub(super) fn flush(&mut self) -> bool {
         while !self.unsent.is_empty() {
             match send(&self.socket, &self.unsent, SendFlags::NOSIGNAL) {

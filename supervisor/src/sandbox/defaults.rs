@@ -1,4 +1,5 @@
-//! Who a call is from, where it begins and what it finds in its environment: the image's, the sandbox's, then its own.
+//! The user, working directory and environment of a call. The call's own settings override the sandbox's, which
+//! override the image's.
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
@@ -11,7 +12,7 @@ use crate::authorities::Authorities;
 use crate::directory::Owner;
 use crate::users::{self, Names};
 
-/// What bash reads after a login's profile. `/dev` is in no snapshot.
+/// The script that bash reads after the login profile. It is in `/dev`, which snapshots do not include.
 const AFTER_PROFILE: &str = "/dev/longshore-profile";
 
 /// Debian's profile replaces `PATH`, and with it an image's toolchains. This restores the image's directories in their
@@ -44,7 +45,7 @@ pub(super) struct Defaults {
 
 /// The files as one user finds them.
 pub(super) struct View {
-    /// As it was named.
+    /// The user, as it was specified.
     user: String,
     pub(super) owner: Owner,
     home: PathBuf,
@@ -53,7 +54,7 @@ pub(super) struct View {
 
 impl Defaults {
     pub(super) fn of(start: &StartCommand, authorities: Option<Rc<Authorities>>) -> Self {
-        // Without it a login shell keeps the profile's `PATH`.
+        // If this write fails, a login shell keeps the profile's `PATH`.
         drop(fs::write(AFTER_PROFILE, RESTORE_PATH));
         write_names();
         Self { image: start.clone(), settings: Settings::default(), authorities }
@@ -69,7 +70,7 @@ impl Defaults {
         Ok(View { user: user.to_owned(), owner, home, workdir })
     }
 
-    /// A caller's process as a command.
+    /// Converts a caller's request for a process into a [`StartCommand`].
     pub(super) fn command(&self, start: &Start) -> Result<StartCommand, Failure> {
         if start.as_step {
             let StartCommand { mut env, workdir, user, .. } = self.image.clone();
@@ -83,7 +84,7 @@ impl Defaults {
         }
         let name = Names::read().of_user(view.owner.uid);
         let of_user = [("USER", name.clone()), ("LOGNAME", name), ("HOME", view.home.display().to_string())];
-        // The image's own values are for its own user.
+        // The image's values for these variables apply only to the image's own user.
         let keeps_image = start.user.is_none() && self.settings.user.is_none();
         let is_new = |name: &str| !keeps_image || self.image.env.iter().all(|(known, _)| known != name);
         let mut env = self.image.env.clone();
@@ -114,7 +115,7 @@ fn write_names() {
 }
 
 impl View {
-    /// Absolute, without `.`; `..` is left to the kernel, which knows the links.
+    /// Returns an absolute path without `.` components. `..` is left to the kernel, which knows the links.
     pub(super) fn path(&self, given: &str) -> PathBuf {
         let whole = match Path::new(given).strip_prefix("~") {
             Ok(rest) => self.home.join(rest),

@@ -29,7 +29,7 @@ pub(super) fn of(path: &Path, names: &Names) -> io::Result<Entry> {
         group: names.of_group(own.gid()),
         modified_ms: own.mtime().saturating_mul(1000).saturating_add(own.mtime_nsec() / 1_000_000),
         target: target.map(|target| target.display().to_string()),
-        // Opening a device or a pipe has effects.
+        // Opening a device or a pipe has side effects.
         attributes: reached.filter(Metadata::is_file).and_then(|_| of_users(path)).unwrap_or_default(),
     })
 }

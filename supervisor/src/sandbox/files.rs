@@ -17,7 +17,7 @@ use super::entry;
 use crate::directory::Owner;
 use crate::users::Names;
 
-/// Of a file that is read: as much as the socket holds.
+/// The chunk size for reading a file. It matches the socket's buffer.
 const PIECE_BYTES: usize = 256 * 1024;
 
 pub(super) fn serve(socket: BorrowedFd<'_>, view: &View, path: &str, action: FileAction) {
@@ -44,7 +44,7 @@ pub(super) fn serve(socket: BorrowedFd<'_>, view: &View, path: &str, action: Fil
 struct FileCall {
     socket: UnixStream,
     names: Names,
-    /// Of what it makes.
+    /// The owner of the files and directories that the call creates.
     owner: Owner,
 }
 
@@ -59,7 +59,8 @@ impl FileCall {
         entry::of(path, &self.names).map(Reply::Entry)
     }
 
-    /// Links to directories are not entered. What goes meanwhile, or cannot be read below the first level, is left out.
+    /// Links to directories are not entered. Entries that disappear meanwhile, or that cannot be read below the first
+    /// level, are omitted.
     fn list(&mut self, directory: &Path, depth: u32) -> io::Result<()> {
         let mut found: Vec<_> = fs::read_dir(directory)?.collect::<io::Result<_>>()?;
         found.sort_by_cached_key(fs::DirEntry::file_name);
@@ -84,7 +85,7 @@ impl FileCall {
         let missing: Vec<&Path> = directory.ancestors().take_while(|above| !above.exists()).collect();
         for one in missing.into_iter().rev() {
             match fs::create_dir(one) {
-                // Another call has just made it.
+                // Another call has just created the directory.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 made => made.and_then(|()| chown(one, Some(self.owner.uid), Some(self.owner.gid)))?,
             }
@@ -148,7 +149,7 @@ impl FileCall {
     }
 }
 
-/// A pipe would hold the call for ever, and a device may have no end.
+/// Opens only regular files. A pipe would block the call forever, and a device may have no end.
 fn regular(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     let file = options.custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(path)?;
     match file.metadata()? {

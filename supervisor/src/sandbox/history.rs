@@ -7,12 +7,13 @@ use longshore_supervisor::calls::{self, HISTORY_BYTES, Kind, Reply};
 /// Small writes to one stream share a piece of up to this size.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// What a piece costs beside its bytes. Otherwise two streams that take turns would fill the memory.
+/// The memory overhead that is counted for each piece. Without it, small writes that alternate between the two streams
+/// would fill the memory.
 const PIECE_COST: usize = 64;
 
 #[derive(Default)]
 pub(super) struct History {
-    /// Each with the number of its first byte.
+    /// The pieces of output, each with the offset of its first byte.
     pieces: VecDeque<(u64, Kind, Vec<u8>)>,
     /// How much was written in all.
     end: u64,
@@ -24,12 +25,12 @@ impl History {
         self.end
     }
 
-    /// The memory that it takes.
+    /// The memory that the history uses.
     pub(super) fn cost(&self) -> usize {
         self.cost
     }
 
-    /// Drops what is too old, but nothing from `needed` on.
+    /// Appends output and drops the oldest, but keeps everything from the offset `needed` on.
     pub(super) fn push(&mut self, stream: Kind, bytes: &[u8], needed: Option<u64>) {
         match self.pieces.back_mut() {
             Some((_, last, piece)) if *last == stream && piece.len() + bytes.len() <= PIECE_BYTES => {
@@ -51,7 +52,7 @@ impl History {
         }
     }
 
-    /// Appends the frame that follows `at`, and moves that on. Returns whether there was one.
+    /// Appends the frame that follows `at`, and advances `at`. Returns whether there was a frame.
     pub(super) fn send_from(&self, at: &mut u64, out: &mut Vec<u8>) -> bool {
         if *at >= self.end {
             return false;

@@ -9,15 +9,16 @@ use crate::authorities::Authorities;
 use crate::sys;
 
 pub(super) struct Life {
-    /// `None` while it is paused.
+    /// When the sandbox expires. `None` while it is paused.
     until_ms: Option<u64>,
-    /// Whether it pauses then, and does not end.
+    /// Whether the sandbox pauses instead of ending when it expires.
     pauses: bool,
-    /// Whether a caller holds it, for a snapshot.
+    /// Whether a caller is holding the sandbox for a snapshot.
     is_held: bool,
-    /// INVARIANT: set while it is paused or held.
+    /// INVARIANT: set while the sandbox is paused or held.
     stopped: Option<Stopped>,
-    /// Their rule for sudo is withdrawn while the processes are stopped, which is when snapshots are taken.
+    /// The CA certificates' rule for sudo is withdrawn while the processes are stopped, which is when snapshots are
+    /// taken.
     authorities: Option<Rc<Authorities>>,
 }
 
@@ -50,7 +51,7 @@ impl Life {
         if self.pauses && self.until_ms.is_some_and(|until| now_ms >= until) {
             self.pause();
         }
-        // A timer of its own may have woken a process.
+        // A process may have been woken by one of its own timers.
         if self.is_stopped() {
             sys::signal_all(libc::SIGSTOP);
         }

@@ -1,9 +1,10 @@
-//! A sandbox: a command without a first process, in which [callers](longshore_supervisor::calls) start processes and work
-//! on files. It is all in process 1, which nothing in the container can kill.
+//! A sandbox: a command without a first process, in which [callers](longshore_supervisor::calls) start processes and
+//! work on files. The sandbox is implemented in process 1, which nothing in the container can kill.
 //!
-//! A [`caller`] is one connection, and gets its [`answers`] from the table of [`processes`], a [`watcher`], or a process
-//! that serves [`files`]. [`defaults`] say who calls and from where, [`life`] until when anything runs, [`usage`] what that
-//! takes. [`tree`] finds and signals processes, and [`processors`] chooses where they run.
+//! A [`caller`] is one connection, and gets its [`answers`] from the table of [`processes`], a [`watcher`], or a
+//! process that serves [`files`]. [`defaults`] provides a call's user and directory, [`life`] tracks when the sandbox
+//! expires, and [`usage`] records its resource usage. [`tree`] finds and signals processes, and [`processors`] chooses
+//! where they run.
 
 mod answers;
 mod caller;
@@ -42,21 +43,22 @@ use crate::relay::Relay;
 use crate::sys::Ready;
 use crate::{clock, sys};
 
-/// Connections that wait for a call, so that it need not wait for one.
+/// How many connections are opened in advance, so that a call need not wait for a connection.
 const SPARES: usize = 4;
 
-/// Further calls wait. With the processes' pipes this stays below the usual limit on descriptors in a container.
+/// The most concurrent calls. Further calls wait. With the processes' pipes this stays below the usual limit on
+/// descriptors in a container.
 const CALLS_MAX: usize = 1024;
 
-/// How soon to connect again while the worker is away.
+/// How soon to connect again while the worker is unreachable.
 const CONNECT_AGAIN_MS: u64 = 100;
 
-/// How often a sandbox without processes is looked at. A host has hundreds.
+/// How often a sandbox without processes is checked. A host may have hundreds of idle sandboxes.
 const IDLE_LOOK_MS: u64 = 1000;
 
 pub(crate) struct Sandbox {
     socket: PathBuf,
-    /// What each connection begins with.
+    /// The key that is sent at the start of each connection.
     key: Vec<u8>,
     connect_at_ms: u64,
     callers: Vec<Caller>,
@@ -65,13 +67,13 @@ pub(crate) struct Sandbox {
     life: Life,
     processes: Processes,
     processors: Processors,
-    /// Those that collect changes between calls.
+    /// The watchers that collect changes between calls.
     watchers: BTreeMap<u32, Watcher>,
     last_watcher: u32,
-    /// Each watcher has a copy, also one whose caller waits for its changes.
+    /// Counts the watchers. Each watcher holds a clone, including those that stream their changes to a caller.
     watching: Rc<()>,
     usage: Usage,
-    /// When nothing ran at the last turn: the time of that.
+    /// The time of the last loop iteration, if no process was running then.
     idle_at_ms: Option<u64>,
 }
 
@@ -109,7 +111,8 @@ impl Sandbox {
         callers.chain(watchers).chain(outputs).chain(self.ports.iter().flat_map(Relay::interest))
     }
 
-    /// When it has work although nothing is ready. `look_at_ms` is when its limits want a look.
+    /// When the sandbox next has work even if no descriptor is ready. `look_at_ms` is when its limits must next be
+    /// checked.
     pub(crate) fn deadline_ms(&self, look_at_ms: u64) -> u64 {
         let look_at_ms = self.idle_at_ms.filter(|_| look_at_ms > 0).map_or(look_at_ms, |idle| idle + IDLE_LOOK_MS);
         let connect_at_ms = self.lacks_spares().then_some(self.connect_at_ms);
@@ -119,7 +122,7 @@ impl Sandbox {
             .fold(look_at_ms, u64::min)
     }
 
-    /// Whether its time has ended.
+    /// Whether the sandbox has expired.
     pub(crate) fn is_over(&self, now_ms: u64) -> bool {
         self.life.is_over(now_ms)
     }
@@ -166,7 +169,7 @@ impl Sandbox {
     }
 }
 
-/// How far the last of a process's followers has come.
+/// The output offset of the slowest caller that is following a process.
 fn slowest(callers: &[Caller], process: u64) -> Option<u64> {
     let position = |caller: &Caller| match caller.stage {
         Stage::Following { key, at } if key == process => Some(at),

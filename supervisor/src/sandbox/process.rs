@@ -16,14 +16,14 @@ use super::tree;
 use crate::cgroup::Groups;
 use crate::{pipes, prepare, sys};
 
-/// What an ended process can have left in a stream: a pipe's largest size. More comes from its children.
+/// What an ended process can have left in a stream: a pipe's largest size. Any further output comes from its children.
 const LEFT_BYTES_MAX: usize = 1 << 20;
 
 pub(super) struct Process {
     pub(super) pid: u32,
     pub(super) start: Start,
     pub(super) history: History,
-    /// Set once all its output is in the history.
+    /// Set once all of the process's output is in the history.
     pub(super) ended: Option<Ended>,
     status: Option<Status>,
     streams: Streams,
@@ -32,7 +32,7 @@ pub(super) struct Process {
     oom_kills_before: u64,
 }
 
-/// The supervisor's ends. A terminal is the first output, and takes the input too.
+/// The supervisor's ends of a process's streams. A terminal is stored as the first output, and also takes the input.
 struct Streams {
     input: Option<OwnedFd>,
     outputs: [Option<OwnedFd>; 2],
@@ -97,7 +97,7 @@ impl Process {
                         bytes += read;
                     }
                     Err(Errno::AGAIN | Errno::INTR) => break,
-                    // A terminal ends with an error.
+                    // A terminal reports its end as a read error.
                     Ok(0) | Err(_) => *output = None,
                 }
             }
@@ -111,13 +111,14 @@ impl Process {
         }
     }
 
-    /// Ends it if it was reaped, whoever still has its streams. Returns the pipes that its children may write to.
+    /// Marks the process as ended if it was reaped, even if other processes still hold its streams. Returns the pipes
+    /// that its children may write to.
     pub(super) fn finish(&mut self, groups: &Groups, needed: Option<u64>, scratch: &mut [u8]) -> Vec<OwnedFd> {
         let Some(status) = self.status.filter(|_| self.ended.is_none()) else { return Vec::new() };
         self.read(|_| true, LEFT_BYTES_MAX, needed, scratch);
         let out_of_memory = status != Status::Code(0) && groups.oom_kills() > self.oom_kills_before;
         self.ended = Some(Ended { status, timed_out: self.timed_out, out_of_memory });
-        // Only a running one is listed.
+        // Free the arguments and the environment, because only running processes are listed.
         (self.start.argv, self.start.env) = Default::default();
         self.streams.input = None;
         self.streams.outputs.iter_mut().filter_map(Option::take).collect()
@@ -154,12 +155,12 @@ impl Process {
 }
 
 impl Streams {
-    /// With the process's three.
+    /// Opens the streams, and also returns the process's ends of stdin, stdout and stderr.
     fn open(start: &Start, uid: u32) -> io::Result<(Self, [OwnedFd; 3])> {
         if let Some(size) = start.terminal {
             let (own, theirs) = sys::open_terminal()?;
             resize(own.as_fd(), size)?;
-            // Programs open their terminal again by its name. Not every runtime lets it change hands.
+            // Programs open their terminal again by its name. Not every runtime allows changing the terminal's owner.
             let _ = fchown(&theirs, Some(Uid::from_raw(uid)), None);
             let streams = Self { input: Some(own.try_clone()?), outputs: [Some(own), None] };
             return Ok((streams, [theirs.try_clone()?, theirs.try_clone()?, theirs]));

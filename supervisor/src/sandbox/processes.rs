@@ -13,24 +13,25 @@ use super::process::Process;
 use crate::cgroup::Groups;
 use crate::sys::Ready;
 
-/// Each has three descriptors here.
+/// Each running process uses three of the supervisor's descriptors.
 const RUNNING_MAX: usize = 512;
 
 /// How many ended processes can still be attached to, and how much of the sandbox's memory their output may take.
 const ENDED_MAX: usize = 256;
 const ENDED_BYTES_MAX: usize = 8 << 20;
 
-/// A start is repeated within seconds. This is more than a sandbox starts in that time.
+/// How many idempotency keys are remembered. A start is retried within seconds, and a sandbox starts fewer processes
+/// than this in that time.
 const KEYS_MAX: usize = 16_384;
 
-/// A process blocks on its pipes while a follower is so far behind.
+/// A process blocks on its pipes while a follower is this many bytes behind.
 const BEHIND_BYTES_MAX: u64 = 256 * 1024;
 
 #[derive(Default)]
 pub(super) struct Processes {
-    /// By their starts, and those that have ended by their ends.
+    /// Running processes are ordered by their start, and ended processes by their end.
     all: Vec<Process>,
-    /// The keys of those that have left the table.
+    /// The keys of the processes that have left the table.
     forgotten: VecDeque<u64>,
     /// Pipes that the children of ended processes still have. Closing them would kill a child that prints.
     unread: Vec<OwnedFd>,
@@ -84,7 +85,7 @@ impl Processes {
         self.all.iter().filter_map(|it| it.kill_at_ms).min()
     }
 
-    /// What to poll for. `slowest` says for a key how far the last follower of its process has come.
+    /// What to poll for. `slowest` returns, for a process's key, the output offset of its slowest follower.
     pub(super) fn interest(
         &self,
         slowest: impl Fn(u64) -> Option<u64>,

@@ -1,6 +1,6 @@
-//! Shows a sandbox's commands only as many processors as its limit allows, so that `make -j$(nproc)` fits its memory.
+//! Shows a sandbox's commands only as many CPUs as its limit allows, so that `make -j$(nproc)` fits its memory.
 //!
-//! Programs count the processors in their affinity mask. A fixed mask would make busy sandboxes share a processor while
+//! Programs count the CPUs in their affinity mask. A fixed mask would make busy sandboxes share a CPU while
 //! others are idle, so the mask follows the host's load. The limit itself is the quota of the container's cgroup.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,20 +14,21 @@ use crate::sys;
 /// The kernel counts idle time in ticks, so a shorter interval would mostly measure noise.
 const INTERVAL_MS: u64 = 500;
 
-/// A processor that was idle for less than this share of an interval is exchanged for a free one.
+/// A CPU that was idle for less than this share of an interval is exchanged for a free one.
 const BUSY_IDLE_PERCENT: u64 = 10;
 
-/// A free processor offers more than the half that two sandboxes get of a shared one.
+/// A CPU counts as free above this idle share, which is more than the half that each of two sandboxes gets of a shared
+/// CPU.
 const FREE_IDLE_PERCENT: u64 = 60;
 
 #[derive(Default)]
 pub(super) struct Processors {
-    /// How many processors commands see. `None` if they see all.
+    /// How many CPUs commands see. `None` if they see all.
     count: Option<usize>,
     /// The affinity mask of the commands that are running.
     chosen: BTreeSet<usize>,
     measured_at_ms: u64,
-    /// The total idle time of each processor at the last measurement.
+    /// The total idle time of each CPU at the last measurement.
     idle_ms: BTreeMap<usize, u64>,
 }
 
@@ -41,7 +42,7 @@ impl Processors {
         let Some(count) = self.count else { return start() };
         let all = sys::affinity(0);
         if self.chosen.is_empty() || !sys::signal_all(0) {
-            // The kernel has just woken the supervisor, and prefers an idle processor for that.
+            // The kernel has just woken the supervisor, and prefers an idle CPU for that.
             let current = sys::current_processor();
             self.chosen = all.range(current..).chain(all.range(..current)).copied().take(count).collect();
             self.idle_ms.clear();
@@ -52,7 +53,7 @@ impl Processors {
         started
     }
 
-    /// Moves the running commands from busy processors to free ones.
+    /// Moves the running commands from busy CPUs to free ones.
     pub(super) fn rebalance(&mut self, now_ms: u64) {
         let elapsed_ms = now_ms.saturating_sub(self.measured_at_ms);
         if self.count.is_none() || elapsed_ms < INTERVAL_MS {
@@ -63,7 +64,7 @@ impl Processors {
         let idle_percent = |processor: &usize| {
             Some(self.idle_ms.get(processor)?.saturating_sub(*before.get(processor)?) * 100 / elapsed_ms)
         };
-        // Sandboxes that share a processor see the same figures. Chance keeps them from moving together.
+        // Sandboxes that share a CPU see the same figures. Randomness keeps them from moving together.
         let random = RandomState::new();
         let mut free: Vec<usize> = sys::affinity(0).difference(&self.chosen).copied().collect();
         free.retain(|processor| idle_percent(processor).is_some_and(|idle| idle >= FREE_IDLE_PERCENT));

@@ -13,7 +13,7 @@ use crate::{clock, sys};
 const STOP_MS_MAX: u64 = 2000;
 const STOP_PAUSE: Duration = Duration::from_millis(1);
 
-/// Each round stops all that the one before has missed, so a fork bomb takes a few.
+/// Each round stops the processes that the previous round missed, so a fork bomb takes a few rounds.
 const ROUNDS_MAX: usize = 100;
 
 /// `USER_HZ` is 100 on every architecture that Longshore runs on.
@@ -22,13 +22,13 @@ pub(super) const TICK_MS: u64 = 10;
 /// One line of `/proc/PID/stat`.
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
-    /// In ticks since the host's start.
+    /// When the process started, in ticks since the host booted.
     began: u64,
     pid: u32,
     parent: u32,
     session: u32,
     state: char,
-    /// Its own, and that of the children that it has waited for.
+    /// The CPU time of the process and of the children that it has waited for.
     ticks: u64,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn pids() -> impl Iterator<Item = u32> {
     pids.filter(|pid| *pid != 1)
 }
 
-/// Parents before their children. Without the supervisor.
+/// Lists all processes except the supervisor, with parents before their children.
 fn all() -> Vec<Stat> {
     let mut all: Vec<Stat> = pids().filter_map(stat).collect();
     all.sort_unstable_by_key(|it| (it.began, it.pid));
@@ -76,7 +76,7 @@ fn family(first: u32, all: &[Stat]) -> BTreeSet<u32> {
     }
 }
 
-/// It may have ended meanwhile.
+/// Sends a signal and ignores errors, because the process may have ended meanwhile.
 fn send(pid: u32, signal: Signal) {
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
         let _ = kill_process(pid, signal);
@@ -93,7 +93,8 @@ pub(super) fn signal(first: u32, number: u8) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Kills them. They are stopped first: the child of a killed process would be nobody's.
+/// Kills a process and its descendants. They are stopped first, because the child of a killed process could no longer
+/// be traced to its parent.
 pub(super) fn kill(first: u32) {
     let mut stopped = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
@@ -108,19 +109,19 @@ pub(super) fn kill(first: u32) {
     }
 }
 
-/// The processor time of all that runs or has run here.
+/// The CPU time of all processes that are running or have run in the container.
 pub(super) fn cpu_ms() -> u64 {
     all().into_iter().chain(stat(1)).map(|it| it.ticks * TICK_MS).sum()
 }
 
 /// All processes are stopped. The Engine's freezer would stop the supervisor too, and with it every deadline.
 pub(super) struct Stopped {
-    /// Those that somebody else had stopped.
+    /// The processes that something else had already stopped.
     before: BTreeSet<u32>,
 }
 
 impl Stopped {
-    /// Parents stop first and go on last, so that no shell sees its job stop.
+    /// Parents stop first and resume last, so that no shell sees its job stop.
     pub(super) fn all() -> Self {
         let found = all();
         for it in &found {

@@ -15,13 +15,13 @@ use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use super::entry;
 use crate::users::Names;
 
-/// They are found while nothing else is served.
+/// The most directories to watch. The supervisor serves nothing else while it scans them.
 const DIRECTORIES_MAX: usize = 8192;
 
-/// With their entries, so many fit a frame.
+/// This many changes fit into one frame, including their entries.
 const CHANGES_MAX: usize = 10_000;
 
-/// Of the kernel's events in one turn.
+/// The most inotify events that are read in one loop iteration.
 const EVENTS_MAX: usize = 16_384;
 
 const KINDS: [(ReadFlags, ChangeKind); 6] = [
@@ -38,7 +38,7 @@ pub(super) struct Watcher {
     root: PathBuf,
     is_recursive: bool,
     has_entries: bool,
-    /// By the kernel's numbers, relative to the root.
+    /// The watched directories, relative to the watch's root and keyed by inotify watch descriptor.
     directories: BTreeMap<i32, PathBuf>,
     changes: Vec<(PathBuf, ChangeKind)>,
     /// Why changes are missing.
@@ -63,7 +63,8 @@ impl Watcher {
         watcher.add(PathBuf::new(), false).map(|()| watcher)
     }
 
-    /// `is_new`: what is in it was made before it could be watched, and is reported now.
+    /// Starts watching a directory. With `is_new`, its contents were created before it could be watched, and are
+    /// reported now.
     fn add(&mut self, first: PathBuf, is_new: bool) -> Result<(), Failure> {
         let wanted =
             KINDS.iter().fold(WatchFlags::ONLYDIR, |all, (flag, _)| all | WatchFlags::from_bits_retain(flag.bits()));
@@ -90,7 +91,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// Takes what the kernel has.
+    /// Reads the pending inotify events.
     pub(super) fn read(&mut self) {
         let mut buffer = [MaybeUninit::uninit(); 4096];
         let mut reader = inotify::Reader::new(&self.events, &mut buffer);
@@ -130,7 +131,7 @@ impl Watcher {
         }
     }
 
-    /// The changes since the last time, or once why some are missing.
+    /// Returns the changes since the last call. If some were lost, returns the reason instead, but only once.
     pub(super) fn take(&mut self) -> Result<Vec<Change>, Failure> {
         if let Some(failure) = self.failure.take() {
             return Err(failure);

@@ -1,8 +1,8 @@
-//! The processors on which a thread may run. Thread 0 is the calling thread.
+//! The CPUs on which a thread may run. Thread 0 is the calling thread.
 
 use std::collections::BTreeSet;
 
-/// The highest number of processors for which distributions build Linux.
+/// The highest number of CPUs for which distributions build Linux.
 const PROCESSORS_MAX: usize = 8192;
 
 const WORD_BITS: usize = usize::BITS as usize;
@@ -18,7 +18,7 @@ pub(crate) fn affinity(thread: u32) -> BTreeSet<usize> {
     (0..bits).filter(|processor| (mask[processor / WORD_BITS] >> (processor % WORD_BITS)) & 1 == 1).collect()
 }
 
-/// Restricts a thread, and the children that it starts later. After a failure the thread keeps its processors.
+/// Restricts a thread, and the children that it starts later. After a failure the thread keeps its CPUs.
 ///
 /// A container's root lacks `CAP_SYS_NICE`, so the caller's effective user must be the thread's user.
 pub(crate) fn set_affinity(thread: u32, processors: &BTreeSet<usize>) {
@@ -30,7 +30,7 @@ pub(crate) fn set_affinity(thread: u32, processors: &BTreeSet<usize>) {
     unsafe { libc::syscall(libc::SYS_sched_setaffinity, thread, size_of::<Mask>(), mask.as_ptr()) };
 }
 
-/// The processor on which the calling thread runs now.
+/// The CPU on which the calling thread runs now.
 pub(crate) fn current_processor() -> usize {
     // SAFETY: the call takes no arguments.
     usize::try_from(unsafe { libc::sched_getcpu() }).unwrap_or(0)

@@ -17,7 +17,7 @@ use super::process::wait_for;
 pub(crate) struct ExecPlan {
     /// The paths to try, in order.
     pub(crate) programs: Vec<CString>,
-    /// Whether the paths come from `PATH`. Then a missing one is no error as long as there is another.
+    /// Whether the paths come from `PATH`. If so, a missing path is not an error while other paths remain.
     pub(crate) searched: bool,
     pub(crate) argv: Vec<CString>,
     pub(crate) env: Vec<CString>,
@@ -25,9 +25,9 @@ pub(crate) struct ExecPlan {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     pub(crate) groups: Vec<u32>,
-    /// Whether its standard input is a terminal, which then controls its session.
+    /// Whether the program's standard input is a terminal, which then controls its session.
     pub(crate) has_terminal: bool,
-    /// Whether orphans among its descendants become its children, so that its whole tree can be found.
+    /// Whether orphans among the program's descendants become its children, so that its whole tree can be found.
     pub(crate) keeps_orphans: bool,
 }
 
@@ -61,7 +61,7 @@ struct Child<'a> {
     errors: RawFd,
 }
 
-/// Starts the program in a session of its own. Returns when it is executed: that closes the pipe for errors.
+/// Starts the program in a session of its own. Returns once `execve` has succeeded, which closes the error pipe.
 pub(crate) fn spawn(plan: &ExecPlan, stdio: [BorrowedFd<'_>; 3]) -> Result<u32, SpawnError> {
     let (reader, writer) = close_on_exec_pipe().map_err(SpawnError::Fork)?;
     let child = Child {
@@ -71,7 +71,7 @@ pub(crate) fn spawn(plan: &ExecPlan, stdio: [BorrowedFd<'_>; 3]) -> Result<u32, 
         stdio: stdio.map(|fd| fd.as_raw_fd()),
         errors: writer.as_raw_fd(),
     };
-    // SAFETY: this process has one thread, so the child's memory is whole; it runs only `become_program`.
+    // SAFETY: this process has one thread, so the child's memory is consistent; it runs only `become_program`.
     let pid = unsafe { libc::fork() };
     if pid == 0 {
         // SAFETY: this is the child of a fork, and `child` was made before it.
@@ -99,8 +99,8 @@ pub(crate) fn spawn(plan: &ExecPlan, stdio: [BorrowedFd<'_>; 3]) -> Result<u32, 
     })
 }
 
-/// Waits until the pipe for errors can be read. Another process of a sandbox may stop the child before its exec. That child
-/// is killed, or the supervisor would wait for good, and keep no limit.
+/// Waits until the pipe for errors can be read. Another process of a sandbox may stop the child before its exec. That
+/// child is killed, or the supervisor would wait forever and enforce no limit.
 fn await_exec(errors: &OwnedFd, pid: u32) {
     let look_after = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
     while matches!(poll(&mut [PollFd::new(errors, PollFlags::IN)], Some(&look_after)), Ok(0) | Err(Errno::INTR)) {
@@ -125,15 +125,15 @@ fn pointers(strings: &[CString]) -> Vec<*const libc::c_char> {
 /// # Safety
 /// Only in the child of a fork. The pointers in `child` must be alive.
 unsafe fn become_program(child: &Child<'_>) -> ! {
-    // SAFETY: calls of the kernel with numbers and with pointers into `child`; no memory is taken, no lock, and
-    // the error's number is read from this thread's own place.
+    // SAFETY: these are system calls with integers and with pointers into `child`. They neither allocate nor lock, and
+    // `errno` is thread-local.
     unsafe {
         let at = enter(child);
         let error = *libc::__errno_location();
         let mut said = [0_u8; 8];
         said[..4].copy_from_slice(&at.to_ne_bytes());
         said[4..].copy_from_slice(&error.to_ne_bytes());
-        // Eight bytes go into an empty pipe at once.
+        // A write of eight bytes to an empty pipe is atomic and does not block.
         libc::write(child.errors, said.as_ptr().cast(), said.len());
         libc::_exit(127)
     }
@@ -142,10 +142,11 @@ unsafe fn become_program(child: &Child<'_>) -> ! {
 /// Returns only on a failure, with where it failed. `errno` has the reason.
 ///
 /// # Safety
-/// As [`become_program`].
+/// The requirements of [`become_program`] apply.
 unsafe fn enter(child: &Child<'_>) -> i32 {
     let plan = child.plan;
-    // SAFETY: as said in `become_program`; every pointer is to a string or array that ends as the call expects.
+    // SAFETY: as said in `become_program`; every pointer is to a string or array that is terminated as the call
+    // expects.
     unsafe {
         libc::setsid();
         reset_signals();
@@ -168,7 +169,7 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
             // Older gVisors refuse this. Orphans are then known by their session alone.
             libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
         }
-        // Still as root: the step's user may have a working directory that only root can enter.
+        // Change the directory while still root: the step's user may have a working directory that only root can enter.
         if libc::chdir(plan.workdir.as_ptr()) < 0 {
             return AT_WORKDIR;
         }
@@ -190,8 +191,7 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
                 _ => return AT_EXEC,
             }
         }
-        // As a shell does it: if nothing could be executed, a program without permission is the reason before a missing
-        // one.
+        // As in a shell, if nothing could be executed, "permission denied" takes precedence over "not found".
         *libc::__errno_location() = if denied { libc::EACCES } else { libc::ENOENT };
         AT_EXEC
     }
@@ -200,10 +200,10 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
 /// The command gets neither the parent's signal mask nor its dispositions (SIGPIPE is ignored there).
 ///
 /// # Safety
-/// As [`become_program`].
+/// The requirements of [`become_program`] apply.
 unsafe fn reset_signals() {
-    // SAFETY: pointers to memory of the sizes that the kernel expects. This calls it directly, because the C library's
-    // `sigaction` leaves out two signals.
+    // SAFETY: pointers to memory of the sizes that the kernel expects. This makes the system call directly, because the
+    // C library's `sigaction` leaves out two signals.
     unsafe {
         let default = [0_usize; 4]; // handler (SIG_DFL), flags, restorer, mask
         for signal in 1..=SIGNAL_MAX {
@@ -219,7 +219,7 @@ unsafe fn reset_signals() {
 /// process may raise its score.
 ///
 /// # Safety
-/// As [`become_program`].
+/// The requirements of [`become_program`] apply.
 unsafe fn raise_oom_score() -> libc::c_int {
     // SAFETY: strings that end in a zero, and a buffer of the length that is given.
     unsafe {
@@ -236,7 +236,7 @@ unsafe fn raise_oom_score() -> libc::c_int {
 /// Changing the user clears the permitted and effective sets. Some runtimes leave an inheritable one.
 ///
 /// # Safety
-/// As [`become_program`].
+/// The requirements of [`become_program`] apply.
 unsafe fn drop_capabilities() -> libc::c_int {
     /// `_LINUX_CAPABILITY_VERSION_3`
     const VERSION: u32 = 0x2008_0522;

@@ -16,7 +16,7 @@ pub(crate) enum IpcKind {
 /// effective user id: so this process becomes the owner for a moment.
 pub(crate) fn remove_ipc(kind: IpcKind, id: i32, owner: u32) -> io::Result<()> {
     const UNCHANGED: libc::uid_t = libc::uid_t::MAX;
-    // SAFETY: numbers only; the saved user id stays root's, so that the way back is open.
+    // SAFETY: the arguments are plain integers. The saved user id stays root's, so the process can switch back.
     if unsafe { libc::setresuid(UNCHANGED, owner, UNCHANGED) } < 0 {
         return Err(io::Error::last_os_error());
     }
@@ -29,8 +29,8 @@ pub(crate) fn remove_ipc(kind: IpcKind, id: i32, owner: u32) -> io::Result<()> {
         }
     };
     let result = if removed < 0 { Err(io::Error::last_os_error()) } else { Ok(()) };
-    // SAFETY: as above.
+    // SAFETY: the arguments are plain integers.
     let back = unsafe { libc::setresuid(UNCHANGED, 0, UNCHANGED) };
-    hide(); // a change of the user sets it to what the host's administrator prefers
+    hide(); // changing the user resets the dumpable flag to the host's default
     if back < 0 { Err(io::Error::last_os_error()) } else { result }
 }

@@ -25,7 +25,7 @@ impl Signals {
         if fd < 0 {
             return Err(io::Error::last_os_error());
         }
-        // SAFETY: it was just opened, and nobody else knows it.
+        // SAFETY: the descriptor was just opened, and nothing else owns it.
         Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) }))
     }
 
@@ -44,7 +44,7 @@ impl AsFd for Signals {
 
 /// What `wait` found.
 pub(crate) enum Reaped {
-    /// A child has ended. It is no zombie any more.
+    /// A child has ended. It is no longer a zombie.
     Child { pid: u32, status: Status, usage: Usage },
     /// No child has ended.
     None,
@@ -64,7 +64,7 @@ fn wait4(which: libc::pid_t, options: libc::c_int) -> Reaped {
     let mut status = 0;
     let mut usage = MaybeUninit::<libc::rusage>::zeroed();
     let pid = loop {
-        // SAFETY: both point to memory of the right type that lives through the call.
+        // SAFETY: both pointers point to memory of the right type that lives through the call.
         let pid = unsafe { libc::wait4(which, &raw mut status, options, usage.as_mut_ptr()) };
         if pid >= 0 || io::Error::last_os_error().raw_os_error() != Some(libc::EINTR) {
             break pid;
@@ -73,7 +73,7 @@ fn wait4(which: libc::pid_t, options: libc::c_int) -> Reaped {
     let Ok(pid @ 1..) = u32::try_from(pid) else { return Reaped::None };
     // SAFETY: zeroed is a valid value of plain numbers, whether or not the kernel wrote over it.
     let usage = unsafe { usage.assume_init() };
-    // Without WUNTRACED and WCONTINUED there are only these two.
+    // Without WUNTRACED and WCONTINUED a child has either exited or been killed by a signal.
     let status = if libc::WIFSIGNALED(status) {
         Status::Signal(u8::try_from(libc::WTERMSIG(status)).unwrap_or(u8::MAX))
     } else {
@@ -104,20 +104,21 @@ pub(crate) fn signal_all(signal: libc::c_int) -> bool {
 
 /// Hides this process's memory and descriptors from other processes of the same user: the step may run as that user.
 pub(crate) fn hide() {
-    // It cannot fail with this value.
+    // The call cannot fail with this value.
     let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
 }
 
 /// Closes inherited descriptors in every program that this process starts.
 pub(crate) fn close_on_exec_all() -> io::Result<()> {
     for fd in descriptors()? {
-        // SAFETY: a number and a flag; of a descriptor that is not open the kernel says EBADF.
+        // SAFETY: the arguments are plain integers. For a descriptor that is not open, the kernel returns EBADF.
         unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) };
     }
     Ok(())
 }
 
-/// Those that are open beside the three standard ones, and that of this listing.
+/// Lists the open descriptors other than the three standard streams. The list includes the descriptor used for the
+/// listing.
 fn descriptors() -> io::Result<Vec<libc::c_int>> {
     let names = std::fs::read_dir("/proc/self/fd")?.collect::<io::Result<Vec<_>>>()?;
     Ok(names.iter().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(|fd| *fd > 2).collect())
@@ -126,32 +127,34 @@ fn descriptors() -> io::Result<Vec<libc::c_int>> {
 /// Does some work in a copy of this process, and does not wait for it. The copy has no descriptor but `kept`, so `work`
 /// must use no other one that exists now.
 pub(crate) fn in_child(kept: BorrowedFd<'_>, work: impl FnOnce()) -> io::Result<()> {
-    // SAFETY: this process has one thread, so the child's memory is whole, and it may allocate.
+    // SAFETY: this process has one thread, so the child's memory is consistent, and it may allocate.
     match unsafe { libc::fork() } {
         ..0 => Err(io::Error::last_os_error()),
         0 => {
-            // Otherwise the input of a process would not end while this runs.
+            // Close the inherited descriptors. Otherwise a process would not see the end of its input while this child
+            // runs.
             for fd in descriptors().unwrap_or_default().into_iter().filter(|fd| *fd != kept.as_raw_fd()) {
-                // SAFETY: their owners are in frames to which the child never returns.
+                // SAFETY: the descriptors' owners are in stack frames to which the child never returns.
                 unsafe { libc::close(fd) };
             }
             work();
-            // SAFETY: it takes a number, and runs no handler of the parent.
+            // SAFETY: `_exit` takes an integer, and runs no handler of the parent.
             unsafe { libc::_exit(0) }
         }
         _ => Ok(()),
     }
 }
 
-/// Does something with the rights of another user. Not with `setfsuid`, which gVisor ignores. The real and the saved ids
-/// stay root's, so that user can neither signal nor trace this process meanwhile.
+/// Does something with the rights of another user. It does not use `setfsuid`, which gVisor ignores. The real and the
+/// saved ids stay root's, so that user can neither signal nor trace this process meanwhile.
 pub(crate) fn acting_as<T>(uid: u32, gid: u32, act: impl FnOnce() -> T) -> T {
-    // SAFETY: calls of the kernel with numbers. One that is not allowed changes nothing, and the way back always is.
+    // SAFETY: the arguments are plain integers. A call that is not permitted changes nothing, and switching back is
+    // always permitted.
     unsafe { (libc::setegid(gid), libc::seteuid(uid)) };
     let done = act();
-    // SAFETY: likewise.
+    // SAFETY: the arguments are plain integers.
     unsafe { (libc::seteuid(0), libc::setegid(0)) };
-    // The kernel sets this anew whenever those ids change.
+    // The kernel resets the dumpable flag whenever the effective ids change.
     hide();
     done
 }

@@ -4,7 +4,8 @@ use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, RawFd};
 
 use rustix::event::{PollFd, PollFlags};
 
-/// The descriptors that were ready, in order. One may since have been closed and its number reused; none of ours blocks.
+/// The descriptors that were ready, in order. A descriptor may since have been closed and its number reused. That is
+/// harmless, because all of ours are non-blocking.
 pub(crate) struct Ready(Vec<RawFd>);
 
 impl Ready {

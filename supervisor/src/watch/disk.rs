@@ -1,7 +1,7 @@
 //! Decides when to measure what a command has written, and whether that is too much.
 //!
-//! Measuring reads the status of every file. But a command has written no more than its disks have lost, which is one
-//! cheap question. So the files are measured only when that could be too much.
+//! Measuring calls `stat` on every file. But a command cannot have written more than the free space that its disks have
+//! lost, which is cheap to query. So the files are measured only when that loss could exceed the limit.
 
 use std::time::SystemTime;
 
@@ -11,40 +11,43 @@ use longshore_supervisor::wire::{Hit, StartCommand};
 use super::written::Measuring;
 use crate::clock;
 
-/// A host's disk is nearly full with less than a fiftieth free, and of a large one this much. Worker and Engine need it.
+/// A disk is nearly full when its free space is below both 2 % and this size. The worker and the Engine need that
+/// reserve.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
-/// A command that has written less is not why its host's disk is full.
+/// A command that has written less than this is not blamed for a full disk.
 const FILLER_BYTES_MIN: u64 = 256 << 20;
 
-/// The same two limits for inodes. By default, ext4 has one for every 16 KiB.
+/// The reserve and the minimum for blame, in inodes. By default, ext4 has one for every 16 KiB.
 const RESERVE_INODES_MAX: u64 = RESERVE_BYTES_MAX >> 14;
 const FILLER_FILES_MIN: u64 = FILLER_BYTES_MIN >> 14;
 
-/// What others delete hides what the command writes. So with a limit the files are measured this often in any case.
+/// Deletions by other processes can hide the command's writes. So with a limit the files are measured this often in any
+/// case.
 const MEASURE_EVERY_MS: u64 = 30_000;
 
-/// The supervisor does nothing else meanwhile.
+/// The time limit for the final measurement, during which the supervisor does nothing else.
 const LAST_MEASURING_MS_MAX: u64 = 5_000;
 
 pub(super) struct Disk {
     limit: Option<u64>,
     began: SystemTime,
-    /// The root, the caches and the volumes, each with the bytes that were free at the last look.
+    /// The root, the caches and the volumes, each with the bytes that were free at the last check.
     places: Vec<(String, Option<u64>)>,
     is_nearly_full: bool,
     lacks_inodes: bool,
-    /// Whether any look has found a disk on which writes fail.
+    /// Whether any check has found a disk on which writes fail.
     was_exhausted: bool,
-    /// The free inodes of all places at the last look.
+    /// The free inodes of all places at the last check.
     free_inodes: u64,
     /// The most files that the command can have made.
     files_bound: u64,
     /// The most that the command can have written.
     bound: u64,
-    /// With the time of its start, and the bound then.
+    /// The measurement in progress, its start time, and the value of `bound` at that time.
     measuring: Option<(Measuring, u64, u64)>,
-    /// Measuring takes at most half of the time, and an unprompted one a fiftieth.
+    /// The earliest time for the next measurement. Measuring may take at most half of the time, and routine measuring a
+    /// fiftieth.
     not_before_ms: u64,
     not_after_ms: u64,
 }
@@ -69,7 +72,7 @@ impl Disk {
             not_before_ms: 0,
             not_after_ms,
         };
-        // Otherwise the first look is early enough, and a short command costs nothing.
+        // Without a limit, the first periodic check is early enough, and a short command then costs nothing.
         if limit.is_some() {
             disk.ask_disks();
         }
@@ -111,7 +114,8 @@ impl Disk {
         }
     }
 
-    /// For a command that was faster than the looks. It only adds a note, so it may give up.
+    /// Checks the limit for a command that ended before a periodic check caught it. The result only adds a note, so the
+    /// measurement may give up.
     pub(super) fn is_over_at_the_end(&mut self) -> bool {
         self.measuring = None;
         if self.limit.is_none() {
@@ -126,7 +130,7 @@ impl Disk {
         }
     }
 
-    /// Whether a disk had no bytes or no inodes left, now or at an earlier look.
+    /// Whether a disk had no bytes or no inodes left, now or at an earlier check.
     pub(super) fn was_exhausted(&mut self) -> bool {
         self.ask_disks();
         self.was_exhausted
@@ -146,7 +150,7 @@ impl Disk {
         let inodes_before = std::mem::take(&mut self.free_inodes);
         for (place, before) in &mut self.places {
             let Ok(disk) = rustix::fs::statvfs(place.as_str()) else { continue };
-            // Root may use the blocks that are kept from others.
+            // Root may also use the reserved blocks.
             let [all, free, available] =
                 [disk.f_blocks, disk.f_bfree, disk.f_bavail].map(|it| it.saturating_mul(disk.f_frsize));
             self.bound = self.bound.saturating_add(before.replace(free).unwrap_or(free).saturating_sub(free));

@@ -1,5 +1,5 @@
-//! Watches a command's limits. The kernel enforces most, and [counts](crate::cgroup) when it does. Those that it does not
-//! know are polled: what the command has written to the [`disk`], and under another runtime its processes.
+//! Watches a command's limits. The kernel enforces most, and [counts](crate::cgroup) when it does. Those that it does
+//! not know are polled: what the command has written to the [`disk`], and under another runtime its processes.
 
 mod disk;
 mod written;
@@ -9,10 +9,11 @@ use longshore_supervisor::wire::{Hit, StartCommand};
 use self::disk::Disk;
 use crate::cgroup::{Counts, Groups};
 
-/// The time between two looks. Each costs a `statfs`.
+/// The time between two checks. Each costs a `statfs`.
 const LOOK_MS: u64 = 100;
 
-/// Periods of 100 ms. Any command with a limit on its processors is held back now and then.
+/// How many throttled periods of 100 ms count as hitting the CPU limit. Any command with a CPU limit is throttled
+/// occasionally.
 const THROTTLED_MIN: u64 = 10;
 
 pub(crate) struct Watch {
@@ -49,7 +50,7 @@ impl Watch {
         self.hit.killed
     }
 
-    /// Nothing of the command runs any more.
+    /// Returns the limits that were hit. Called when none of the command's processes is running any more.
     pub(crate) fn end(&mut self, groups: &Groups) -> Hit {
         let before = self.before;
         let now = groups.counts();
@@ -65,7 +66,7 @@ impl Watch {
     }
 }
 
-/// Without the supervisor.
+/// Counts the processes, excluding the supervisor.
 fn processes() -> usize {
     written::process_dirs().count().saturating_sub(1)
 }

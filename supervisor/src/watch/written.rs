@@ -1,5 +1,5 @@
-//! Adds up the files that were made or changed since a moment, a few at a time. A changed file counts whole: the
-//! container's layer has a copy of it.
+//! Adds up the files that were made or changed since a moment, a few at a time. A changed file counts with its full
+//! size: the container's layer has a copy of it.
 
 use std::collections::BTreeSet;
 use std::ffi::CString;
@@ -19,17 +19,19 @@ const FILES_AT_ONCE: usize = 1000;
 /// An empty file takes an inode.
 const FILE_BYTES_MIN: u64 = 256;
 
-/// What is in memory counts as memory: tmpfs, proc, sysfs, devpts, mqueue, cgroup and cgroup2.
+/// The magic numbers of file systems that use memory instead of disk space: tmpfs, proc, sysfs, devpts, mqueue, cgroup
+/// and cgroup2.
 const NO_DISK: [u64; 7] = [0x0102_1994, 0x9fa0, 0x6265_6572, 0x1cd1, 0x1980_0202, 0x0027_e0eb, 0x6367_7270];
 
 pub(super) struct Measuring {
-    /// The time since the Unix epoch. No process here can set a file's change time, or the clock.
+    /// Files count if they changed after this time, measured from the Unix epoch. No process here can set a file's
+    /// change time, or the clock.
     since: Duration,
-    /// The directories that are being read, by descriptor, because a path has a limit.
+    /// The directories that are being read, by descriptor, because the length of a path is limited.
     open: Vec<Dir>,
-    /// So far.
+    /// The bytes counted so far.
     pub(super) bytes: u64,
-    /// The number of those files, with directories and links.
+    /// The number of files counted so far, including directories and links.
     pub(super) files: u64,
     /// Whether a directory was left out: a tree can be deeper than this process may have descriptors.
     pub(super) is_partial: bool,
@@ -71,7 +73,7 @@ impl Measuring {
     }
 }
 
-/// The fields of a status have other types on each architecture.
+/// The fields of `stat` have different types on different architectures.
 fn whole(number: impl TryInto<u64>) -> u64 {
     number.try_into().unwrap_or(0)
 }
@@ -80,7 +82,7 @@ fn is_on_disk(about: rustix::io::Result<rustix::fs::StatFs>) -> bool {
     about.is_ok_and(|about| !NO_DISK.contains(&whole(about.f_type)))
 }
 
-/// `None` if it is not on a disk.
+/// Opens a directory. Returns `None` if it is not on a disk.
 fn enter(parent: impl std::os::fd::AsFd, name: &CString) -> Result<Option<Dir>, Errno> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let dir = openat(parent, name, flags, Mode::empty())?;
@@ -97,7 +99,7 @@ fn deleted_but_open() -> u64 {
         sys::acting_as(owner.uid(), owner.gid(), || {
             for path in fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path()) {
                 if let Some(file) = fs::metadata(&path).ok().filter(fs::Metadata::is_file)
-                    // Not by its number of links: gVisor leaves that at 1.
+                    // The link count cannot identify a deleted file, because gVisor leaves it at 1.
                     && fs::read_link(&path).is_ok_and(|name| name.as_os_str().as_encoded_bytes().ends_with(b" (deleted)"))
                     && is_on_disk(rustix::fs::statfs(&path))
                     && seen.insert((file.dev(), file.ino()))

@@ -14,30 +14,31 @@ pub const FRAME_BYTES_MAX: usize = 4 << 20;
 /// The most bytes of output in one frame: one read of a pipe.
 pub const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 
-/// The length, followed by the kind.
+/// The size of a frame's header, which holds the length and the kind.
 const HEAD_BYTES: usize = 5;
 
 /// Why a message cannot be sent or understood. The connection is then closed.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// Longer than [`FRAME_BYTES_MAX`]. This is garbage, or a `Start` whose command the kernel would not take either.
+    /// The frame is longer than [`FRAME_BYTES_MAX`]. This is garbage, or a `Start` whose command the kernel would not
+    /// take either.
     #[error("a frame of {bytes} bytes; at most {FRAME_BYTES_MAX} are allowed")]
     TooLong {
         /// The frame's length, its kind included.
         bytes: usize,
     },
-    /// Shorter than its kind needs.
+    /// The frame is shorter than its kind requires.
     #[error("a frame of kind {kind} is cut")]
     Cut {
-        /// Its kind; 0 if that is missing too.
+        /// The frame's kind; 0 if that is missing too.
         kind: u8,
     },
-    /// Not the JSON that its kind needs.
+    /// The payload is not the JSON that the frame's kind requires.
     #[error("a frame of kind {kind} is not understood: {error}")]
     Json {
-        /// Its kind.
+        /// The frame's kind.
         kind: u8,
-        /// Why not.
+        /// The parser's error.
         error: serde_json::Error,
     },
 }
@@ -88,8 +89,8 @@ pub fn encode<M: Message>(message: &M, out: &mut Vec<u8>) -> Result<(), WireErro
     framed(out, start, |out| message.write(out)).inspect_err(|_| out.truncate(start))
 }
 
-/// Appends [`ToSupervisor::InjectData`] without owning the bytes. One frame takes at most [`FRAME_BYTES_MAX`] less one
-/// of them.
+/// Appends [`ToSupervisor::InjectData`] without owning the bytes. One frame takes at most [`FRAME_BYTES_MAX`] minus one
+/// bytes.
 pub fn encode_inject_data(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), WireError> {
     let start = out.len();
     let write = |out: &mut Vec<u8>| {
@@ -159,7 +160,7 @@ impl<M> Default for Decoder<M> {
 }
 
 impl<M: Message> Decoder<M> {
-    /// For a new connection.
+    /// Creates a decoder for a new connection.
     pub fn new() -> Self {
         Self::default()
     }

@@ -1,5 +1,5 @@
-//! What a commit of a container would run into. The worker looks for it where it sees the container's own layer on
-//! disk, and the supervisor where the worker does not.
+//! The facts about a container's files that can make a commit fail. The worker collects them if it can see the
+//! container's layer on disk. Otherwise the supervisor does.
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 /// In a layer, `.wh.name` means that `name` was deleted. So no layer can hold a file of such a name.
 const RESERVED: &[u8] = b".wh.";
 
-/// So many files are named: enough to find the others by, and few enough for a frame and a line.
+/// The most files that are reported. This is enough to help find the others, and few enough for one frame and one log
+/// line.
 const FILES_MAX: usize = 5;
 
 /// Smaller holes are not reported: every database and core dump has some. Writing 64 MiB of zeros takes 0.4 s of a
@@ -23,20 +24,20 @@ pub struct Contents {
     pub reserved: Vec<String>,
     /// Sparse files, those with the largest holes first.
     pub sparse: Vec<SparseFile>,
-    /// The length of all files. A commit writes as much, because it writes holes as zeros.
+    /// The total size of all files. A commit writes as much, because it writes holes as zeros.
     pub bytes: u64,
-    /// How many bytes are free for it.
+    /// How many bytes are free for the commit.
     pub free: Option<u64>,
 }
 
 /// A file with large holes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SparseFile {
-    /// Its path in the container.
+    /// The file's path in the container.
     pub path: String,
-    /// Its length.
+    /// The file's apparent size.
     pub bytes: u64,
-    /// How many bytes it takes on disk.
+    /// How many bytes the file uses on disk.
     pub stored: u64,
 }
 

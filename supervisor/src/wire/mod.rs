@@ -46,32 +46,33 @@ pub use undo::{FileTime, ORIGINALS_FILE, Original, Undo};
 
 use crate::extraction::Extract;
 
-/// Both hellos carry this. A supervisor closes the connection of a worker that has another version; a worker gives up a
-/// container whose supervisor has another version.
+/// The protocol version, which both hello messages carry. A supervisor closes the connection of a worker that has
+/// another version; a worker gives up a container whose supervisor has another version.
 pub const VERSION: u32 = 2;
 
 /// P17: how long a supervisor lives without a worker, if neither its arguments nor a hello say otherwise.
 pub const ORPHAN_MS_DEFAULT: u64 = 600_000;
 
-/// The socket beside the usual one at which the worker takes the answer to [`ToSupervisor::Extract`].
+/// The socket next to the main socket, at which the worker receives the response to [`ToSupervisor::Extract`].
 pub const EXTRACT_SOCKET: &str = "out";
 
-/// From the worker.
+/// A message from the worker to the supervisor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToSupervisor {
     /// The first frame of every connection.
     Hello(WorkerHello),
-    /// Starts a command. The answer is `Started` or `CannotStart`. The worker may repeat it, and gets the same answer.
+    /// Starts a command. The response is `Started` or `CannotStart`. The worker may repeat it, and gets the same
+    /// answer.
     Start(StartCommand),
-    /// Everything below these offsets is on the worker's disk. There is no answer.
+    /// Everything below these offsets is on the worker's disk. There is no response.
     Acked(Acked),
-    /// P18: extends the command's lease. There is no answer. It is ignored if the command has ended or is being ended,
-    /// and if the time is earlier than the present one.
+    /// P18: extends the command's lease. There is no response. It is ignored if the command has ended or is being
+    /// ended, and if the time is earlier than the present one.
     Extend(Extend),
     /// Sends TERM to every process now, and KILL after the grace. The only answer is `Exited`. It is ignored if that
     /// command does not run any more. A second stop may shorten the grace, and never lengthens it.
     Stop(Stop),
-    /// Announces a tar. The answer is `Injected` after its end, or `InjectFailed` as soon as it fails.
+    /// Announces a tar. The response is `Injected` after its end, or `InjectFailed` as soon as it fails.
     Inject(Inject),
     /// A piece of the tar, cut anywhere. After a failure the rest is ignored.
     InjectData(Vec<u8>),
@@ -80,19 +81,19 @@ pub enum ToSupervisor {
     /// Packs files while no command runs. The supervisor connects to [`EXTRACT_SOCKET`], and sends the tar in chunks
     /// (`length u32 LE | bytes`), an empty chunk, and an [`Extracted`](crate::extraction::Extracted) as JSON.
     Extract(Extract),
-    /// Removes all that a command left behind, except its files. The answer is `Cleaned`.
+    /// Removes all that a command left behind, except its files. The response is `Cleaned`.
     Clean(Clean),
     /// Kills everything and exits at once. The answer is the end of the connection. It is also accepted before a hello:
     /// a worker uses it to give up a container whose supervisor has another version.
     End,
 }
 
-/// From the supervisor.
+/// A message from the supervisor to the worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FromSupervisor {
     /// The first frame of every connection.
     Hello(SupervisorHello),
-    /// The command's program runs. A supervisor with a key repeats this every second.
+    /// The command's program is running. A supervisor with a key repeats this every second.
     Started(Started),
     /// The command did not start, and nothing of it runs.
     CannotStart(CannotStart),
@@ -108,16 +109,16 @@ pub enum FromSupervisor {
     Cleaned(Cleaned),
 }
 
-/// [`ToSupervisor::Hello`].
+/// The payload of [`ToSupervisor::Hello`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerHello {
-    /// [`VERSION`].
+    /// The worker's protocol [`VERSION`].
     pub version: u32,
     /// How long the supervisor lives on without a worker (P17).
     pub orphan_ms: u64,
 }
 
-/// [`ToSupervisor::Start`].
+/// The payload of [`ToSupervisor::Start`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartCommand {
     /// The attempt's fence. At most 255 bytes.
@@ -125,9 +126,9 @@ pub struct StartCommand {
     /// The program and its arguments. A program without a `/` is looked up in the `PATH` of `env`.
     pub argv: Vec<String>,
     /// The whole environment, the image's and the step's. A missing `PATH`, `HOME` or `HOSTNAME` is added as Docker
-    /// does. Of two variables with one name the last one counts.
+    /// does. If two variables have the same name, the last one wins.
     pub env: Vec<(String, String)>,
-    /// `None`: `/`. It is made if it is missing, and then belongs to the user.
+    /// The working directory, or `None` for `/`. A missing directory is created, and belongs to the user.
     #[serde(default)]
     pub workdir: Option<String>,
     /// `name|uid[:group|gid]`, looked up in the container's own tables. `None` or empty: root.
@@ -135,40 +136,42 @@ pub struct StartCommand {
     pub user: Option<String>,
     /// P17: the supervisor kills the command after this time: the step's timeout, its grace, and some more.
     pub limit_ms: u64,
-    /// P18: until when it may run, unless the lease is [extended](ToSupervisor::Extend). After that time the command
-    /// does not start.
+    /// P18: until when the command may run, unless the lease is [extended](ToSupervisor::Extend). After that time the
+    /// command does not start.
     #[serde(default)]
     pub lease: Option<Lease>,
     /// The VOLUMEs that the image declares, see [`Clean`]. They are looked at before the first command runs: later
     /// nobody could tell what the image put there.
     #[serde(default)]
     pub volumes: Vec<String>,
-    /// They are masked in its output.
+    /// The command's secrets, which are masked in its output.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<Secret>,
-    /// Whether it gets an empty file at [`VALUES_PATH`].
+    /// Whether the command gets an empty file at [`VALUES_PATH`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub values: bool,
-    /// Whether it gets an empty file at [`SUMMARY_PATH`]. A supervisor of 0.1.0 ignores this.
+    /// Whether the command gets an empty file at [`SUMMARY_PATH`]. A supervisor of 0.1.0 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub summary: bool,
-    /// What it finds at [`ROW_PATH`]. An older supervisor would ignore this, and gets no row: a parked container serves
-    /// only its own run, all of whose steps ran on workers that know rows (P28).
+    /// The content of the file at [`ROW_PATH`]. An older supervisor would ignore this, but is never sent a row: a
+    /// parked container serves only its own run, all of whose steps ran on workers that know rows (P28).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row: Option<String>,
-    /// They are locked while it runs. If one is in use, the answer is [`Fault::Busy`].
+    /// The caches, which are locked while the command runs. If one is in use, the answer is [`Fault::Busy`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub caches: Vec<CacheMount>,
-    /// Where the container that its files come from had mounts.
+    /// The mount points of the container from which this container's files come.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmounted: Vec<String>,
-    /// What the supervisor enforces and offers. Only one that says `guards` in its hello may get any.
+    /// What the supervisor enforces and offers. Guards may be sent only to a supervisor that announces `guards` in its
+    /// hello.
     #[serde(default, skip_serializing_if = "Guards::is_empty")]
     pub guards: Guards,
 }
 
 impl StartCommand {
-    /// Whether only a supervisor that says `provides` in its hello may get it: an older one would ignore a part.
+    /// Whether this command needs a supervisor that announces `provides` in its hello. An older supervisor would ignore
+    /// part of the command.
     pub fn needs_provision(&self) -> bool {
         self.values || !self.secrets.is_empty() || !self.caches.is_empty()
     }
@@ -177,10 +180,10 @@ impl StartCommand {
 /// [`StartCommand::lease`], for commands of exclusive steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// When nothing of the command may run any more, in ms of the host's `CLOCK_BOOTTIME`. This is a time and not a
-    /// duration, because a frame may wait for as long as its reader is stopped.
+    /// The time by which all of the command's processes must be dead, in ms of the host's `CLOCK_BOOTTIME`. This is a
+    /// time and not a duration, because a frame may wait for as long as its reader is stopped.
     pub dead_by_ms: u64,
-    /// From TERM to KILL. KILL comes at `dead_by_ms`.
+    /// The time from TERM to KILL. KILL comes at `dead_by_ms`.
     pub grace_ms: u64,
 }
 
@@ -194,36 +197,36 @@ impl Lease {
 /// A number of bytes for each stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offsets {
-    /// Of standard output.
+    /// Bytes of standard output.
     pub stdout: u64,
-    /// Of standard error.
+    /// Bytes of standard error.
     pub stderr: u64,
 }
 
-/// [`ToSupervisor::Acked`].
+/// The payload of [`ToSupervisor::Acked`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acked {
-    /// The command's id. It is ignored for any other command.
+    /// The command's id. The acknowledgement is ignored for any other command.
     pub id: String,
     /// The first byte of each stream that may still be asked for.
     pub upto: Offsets,
 }
 
-/// [`ToSupervisor::Extend`].
+/// The payload of [`ToSupervisor::Extend`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extend {
-    /// Which command.
+    /// The command's id.
     pub id: String,
-    /// As [`Lease::dead_by_ms`].
+    /// The new value of [`Lease::dead_by_ms`].
     pub dead_by_ms: u64,
 }
 
-/// [`ToSupervisor::Stop`].
+/// The payload of [`ToSupervisor::Stop`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stop {
-    /// Which command.
+    /// The command's id.
     pub id: String,
-    /// From TERM to KILL; 0 means KILL at once.
+    /// The time from TERM to KILL; 0 means KILL at once.
     pub grace_ms: u64,
 }
 
@@ -231,14 +234,14 @@ pub struct Stop {
 /// [`injection`](crate::injection).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inject {
-    /// Absolute. Missing directories are made.
+    /// The absolute path to unpack into. Missing directories are created.
     pub target: String,
     /// The owner of the files, and of directories that are made for them; as [`StartCommand::user`].
     #[serde(default)]
     pub user: Option<String>,
 }
 
-/// [`ToSupervisor::Clean`].
+/// The payload of [`ToSupervisor::Clean`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clean {
     /// The image's declared VOLUMEs, as in [`StartCommand`].
@@ -252,37 +255,38 @@ pub struct Clean {
     pub undo: Undo,
 }
 
-/// [`FromSupervisor::Hello`].
+/// The payload of [`FromSupervisor::Hello`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each release adds what it provides")]
 pub struct SupervisorHello {
-    /// [`VERSION`].
+    /// The supervisor's protocol [`VERSION`].
     pub version: u32,
-    /// Its own process id as it sees it. It is 1, or this is no container.
+    /// The supervisor's process id as it sees it. Inside a container this is always 1.
     pub pid: u32,
     /// The command that runs here, or ran last.
     pub state: CommandState,
     /// Whether a `Start` is allowed: no command has run since the container's start, or since the last `Clean` that
     /// worked.
     pub clean: bool,
-    /// Whether it knows `Extract`, and a command's secrets, values and caches. That of 0.1.0 does not.
+    /// Whether the supervisor supports `Extract`, and a command's secrets, values and caches. The supervisor of 0.1.0
+    /// does not.
     #[serde(default)]
     pub provides: bool,
-    /// Whether it knows a command's [`Guards`].
+    /// Whether the supervisor supports a command's [`Guards`].
     #[serde(default)]
     pub guards: bool,
-    /// Whether it has a table of processes, and so can be a [sandbox](Guards::sandbox).
+    /// Whether the supervisor has a table of processes, and so can be a [sandbox](Guards::sandbox).
     #[serde(default)]
     pub sandboxes: bool,
 }
 
-/// [`SupervisorHello::state`].
+/// The state of the current or last command, sent as [`SupervisorHello::state`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum CommandState {
     /// No command since the container's start, or since it was cleaned.
     Idle,
-    /// A command runs, or the end of its output is not read yet.
+    /// A command is running, or the end of its output has not been read yet.
     Running(Progress),
     /// A command has ended. Kept until the next `Clean` or `End`.
     Ended(Ended),
@@ -290,16 +294,16 @@ pub enum CommandState {
     CannotStart(CannotStart),
 }
 
-/// How far a command is.
+/// The progress of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// Its fence.
+    /// The command's id, which is its attempt's fence.
     pub id: String,
-    /// Of its first process, in the container.
+    /// The id of the command's first process, inside the container.
     pub pid: u32,
-    /// How long it has run. The time that the host slept counts (`CLOCK_BOOTTIME`).
+    /// How long the command has run. The time that the host slept counts (`CLOCK_BOOTTIME`).
     pub ran_ms: u64,
-    /// The first bytes that are still here. Sending begins there.
+    /// The offsets of the first bytes that the supervisor still holds. Sending starts there.
     pub from: Offsets,
     /// How much output was read so far.
     pub have: Offsets,
@@ -308,48 +312,48 @@ pub struct Progress {
 /// A command that has ended. Some of its output may not be acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ended {
-    /// Its progress at the end.
+    /// The command's progress at the end.
     pub progress: Progress,
-    /// How it ended, as in `Exited`.
+    /// How the command ended, as in `Exited`.
     pub exit: Exit,
 }
 
-/// [`FromSupervisor::Started`].
+/// The payload of [`FromSupervisor::Started`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Started {
-    /// Its fence.
+    /// The command's id, which is its attempt's fence.
     pub id: String,
-    /// Of its first process, in the container.
+    /// The id of the command's first process, inside the container.
     pub pid: u32,
 }
 
-/// [`FromSupervisor::CannotStart`].
+/// The payload of [`FromSupervisor::CannotStart`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CannotStart {
-    /// Its fence.
+    /// The command's id, which is its attempt's fence.
     pub id: String,
     /// The exit code that a shell would give: 127 for a missing program, 126 for one that cannot be executed. `None`
     /// where a shell has none (an unknown user, a bad working directory), and where it is not the command's fault.
     pub exit: Option<u8>,
-    /// For people.
+    /// The human-readable reason.
     pub reason: String,
     /// Whose fault it is.
     #[serde(rename = "whose")]
     pub fault: Fault,
 }
 
-/// [`FromSupervisor::Output`].
+/// The payload of [`FromSupervisor::Output`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Output {
-    /// Its command's fence.
+    /// The command's id, which is its attempt's fence.
     pub id: String,
-    /// Which stream.
+    /// The stream that the output comes from.
     pub stream: Stream,
-    /// When it was read, in milliseconds since 1970.
+    /// When the output was read, in milliseconds since 1970.
     pub at_ms: u64,
     /// The first byte's offset in the stream.
     pub offset: u64,
-    /// Never empty.
+    /// The output, which is never empty.
     pub bytes: Vec<u8>,
 }
 
@@ -365,49 +369,49 @@ pub enum Stream {
 /// [`FromSupervisor::Exited`]. It is not acknowledged: a `Clean` or `End` means that the worker has it on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exited {
-    /// Its fence.
+    /// The command's id, which is its attempt's fence.
     pub id: String,
-    /// How.
+    /// How the command ended.
     pub exit: Exit,
 }
 
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exit {
-    /// The status of its first process, as the kernel reported it.
+    /// The status of the command's first process, as the kernel reported it.
     pub status: Status,
     /// Whether the kernel killed a process here for lack of memory while the command ran, and the command did not exit
     /// with 0.
     pub oom_killed: bool,
-    /// From its start to the end of its first process, however late its output is read. It counts as
-    /// [`Progress::ran_ms`].
+    /// The time from the command's start to the end of its first process, however late its output is read. It is
+    /// measured like [`Progress::ran_ms`].
     pub ran_ms: u64,
-    /// What it and all that it started used.
+    /// The resources that the command and its descendants used.
     pub usage: Usage,
-    /// How much it wrote.
+    /// How many bytes of output the command wrote.
     pub offsets: Offsets,
-    /// Who ended it.
+    /// What ended the command.
     pub by: EndedBy,
     /// Whether the file at [`SUMMARY_PATH`] has content. So most steps cost no [`ToSupervisor::Extract`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wrote_summary: bool,
-    /// The limits that it hit.
+    /// The limits that the command hit.
     #[serde(default)]
     pub hit: Hit,
 }
 
-/// As `wait(2)` reports it.
+/// An exit status, as `wait(2)` reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
-    /// It exited with this code.
+    /// The process exited with this code.
     Code(u8),
-    /// This signal ended it.
+    /// This signal ended the process.
     Signal(u8),
 }
 
 impl Status {
-    /// One number for both, as a shell reports it: `128 + n` for a signal.
+    /// The status as one number, as a shell reports it: `128 + n` for a signal.
     pub fn code(self) -> u8 {
         match self {
             Self::Code(code) => code,
@@ -419,13 +423,14 @@ impl Status {
 /// What the kernel counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// Processor time in user mode.
+    /// CPU time in user mode.
     pub user_ms: u64,
-    /// Processor time in the kernel.
+    /// CPU time in the kernel.
     pub system_ms: u64,
-    /// The largest resident size of any of its processes.
+    /// The largest resident size of any of the command's processes.
     pub max_rss_bytes: u64,
-    /// The most that was seen in use in the container, without the page cache. `None` without a memory cgroup.
+    /// The highest memory use that was sampled in the container, without the page cache. `None` without a memory
+    /// cgroup.
     #[serde(default)]
     pub peak_memory_bytes: Option<u64>,
 }
@@ -434,9 +439,9 @@ pub struct Usage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EndedBy {
-    /// It ended by itself.
+    /// The command ended by itself.
     Itself,
-    /// A `Stop` ended it.
+    /// A `Stop` ended the command.
     Stopped,
     /// [`StartCommand::limit_ms`] passed (P17).
     Limit,
@@ -444,10 +449,10 @@ pub enum EndedBy {
     Lease,
 }
 
-/// [`FromSupervisor::InjectFailed`].
+/// The payload of [`FromSupervisor::InjectFailed`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InjectFailed {
-    /// For people.
+    /// The human-readable reason.
     pub reason: String,
     /// Whose fault it is.
     #[serde(rename = "whose")]
@@ -458,28 +463,28 @@ pub struct InjectFailed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// The input's: it is no whole tar.
+    /// The input is at fault: it is not a complete tar.
     Input,
-    /// The request's: an entry that leads out of the target, or a program that does not exist.
+    /// The request is at fault: it has an entry that leads out of the target, or a program that does not exist.
     #[serde(rename = "refused")]
     Request,
-    /// The container's: its disk or process table is full, or something else runs there.
+    /// The container is at fault: its disk or process table is full, or something else runs there.
     #[serde(rename = "io")]
     Container,
-    /// Nobody's: another command has one of its caches. The reason is that cache's path.
+    /// Nothing is at fault: another command has locked one of this command's caches. The reason is that cache's path.
     Busy,
 }
 
-/// [`FromSupervisor::Cleaned`].
+/// The payload of [`FromSupervisor::Cleaned`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cleaned {
     /// Why no other command may run in this container; `None` if one may.
     pub unfit: Option<String>,
-    /// What a commit would run into, if the root file system was searched ([`Clean::sockets`]).
+    /// The facts about the files that matter for a commit, if the root file system was searched ([`Clean::sockets`]).
     #[serde(default)]
     pub contents: Option<Contents>,
-    /// The change time of `/`, by which the worker recognises the container's upper directory. `None` from supervisors that
-    /// ignore [`Clean::undo`].
+    /// The change time of `/`, by which the worker recognises the container's upper directory. `None` from supervisors
+    /// that ignore [`Clean::undo`].
     #[serde(default)]
     pub root_changed: Option<FileTime>,
 }

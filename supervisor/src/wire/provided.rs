@@ -25,16 +25,16 @@ pub const HOST_CA_FILE: &str = "host-ca.pem";
 /// A secret of a command.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {
-    /// The name of its variable.
+    /// The name of the secret's environment variable.
     pub name: String,
-    /// Its value.
+    /// The secret's value.
     pub value: String,
-    /// If set, the command gets it at this path, and not as a variable.
+    /// If set, the command gets the secret at this path, and not as a variable.
     pub file: Option<String>,
 }
 
 impl fmt::Debug for Secret {
-    /// Without the value (promise 8).
+    /// Omits the secret's value (promise 8).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Secret").field("name", &self.name).field("file", &self.file).finish_non_exhaustive()
     }
@@ -43,8 +43,8 @@ impl fmt::Debug for Secret {
 /// A cache directory that is mounted in the container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheMount {
-    /// Where.
+    /// The mount path in the container.
     pub path: String,
-    /// Whether no other command may run with it meanwhile.
+    /// Whether no other command may use the cache meanwhile.
     pub exclusive: bool,
 }

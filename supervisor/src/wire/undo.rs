@@ -1,4 +1,5 @@
-//! What a supervisor must undo, so that a container has its parent's files again (`docs/internals/decisions/siblings.md`).
+//! What a supervisor must undo, so that a container has its parent's files again
+//! (`docs/internals/decisions/siblings.md`).
 
 use serde::{Deserialize, Serialize};
 
@@ -6,8 +7,8 @@ use serde::{Deserialize, Serialize};
 /// would not fit into a frame, and in the supervisor's memory they would count towards the container's limit.
 pub const ORIGINALS_FILE: &str = "originals";
 
-/// [`Clean::undo`](super::Clean::undo), done in the order of its fields. Paths are relative to the root, whose own is
-/// empty, and bytes because names need not be UTF-8. No link is followed. Doing it twice is harmless.
+/// [`Clean::undo`](super::Clean::undo), applied in the order of its fields. Paths are relative to the root, whose own
+/// path is empty. They are bytes, because names need not be UTF-8. No link is followed. Applying an undo is idempotent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undo {
     /// What to remove, with everything below it.
@@ -25,7 +26,7 @@ impl Undo {
         self.added.is_empty() && self.restored.is_empty() && self.times.is_empty()
     }
 
-    /// The length of its [`ORIGINALS_FILE`].
+    /// The length of this undo's [`ORIGINALS_FILE`].
     pub fn content_bytes(&self) -> u64 {
         self.restored.iter().map(|(_, original)| original.bytes).sum()
     }
@@ -34,11 +35,11 @@ impl Undo {
 /// A file or directory as the parent had it. A directory that exists keeps its entries; anything else is recreated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Original {
-    /// Its type and permissions, as in `st_mode`: a directory, a regular file, a symbolic link or a named pipe.
+    /// The file's type and permissions, as in `st_mode`: a directory, a regular file, a symbolic link or a named pipe.
     pub mode: u32,
-    /// Its user and group.
+    /// The file's user and group.
     pub owner: (u32, u32),
-    /// All its extended attributes, in the order of their names.
+    /// All of the file's extended attributes, in the order of their names.
     pub attributes: Vec<(Vec<u8>, Vec<u8>)>,
     /// The length of a regular file, and 0 for any other.
     pub bytes: u64,
@@ -49,18 +50,18 @@ pub struct Original {
 }
 
 impl Original {
-    /// Its type.
+    /// The file's type.
     pub fn kind(&self) -> rustix::fs::FileType {
         rustix::fs::FileType::from_raw_mode(self.mode)
     }
 }
 
-/// A time of a file.
+/// A file timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FileTime {
-    /// Since the Unix epoch.
+    /// Seconds since the Unix epoch.
     pub secs: i64,
-    /// Within that second.
+    /// Nanoseconds within the second.
     pub nanos: i64,
 }
 
@@ -70,7 +71,7 @@ impl FileTime {
         Self { secs: about.mtime(), nanos: about.mtime_nsec() }
     }
 
-    /// When anything of a file was last changed. Only the kernel sets this time.
+    /// When a file's content or metadata was last changed. Only the kernel sets this time.
     pub fn changed(about: &impl std::os::unix::fs::MetadataExt) -> Self {
         Self { secs: about.ctime(), nanos: about.ctime_nsec() }
     }

@@ -7,7 +7,8 @@
 //! 5. [`supervised`] runs commands by a supervisor, which is the first process: this is the usual way;
 //! 6. [`namespaces`] keeps network namespaces ready for new containers, [`services`] runs containers beside a step, and
 //!    [`build`] builds images;
-//! 7. [`outputs`] reads what steps hand out, [`snapshots`] commits what they have written, and [`layers`] moves it between Engines;
+//! 7. [`outputs`] reads the outputs of steps, [`snapshots`] commits what they have written, and [`layers`] moves it
+//!    between Engines;
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
 //!    worker and saves its [`findings`], [`traces`] finds what workers have left here, and [`recovery`] removes what a
 //!    power cut may have damaged;
@@ -57,9 +58,9 @@ pub struct DockerEngine {
 }
 
 impl DockerEngine {
-    /// Connects to an Engine: at `address`, else where Docker's own client would look (`DOCKER_HOST`, the current context,
-    /// `/var/run/docker.sock`). The Engine must know version 1.41 of the API or a later one. Addresses are `unix://…` or
-    /// `tcp://…`, the latter with TLS if the context or `DOCKER_TLS_VERIFY` asks for it.
+    /// Connects to an Engine: at `address`, else where Docker's own client would look (`DOCKER_HOST`, the current
+    /// context, `/var/run/docker.sock`). The Engine must know version 1.41 of the API or a later one. Addresses are
+    /// `unix://…` or `tcp://…`, the latter with TLS if the context or `DOCKER_TLS_VERIFY` asks for it.
     pub async fn connect(address: Option<&str>) -> Result<Self, EngineError> {
         let config_dir = config_dir();
         let settings = Settings::read(&config_dir);
@@ -75,9 +76,9 @@ impl DockerEngine {
         Ok(Self { parts, _life: Arc::new(life.drop_guard()) })
     }
 
-    /// Removes what was made for dead workers themselves, the holders of their network namespaces for instance. `is_dead`
-    /// gets a worker, and whether the container has ended. To be called after the containers of their attempts are gone
-    /// ([`Containers::destroy`]).
+    /// Removes what was made for dead workers themselves, the holders of their network namespaces for instance.
+    /// `is_dead` gets a worker, and whether the container has ended. To be called after the containers of their
+    /// attempts are gone ([`Containers::destroy`]).
     pub async fn remove_dead(&self, is_dead: impl Fn(&WorkerId, bool) -> bool) -> Result<(), EngineError> {
         traces::remove_dead(&self.parts, is_dead).await
     }

@@ -1,4 +1,5 @@
-//! A step's container, from its creation to its removal: with a supervisor and a pooled network namespace where they work.
+//! A step's container, from its creation to its removal: with a supervisor and a pooled network namespace where they
+//! work.
 
 use std::io::Cursor;
 use std::time::Duration;
@@ -99,8 +100,8 @@ pub(super) async fn retire(parts: &Parts, container: &ContainerName) -> Result<(
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
     shut_down(parts, container, containers::remove(&parts.api, container.as_str())).await?;
     parts.snapshots.release(container);
-    // This container may have been the last to use a removed snapshot. The container itself is gone, as was asked for, so
-    // a failure here is only logged.
+    // This container may have been the last to use a removed snapshot. The container itself is gone, as was asked for,
+    // so a failure here is only logged.
     if let Err(error) = parts.snapshots.remove_unused().await {
         tracing::warn!(%container, %error, "a removed snapshot is still here");
     }
@@ -125,8 +126,8 @@ async fn shut_down(
     Ok(())
 }
 
-/// Ends a container's supervisor, which makes the removal six times as fast. If the container shares a pooled namespace, it
-/// is cleaned first. Returns whether that worked, so that the namespace can be used again.
+/// Ends a container's supervisor, which makes the removal six times as fast. If the container shares a pooled
+/// namespace, it is cleaned first. Returns whether that worked, so that the namespace can be used again.
 async fn end(parts: &Parts, container: &ContainerName) -> bool {
     let supervisors = &parts.supervisors;
     let shares = parts.namespaces.is_used_by(container);

@@ -114,8 +114,8 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
     Box::pin(parts.namespaces.fill()).await; // boxed: it is large, and there is one in a process
 }
 
-/// Lets steps start without a test container. Returns `true` when namespaces are wanted, and `false` when a container has
-/// failed, so that nobody knows how commands run here.
+/// Lets steps start without a test container. Returns `true` when namespaces are wanted, and `false` when a container
+/// has failed, so that nobody knows how commands run here.
 async fn rely_on(parts: &Parts, findings: &Findings) -> bool {
     parts.ipv6.set(findings.has_ipv6);
     if !findings.lowers_oom_score {

@@ -88,8 +88,8 @@ fn wrapped(argv: &[String], terminal: Option<&Terminal>) -> Vec<String> {
 async fn exec(api: &Api, container: &ContainerName, config: ExecConfig) -> Result<Shell, EngineError> {
     let config = ExecConfig { attach_stdout: Some(true), attach_stderr: Some(true), ..config };
     let id = api.limited("exec", QUESTION, api.client().create_exec(container.as_str(), config)).await?.id;
-    // Without `tty` here the Engine frames a terminal's output too. Unframed, the client would take the bytes 0 to 2 for
-    // the start of a frame.
+    // Without `tty` here the Engine frames a terminal's output too. Unframed, the client would take the bytes 0 to 2
+    // for the start of a frame.
     let started = api.limited("exec", QUESTION, api.client().start_exec(&id, None)).await?;
     let StartExecResults::Attached { output, input } = started else { return Err(api.lost("the shell is detached")) };
     let api = api.clone();

@@ -12,7 +12,7 @@ pub(crate) fn from_client(address: &str, operation: &'static str, error: ClientE
         ClientError::DockerResponseServerError { status_code, message } => refused(operation, status_code, message),
         // This error arrives in the middle of a response that began with status 200, so the real status is unknown.
         ClientError::DockerStreamError { error } => refused(operation, 500, error),
-        // This is not Docker's answer: another program listens there, or a proxy is in between.
+        // This is not Docker's response: another program listens there, or a proxy is in between.
         ClientError::JsonDataError { .. } | ClientError::JsonSerdeError { .. } => {
             refused(operation, 502, error.to_string())
         }
@@ -101,8 +101,8 @@ pub(crate) fn start_refused(error: EngineError, container: &impl ToString) -> En
     EngineError::CannotStart { reason, exit }
 }
 
-/// Whether containerd's shim gave up waiting for the Engine to open a container's output. The container's program has not
-/// been executed then, so another start cannot run it twice.
+/// Whether containerd's shim gave up waiting for the Engine to open a container's output. The container's program has
+/// not been executed then, so another start cannot run it twice.
 pub(crate) fn is_stalled_start(error: &EngineError) -> bool {
     matches!(error, EngineError::Refused { reason, .. } if reason.contains("containerd-shim: opening w/o fifo"))
 }

@@ -37,8 +37,8 @@ impl Client {
         Self(self.0.with_request_modifier(move |request| versioned(change(request), version)))
     }
 
-    /// Whether the Engine can hang for good when two containers leave one network at the same moment. Docker 20.10 takes
-    /// two locks in opposite orders there (moby/moby#46661); `none` is a network too.
+    /// Whether the Engine can hang for good when two containers leave one network at the same moment. Docker 20.10
+    /// takes two locks in opposite orders there (moby/moby#46661); `none` is a network too.
     pub(crate) fn may_deadlock_on_parallel_exits(&self) -> bool {
         self.0.client_version() < DOCKER_23
     }

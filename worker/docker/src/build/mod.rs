@@ -1,9 +1,9 @@
 //! Builds images with the Engine's own `BuildKit`.
 //!
-//! 1. [`context`] prepares the directory, and finds the images that a build begins with. They are pulled first: `BuildKit` gets a registry's login
-//!    only through a gRPC session, which the worker does not offer;
+//! 1. [`context`] prepares the directory, and finds the images that a build begins with. They are pulled first:
+//!    `BuildKit` gets a registry's login only through a gRPC session, which the worker does not offer;
 //! 2. [`trust`] gives each `RUN` the operator's CA certificates, if there are any;
-//! 3. [`request`] sends the directory, and reads the answer;
+//! 3. [`request`] sends the directory, and reads the response;
 //! 4. [`progress`] turns `BuildKit`'s reports into lines.
 
 mod context;

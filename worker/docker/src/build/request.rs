@@ -68,7 +68,7 @@ pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sende
             }
             let status = message["aux"].as_str().and_then(|status| STANDARD.decode(status).ok());
             for line in progress.take(&status.unwrap_or_default()) {
-                let _ = lines.send(as_written(&line)).await; // nobody need listen
+                let _ = lines.send(as_written(&line)).await; // the receiver may be gone
             }
         }
     }

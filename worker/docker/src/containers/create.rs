@@ -45,7 +45,7 @@ const CAPABILITIES: [&str; 11] = [
     "NET_BIND_SERVICE", // tests that serve on a port below 1024
     "SETFCAP",          // packages whose files carry capabilities, which give nothing here
     "SETGID",           // switch users: package managers, test suites
-    "SETUID",           // the same; the supervisor uses both to become the step's user
+    "SETUID",           // switch users; the supervisor uses it and SETGID to become the step's user
     "SYS_CHROOT",       // chroot: package managers, sshd's tests
 ];
 
@@ -188,7 +188,7 @@ pub(crate) fn host_config(resources: &Resources) -> HostConfig {
         // The worker keeps the output: no second copy on the Engine's disk.
         log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
         restart_policy: Some(RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None }),
-        auto_remove: Some(false), // it is committed first
+        auto_remove: Some(false), // the container may be committed before its removal
         ..Default::default()
     }
 }

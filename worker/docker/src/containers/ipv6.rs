@@ -75,8 +75,8 @@ impl Ipv6 {
         }
     }
 
-    /// Notes that there is no IPv6 if that is why a container did not start. Returns whether the container may start now:
-    /// its configuration has lost the sysctl.
+    /// Notes that there is no IPv6 if that is why a container did not start. Returns whether the container may start
+    /// now: its configuration has lost the sysctl.
     pub(crate) fn give_up(&self, error: &EngineError, body: &mut ContainerCreateBody) -> bool {
         let sysctls = body.host_config.as_mut().and_then(|host| host.sysctls.as_mut());
         let may_start = is_missing(error) && sysctls.is_some_and(|all| all.remove(create::LOOPBACK_SYSCTL).is_some());

@@ -31,7 +31,7 @@ pub(crate) async fn stop(api: &Api, container: &str, grace: Duration) -> Result<
         match tokio::time::timeout(grace, ended(api, container)).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => tracing::debug!(%container, %error, "could not wait for its end: killing it"),
-            Err(_) => {} // it had its chance
+            Err(_) => {} // the grace period is over
         }
     }
     if !signal(api, container, "SIGKILL").await? {

@@ -17,8 +17,8 @@ pub(super) enum Found {
     Other,
 }
 
-/// A container that unpacks the tar which is written to it. Paths have no leading `/`, and only their last name may be a
-/// link.
+/// A container that unpacks the tar which is written to it. Paths have no leading `/`, and only their last name may be
+/// a link.
 pub(super) trait Destination: Write {
     /// What is at a path. A part of what was written may not be there yet.
     fn look_up(&mut self, path: &Path) -> io::Result<Found>;

@@ -1,7 +1,7 @@
 //! Streams a tar into a created container, rewritten on the way, in constant memory.
 //!
-//! `input → (4 chunks) → a thread that rewrites it → `[`Uploads`]` → the Engine`, which unpacks it in the container's root.
-//! The thread asks the Engine what is in the container, so that links stay.
+//! `input → (4 chunks) → a thread that rewrites it → `[`Uploads`]` → the Engine`, which unpacks it in the container's
+//! root. The thread asks the Engine what is in the container, so that links stay.
 
 use std::io::{self, Read};
 use std::time::Duration;

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 /// The most bytes in one piece of output, as [`Running::output`](longshore_engine::Running) promises.
 const PIECE_BYTES_MAX: usize = 64 * 1024;
 
-/// The Engine closes the output before it reports the exit, so the rest is in its memory. If nothing comes for so long,
-/// not even the end, the connection is dead. This is shorter than most steps' timeouts, which would count as the user's
-/// failure.
+/// The Engine closes the output before it reports the exit, so the rest is in its memory. If nothing comes for this
+/// long, not even the end, the connection is dead. This is shorter than most steps' timeouts, which would count as the
+/// user's failure.
 const REST: Duration = Duration::from_secs(20);
 
 /// After a command's end the Engine reads its pipes for two more seconds, and throws away what it could not pass on by

@@ -63,7 +63,7 @@ async fn read(api: &Api, container: &ContainerName, path: &str) -> Result<String
         while let Some(chunk) = chunks.next().await {
             tar.extend_from_slice(&chunk?);
             if tar.len() > TABLE_BYTES_MAX {
-                break; // users behind this are not found, and the start would say the same
+                break; // users after this point are not found, and the start would fail too
             }
         }
         Ok(tar)

@@ -1,5 +1,5 @@
-//! Rewrites a tar for the Engine, which unpacks whatever it gets: below a target, owned by one user, and by the rules of
-//! [`injection`](longshore_supervisor::injection).
+//! Rewrites a tar for the Engine, which unpacks whatever it gets: below a target, owned by one user, and by the rules
+//! of [`injection`](longshore_supervisor::injection).
 //!
 //! Memory use is constant, except for the names of the tar's links and directories. The rewrite blocks, so it needs its
 //! own thread.

@@ -122,8 +122,8 @@ async fn follow(
     let _ = exit.send(answer);
 }
 
-/// An error if the output ended too early. What the command writes from then on is lost, so its exit code will not count:
-/// the caller must know at once.
+/// An error if the output ended too early. What the command writes from then on is lost, so its exit code will not
+/// count: the caller must know at once.
 async fn check_output_end(api: &Api, container: &ContainerName, end: &OutputEnd) -> Result<(), EngineError> {
     match end {
         OutputEnd::Broken(reason) => Err(api.lost(reason.as_str())),

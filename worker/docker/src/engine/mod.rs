@@ -1,4 +1,5 @@
-//! Implements the parts of [`Engine`](longshore_engine::Engine). Each method hands its call to the module that does the work.
+//! Implements the parts of [`Engine`](longshore_engine::Engine). Each method hands its call to the module that does the
+//! work.
 
 mod commands;
 mod containers;

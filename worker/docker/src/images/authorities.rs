@@ -5,7 +5,7 @@ use std::path::Path;
 
 use longshore_protocol::encoding;
 
-/// Reads all of a registry's certificates as PEM, from the daemon's directory and the user's. Blocks.
+/// Reads all of a registry's certificates as PEM, from the daemon's directory and the user's. Does blocking I/O.
 pub(super) fn read(config_dir: &Path, host: &str) -> Vec<u8> {
     let dirs = [Path::new("/etc/docker"), config_dir].map(|dir| dir.join("certs.d").join(host));
     let files = dirs.iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());

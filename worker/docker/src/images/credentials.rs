@@ -132,7 +132,7 @@ async fn look_up(text: &[u8], source: &str, registry: &str) -> Option<Credential
     if let Some(helper) = helper.or(config.creds_store.as_ref()) {
         match ask_helper(helper, key).await {
             Ok(Some(credentials)) => return Some(credentials),
-            Ok(None) => {} // it has none for this registry
+            Ok(None) => {} // the helper has no credentials for this registry
             Err(reason) => tracing::warn!(helper, registry, reason, "the credential helper did not answer"),
         }
     }

@@ -23,8 +23,8 @@ use super::{authorities, credentials, hash, layered};
 use crate::api::{Api, Client, QUESTION, REMOVE_FILES, uses_containerd_store};
 use crate::notes::{Note, Topic};
 
-/// A pull without any progress for so long is stuck. How long all of it takes depends on the image and the network, but
-/// the Engine reports progress several times a second.
+/// A pull without any progress for this long is stuck. How long all of it takes depends on the image and the network,
+/// but the Engine reports progress several times a second.
 const PULL_SILENCE: Duration = Duration::from_mins(5);
 
 /// All who ask for an image while it is pulled get the same answer, also if it is an error.
@@ -216,8 +216,8 @@ impl Images {
         pulled
     }
 
-    /// Whether an image that is here came from its registry. The containerd store gives built and loaded images a digest
-    /// too, so there the registry must know that digest.
+    /// Whether an image that is here came from its registry. The containerd store gives built and loaded images a
+    /// digest too, so there the registry must know that digest.
     pub(crate) async fn is_from_registry(&self, text: &str) -> Result<bool, EngineError> {
         let digest = self.find(text).await?.and_then(|found| found.digest);
         let (Some(digest), Ok(reference)) = (digest, Reference::parse(text)) else { return Ok(false) };
@@ -249,7 +249,7 @@ impl Images {
         (client, true)
     }
 
-    /// Pulls one tag or digest. Errors also come inside an answer that began with 200.
+    /// Pulls one tag or digest. Errors also come inside a response that began with status 200.
     async fn pull(&self, reference: &Reference) -> Result<(), EngineError> {
         let (client, authenticated) = self.client_for(reference).await;
         tracing::info!(image = %reference, authenticated, "pulling");

@@ -36,7 +36,7 @@ pub(crate) async fn layers(api: &Api, image: &str, scratch: &Path) -> Result<Vec
     blocking(move || archive.append(&chunk).and_then(|()| find_layers(&archive))).await.map_err(failed)
 }
 
-/// A layer's tar. Blocks.
+/// A layer's tar. Does blocking I/O.
 pub(crate) fn uncompressed(layer: Section) -> Result<LayerReader, EngineError> {
     let mut magic = Vec::new();
     layer.clone().take(4).read_to_end(&mut magic).map_err(failed)?;

@@ -1,5 +1,6 @@
-//! While the Engine may have damaged layers that no call removes, each new image is compared with its layers' tars before
-//! it is used. The containerd store keeps those tars, and syncs them. Other stores rebuild them, and fail if a file is wrong.
+//! While the Engine may have damaged layers that no call removes, each new image is compared with its layers' tars
+//! before it is used. The containerd store keeps those tars, and syncs them. Other stores rebuild them, and fail if a
+//! file is wrong.
 
 use std::collections::HashMap;
 use std::io::{self, Read};

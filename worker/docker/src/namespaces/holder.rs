@@ -101,7 +101,7 @@ impl Holders {
             host_config: Some(HostConfig {
                 // A server's TIME_WAIT would make the next step's bind fail.
                 sysctls: Some(HashMap::from([("net.ipv4.tcp_max_tw_buckets".to_owned(), "0".to_owned())])),
-                cap_add: None, // it only waits
+                cap_add: None, // a holder only waits
                 ..containers::host_config(&limits)
             }),
             ..Default::default()

@@ -11,8 +11,8 @@
 //!
 //! 1. [`pool`] gives namespaces to containers, and takes them back;
 //! 2. [`upkeep`] adopts, makes and removes them in the background, one at a time;
-//! 3. [`holder`] is one of their containers, [`sockets`] what the kernel shows of its namespace, and [`record`] what must
-//!    be known of it after the worker was killed.
+//! 3. [`holder`] is one of their containers, [`sockets`] what the kernel shows of its namespace, and [`record`] what
+//!    must be known of it after the worker was killed.
 
 mod holder;
 mod pool;

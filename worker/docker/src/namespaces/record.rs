@@ -12,7 +12,7 @@ fn path(dir: &Path, number: u32) -> PathBuf {
     dir.join(number.to_string())
 }
 
-/// Records that the namespace of this container is empty. Blocks.
+/// Records that the namespace of this container is empty. Does blocking I/O.
 pub(super) fn write(dir: &Path, number: u32, id: &str, tenant: Option<&str>) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     // The file gets its name only when it is complete.
@@ -23,7 +23,7 @@ pub(super) fn write(dir: &Path, number: u32, id: &str, tenant: Option<&str>) -> 
     fs::rename(meanwhile, path(dir, number))
 }
 
-/// Removes a record. Blocks.
+/// Removes a record. Does blocking I/O.
 pub(super) fn erase(dir: &Path, number: u32) -> io::Result<()> {
     match fs::remove_file(path(dir, number)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -31,7 +31,7 @@ pub(super) fn erase(dir: &Path, number: u32) -> io::Result<()> {
     }
 }
 
-/// Removes all records. Blocks.
+/// Removes all records. Does blocking I/O.
 pub(super) fn erase_all(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -39,13 +39,13 @@ pub(super) fn erase_all(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// The tenant of a namespace that is known to be empty; the inner `None`: nobody has used it. Blocks.
+/// The tenant of a namespace that is known to be empty; the inner `None`: nobody has used it. Does blocking I/O.
 #[expect(clippy::option_option, reason = "`unknown` and `known to be unused` are two answers")]
 pub(super) fn read(dir: &Path, number: u32, id: &str) -> Option<Option<String>> {
     let text = fs::read_to_string(path(dir, number)).ok()?;
     let (of, tenant) = text.split_once('\n')?;
     if of != id {
-        return None; // of another container with the same number
+        return None; // the record is of another container with the same number
     }
     match tenant.split_once(' ') {
         None if tenant == "nobody" => Some(None),

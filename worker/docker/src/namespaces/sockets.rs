@@ -54,12 +54,12 @@ impl Process {
     /// A process that does not exist.
     pub(super) const NONE: Self = Self { pid: 0, started: 0 };
 
-    /// The process that has this number now. Blocks.
+    /// The process that has this number now. Does blocking I/O.
     pub(super) fn of(pid: u32) -> io::Result<Self> {
         Ok(Self { pid, started: started(&directory(pid))? })
     }
 
-    /// Whether the process is still running. Blocks.
+    /// Whether the process is still running. Does blocking I/O.
     pub(super) fn lives(self) -> bool {
         started(&directory(self.pid)).is_ok_and(|started| started == self.started)
     }
@@ -81,7 +81,7 @@ impl Process {
     }
 
     /// The sockets in the process's namespace. It is an error if there are sockets other than a supervisor's and an
-    /// Engine's, or they cannot be read. Blocks.
+    /// Engine's, or they cannot be read. Does blocking I/O.
     fn sockets(self) -> io::Result<Sockets> {
         let sockets = sockets(&directory(self.pid).join("net"))?;
         // If the process is still alive afterwards, everything that was read belonged to it.

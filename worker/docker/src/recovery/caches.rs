@@ -1,5 +1,5 @@
-//! No step waits until its cache directories are on the disk. A worker notes each cache that it uses, and syncs them when it
-//! stops. A cache with a note from an earlier boot is dropped before its next use.
+//! No step waits until its cache directories are on the disk. A worker notes each cache that it uses, and syncs them
+//! when it stops. A cache with a note from an earlier boot is dropped before its next use.
 
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
 use longshore_engine::{ContainerName, ContainerSpec, EngineError, HostCache};
@@ -46,7 +46,8 @@ pub(crate) async fn forget(api: &Api, volume: &str) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Syncs the caches among `ended` and closes their notes, unless a container has outlived its worker, as a sandbox does.
+/// Syncs the caches among `ended` and closes their notes, unless a container has outlived its worker, as a sandbox
+/// does.
 pub(super) async fn settle(api: &Api, ended: &[&Note]) -> Result<(), EngineError> {
     let mut unused = Vec::new();
     for note in ended {

@@ -69,7 +69,7 @@ fn search(layer: &Path) -> io::Result<Contents> {
         Ok(())
     })?;
     let disk = rustix::fs::statvfs(layer)?;
-    // Includes what is reserved for root: the Engine runs as root.
+    // The free space includes the blocks reserved for root, because the Engine runs as root.
     contents.free = Some(disk.f_bfree.saturating_mul(disk.f_frsize));
     Ok(contents)
 }

@@ -12,8 +12,8 @@ use crate::images::sync_image;
 
 const DRAFTS: &str = "longshore-draft";
 
-/// The temporary name for an image that is being committed or loaded. If this is dropped before it is published, a later
-/// [`Snapshots::remove_unused`] removes the image.
+/// The temporary name for an image that is being committed or loaded. If this is dropped before it is published, a
+/// later [`Snapshots::remove_unused`] removes the image.
 pub(crate) struct Draft<'a> {
     snapshots: &'a Snapshots,
     name: String,
@@ -28,8 +28,8 @@ impl Snapshots {
         Draft { snapshots: self, name, is_removed: false }
     }
 
-    /// Removes the drafts that these workers have abandoned. The Engine would reuse a damaged layer of one for a snapshot
-    /// with the same content.
+    /// Removes the drafts that these workers have abandoned. The Engine would reuse a damaged layer of one for a
+    /// snapshot with the same content.
     pub(crate) async fn remove_drafts(&self, of_worker: impl Fn(&WorkerId) -> bool) -> Result<(), EngineError> {
         for name in self.abandoned_drafts(of_worker).await? {
             self.remove_image(&name).await?;

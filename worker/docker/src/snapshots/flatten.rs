@@ -1,8 +1,9 @@
 //! Makes a snapshot with one layer: the container's whole tree, instead of one more layer on those of its image.
 //!
-//! overlay2 stops at 125 layers, so a chain of commits is flattened before that: `export → sieve → import`, one stream in
-//! constant memory, which uses no disk but the Engine's. Then a container of the imported image, which never starts, is
-//! committed: a commit can set all of an image's configuration, and an import cannot (`docs/internals/decisions/snapshots.md`).
+//! overlay2 stops at 125 layers, so a chain of commits is flattened before that: `export → sieve → import`, one stream
+//! in constant memory, which uses no disk but the Engine's. Then a container of the imported image, which never starts,
+//! is committed: a commit can set all of an image's configuration, and an import cannot
+//! (`docs/internals/decisions/snapshots.md`).
 
 use std::io;
 use std::path::PathBuf;
@@ -205,8 +206,8 @@ fn platform(image: &ImageInspect) -> String {
     parts.join("/")
 }
 
-/// The container's tree as a tar, without the files that the Engine puts into every container. An error ends the stream,
-/// and is put into `broken`.
+/// The container's tree as a tar, without the files that the Engine puts into every container. An error ends the
+/// stream, and is put into `broken`.
 fn export(
     api: &Api,
     container: &ContainerName,

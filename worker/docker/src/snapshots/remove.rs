@@ -1,5 +1,5 @@
-//! Removes snapshots. The Engine keeps an image as long as a container uses it; such a snapshot loses its name at once, and
-//! is removed with its last container.
+//! Removes snapshots. The Engine keeps an image as long as a container uses it; such a snapshot loses its name at once,
+//! and is removed with its last container.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use crate::api::{Api, errors};
 /// Removing an image removes its layers from the disk.
 const REMOVE: Duration = Duration::from_mins(2);
 
-/// The repository of removed snapshots that a container still uses. No snapshot has such a name, so nobody finds them but
-/// [`Snapshots::remove_unused`].
+/// The repository of removed snapshots that a container still uses. No snapshot has such a name, so nobody finds them
+/// but [`Snapshots::remove_unused`].
 const REMOVED: &str = "longshore-removed";
 
 /// The removal of a container may delete a [`REMOVED`] name too early, before the snapshot has lost its original name
@@ -152,8 +152,9 @@ impl Snapshots {
         Ok(())
     }
 
-    /// The last [`remove_unused`](Self::remove_unused) of a process, with a listing. Another worker of this Engine may have
-    /// removed a snapshot that one of our containers used, and stopped since: then nobody else would come back for it.
+    /// The last [`remove_unused`](Self::remove_unused) of a process, with a listing. Another worker of this Engine may
+    /// have removed a snapshot that one of our containers used, and stopped since: then nobody else would come back for
+    /// it.
     pub(crate) async fn end(&self) {
         self.removed().listed = None;
         if let Err(error) = self.remove_unused().await {
@@ -176,7 +177,7 @@ impl Snapshots {
     /// Removes a name, and the image if it has no other, with its unnamed parents. `Ok` also if there is none.
     pub(super) async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
         let deleted = self.delete(name).await?;
-        // The containerd store reports an image as deleted, but keeps it for ever if another one was made from it. The
+        // The containerd store reports an image as deleted, but keeps it forever if another one was made from it. The
         // image can still be removed by its id, because the derived image has all of its layers. Other stores have
         // really deleted it.
         match deleted.into_iter().find_map(|item| item.deleted) {

@@ -46,11 +46,11 @@ pub(super) enum SieveError {
 enum At {
     /// A header, with the bytes of it that have arrived so far.
     Header(BytesMut),
-    /// So many bytes of an entry that is kept.
+    /// This many bytes of an entry that is kept.
     Kept(u64),
-    /// So many bytes of an entry that is removed.
+    /// This many bytes of an entry that is removed.
     Removed(u64),
-    /// So many bytes of records for the next header.
+    /// This many bytes of records for the next header.
     Records(u64),
 }
 

@@ -44,11 +44,11 @@ impl Supervised {
     }
 }
 
-/// The sockets in a container's own layer, by their paths in the container. After an error (the layer cannot be read from
-/// here) the supervisor must search its whole root for them.
+/// The sockets in a container's own layer, by their paths in the container. After an error (the layer cannot be read
+/// from here) the supervisor must search its whole root for them.
 ///
-/// Nothing runs in the container that could change the layer meanwhile, and links are not followed. The supervisor checks
-/// each path before it removes anything.
+/// Nothing runs in the container that could change the layer meanwhile, and links are not followed. The supervisor
+/// checks each path before it removes anything.
 fn sockets(layer: &Path) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
     walk(layer, |path, _, kind| -> io::Result<()> {

@@ -181,7 +181,8 @@ fn add_supervisor(
     orphan: Duration,
 ) {
     let mut argv = ["supervisor", "sock"].map(|file| format!("{MOUNTED_AT}/{file}")).to_vec();
-    // P17: it also counts if the worker is killed before the supervisor has connected.
+    // P17: the orphan timeout is an argument, so that it applies even if the worker is killed before the supervisor has
+    // connected.
     argv.push(orphan.as_millis().to_string());
     body.entrypoint = Some(argv);
     // Set the user only if the image has another user, because snapshots inherit this setting.

@@ -71,7 +71,7 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Unpacks the binary unless it is there. Blocks.
+    /// Unpacks the binary unless it is there. Does blocking I/O.
     pub(super) fn unpack(dir: &Path) -> io::Result<Self> {
         let containers = dir.join("c");
         fs::create_dir_all(&containers)?;
@@ -87,7 +87,7 @@ impl Files {
         Ok(Self { binary, containers, keys: None, ca_bundles: &[] })
     }
 
-    /// Makes supervisors authenticate with keys, which stay the same after a restart of the worker. Blocks.
+    /// Makes supervisors authenticate with keys, which stay the same after a restart of the worker. Does blocking I/O.
     pub(super) fn with_keys(self) -> io::Result<Self> {
         fs::create_dir_all(self.empty_dir())?;
         let path = self.containers.with_file_name("keys");
@@ -105,7 +105,7 @@ impl Files {
         Ok(Self { keys: Some(keys), ..self })
     }
 
-    /// Gives every new container the operator's CA certificates, if there are any. Blocks.
+    /// Gives every new container the operator's CA certificates, if there are any. Does blocking I/O.
     pub(super) fn with_ca_certificates(self, certificates: &[Vec<u8>]) -> io::Result<Self> {
         if certificates.is_empty() {
             return Ok(self);
@@ -132,7 +132,7 @@ impl Files {
         self.keys.map(|keys| blake3::keyed_hash(&keys, container.as_bytes()))
     }
 
-    /// Deletes the key file once the supervisor has read it, so that no command can find it. Blocks.
+    /// Deletes the key file once the supervisor has read it, so that no command can find it. Does blocking I/O.
     pub(super) fn remove_key(&self, container: &str) -> io::Result<()> {
         remove_if_there(&self.dir(container).join(KEY_FILE))
     }
@@ -142,14 +142,14 @@ impl Files {
         self.containers.join(short(container))
     }
 
-    /// Makes a container's directory. An older container of this name keeps its files. Blocks.
+    /// Makes a container's directory. An older container of this name keeps its files. Does blocking I/O.
     pub(super) fn make_dir(&self, container: &str) -> io::Result<()> {
         let dir = self.dir(container);
         fs::create_dir_all(&dir)?;
         fs::set_permissions(&dir, Permissions::from_mode(OWN))
     }
 
-    /// Puts the binary into a new container's directory, and listens there. Blocks.
+    /// Puts the binary into a new container's directory, and listens there. Does blocking I/O.
     pub(super) fn install(&self, container: &str) -> io::Result<UnixListener> {
         let dir = self.dir(container);
         let binary = dir.join("supervisor");
@@ -171,7 +171,8 @@ impl Files {
         self.listen(container)
     }
 
-    /// Puts the viewer's binary into its container's directory, and listens there. A worker has one viewer. Blocks.
+    /// Puts the viewer's binary into its container's directory, and listens there. A worker has one viewer. Does
+    /// blocking I/O.
     pub(super) fn install_viewer(&self, container: &str) -> io::Result<UnixListener> {
         self.make_dir(container)?;
         let dir = self.dir(container);
@@ -179,22 +180,22 @@ impl Files {
         self.listen(container)
     }
 
-    /// Listens in a container's directory, in place of an earlier listener. Blocks.
+    /// Listens in a container's directory, in place of an earlier listener. Does blocking I/O.
     pub(super) fn listen(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, "sock")
     }
 
-    /// Listens in a container's directory for the files that are extracted. Blocks.
+    /// Listens in a container's directory for the files that are extracted. Does blocking I/O.
     pub(super) fn listen_for_files(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, EXTRACT_SOCKET)
     }
 
-    /// Listens in a container's directory for the connections to a command's proxy. Blocks.
+    /// Listens in a container's directory for the connections to a command's proxy. Does blocking I/O.
     pub(super) fn listen_for_proxy(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, PROXY_SOCKET)
     }
 
-    /// Listens in a container's directory for the calls to a sandbox. Blocks.
+    /// Listens in a container's directory for the calls to a sandbox. Does blocking I/O.
     pub(super) fn listen_for_calls(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, longshore_supervisor::calls::SOCKET)
     }
@@ -211,7 +212,7 @@ impl Files {
         Ok(listener)
     }
 
-    /// Removes the directory of a removed container. Blocks.
+    /// Removes the directory of a removed container. Does blocking I/O.
     pub(super) fn remove_dir(&self, container: &str) -> io::Result<()> {
         match fs::remove_dir_all(self.dir(container)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -219,13 +220,13 @@ impl Files {
         }
     }
 
-    /// The containers' directories, by their short names. Blocks.
+    /// The containers' directories, by their short names. Does blocking I/O.
     pub(super) fn list(&self) -> io::Result<HashSet<String>> {
         let names = fs::read_dir(&self.containers)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
         names.collect()
     }
 
-    /// Removes the directories in `listed` that belong to none of these containers. Blocks.
+    /// Removes the directories in `listed` that belong to none of these containers. Does blocking I/O.
     pub(super) fn retain(&self, listed: &HashSet<String>, containers: &[String]) {
         let kept: HashSet<&str> = containers.iter().map(|name| short(name)).collect();
         for name in listed.iter().filter(|name| !kept.contains(name.as_str())) {
@@ -241,7 +242,8 @@ fn short(container: &str) -> &str {
     container.splitn(3, '.').nth(2).unwrap_or(container)
 }
 
-/// Creates a file that only the worker and a container's root may read: it may have files of a private image. Blocks.
+/// Creates a file that only the worker and a container's root may read: it may have files of a private image. Does
+/// blocking I/O.
 pub(super) fn create_private(path: &Path) -> io::Result<File> {
     File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
 }

@@ -2,9 +2,9 @@
 //!
 //! 1. [`files`] has its binary, and a directory for each container;
 //! 2. [`create`] makes a container perhaps under another [`runtime`], and waits for its supervisor;
-//! 3. [`commands`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it for
-//!    the next command, [`reset`] for a sibling (with a [`viewer`], if the worker is not root), [`limits`] changes its
-//!    limits, and [`adopt`] takes it over after a restart of the worker;
+//! 3. [`commands`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it
+//!    for the next command, [`reset`] for a sibling (with a [`viewer`], if the worker is not root), [`limits`] changes
+//!    its limits, and [`adopt`] takes it over after a restart of the worker;
 //! 4. [`supervisors`] knows all of these containers;
 //! 5. [`link`] talks to one supervisor, which has come through its [`door`].
 //!

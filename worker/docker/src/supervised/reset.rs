@@ -1,5 +1,5 @@
-//! Resets a container to its parent's files, for the next sibling (`docs/internals/decisions/siblings.md`). Only the start
-//! of the [viewer](super::viewer) calls the Engine.
+//! Resets a container to its parent's files, for the next sibling (`docs/internals/decisions/siblings.md`). Only the
+//! start of the [viewer](super::viewer) calls the Engine.
 
 use std::fs;
 use std::io;
@@ -122,8 +122,8 @@ async fn reset(supervised: &Supervised, originals: &Path) -> Result<Reset, Failu
     }
 }
 
-/// Returns what is left to undo, and leaves its contents at `originals`. The clean comes first: then no process can change
-/// what is being compared.
+/// Returns what is left to undo, and leaves its contents at `originals`. The clean comes first: then no process can
+/// change what is being compared.
 async fn clean_and_compare(
     supervised: &Supervised,
     notes: &Arc<Mutex<Notes>>,

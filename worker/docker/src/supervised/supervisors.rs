@@ -241,8 +241,8 @@ impl Supervisors {
         }
     }
 
-    /// Tells a container's supervisor to end, and the container ends with it: the Engine then removes it in a sixth of the
-    /// time. Does nothing if there is no supervisor, or it is not connected.
+    /// Tells a container's supervisor to end, and the container ends with it: the Engine then removes it in a sixth of
+    /// the time. Does nothing if there is no supervisor, or it is not connected.
     pub(crate) async fn end(&self, container: &str) {
         let Some(found) = self.find(container) else { return };
         match tokio::time::timeout(END, found.link.call(Request::End)).await {

@@ -31,7 +31,7 @@ const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
 /// The viewer connects within a millisecond, or within seconds on a host that is swapping. A step is waiting meanwhile.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// A comparison reads some MiB at most. A viewer that is silent for so long is frozen.
+/// A comparison reads some MiB at most. A viewer that is silent for this long is frozen.
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// An Engine that refuses a viewer is likely to do so again, and each try delays a step.
@@ -176,7 +176,7 @@ fn body(own: &Path, layers: &Path) -> ContainerCreateBody {
             cap_add: Some(CAPABILITIES.map(str::to_owned).to_vec()),
             network_mode: Some("none".to_owned()),
             readonly_rootfs: Some(true),
-            auto_remove: Some(true), // also after a worker that was killed
+            auto_remove: Some(true), // removes the viewer even if the worker is killed
             ..containers::host_config(&Resources::default())
         }),
         ..Default::default()

@@ -1,4 +1,4 @@
-//! The command in a container: how much of its output has come, and how it ended.
+//! The command in a container: how much of its output has arrived, and how it ended.
 //!
 //! There is no I/O here. After a reconnect pieces may come again; each is delivered exactly once, in order.
 
@@ -21,14 +21,14 @@ use super::handle::Answer;
 /// and recognised by its offsets.
 const ACK_BYTES: u64 = 64 * 1024;
 
-/// A command, from the request to start it until its exit was handed on.
+/// A command, from the request to start it until its exit was delivered.
 pub(super) struct Command {
     pub(super) id: Arc<str>,
     /// Set until the command is known to have started.
     pub(super) starting: Option<Starting>,
-    /// How much output has come.
+    /// How much output has arrived.
     seen: Offsets,
-    /// Output that was not handed on yet.
+    /// Output that was not delivered yet.
     queue: VecDeque<Piece>,
     /// How the command ended, set once all of its output has arrived. The exit is delivered after the output.
     ended: Option<wire::Exit>,
@@ -101,7 +101,7 @@ impl Command {
         let known = usize::try_from(known).unwrap_or(usize::MAX).min(bytes.len());
         bytes = bytes.split_off(known);
         if bytes.is_empty() {
-            return Ok(()); // sent again, and here already
+            return Ok(()); // a duplicate of output that has already arrived
         }
         *seen += bytes.len() as u64;
         if !self.discards() {
@@ -111,7 +111,7 @@ impl Command {
         Ok(())
     }
 
-    /// The command has ended. After a reconnect this is known before the rest of the output has come.
+    /// The command has ended. After a reconnect this is known before the rest of the output has arrived.
     pub(super) fn will_end(&mut self, exit: wire::Exit) {
         self.reported = Some(exit);
         self.check_end();
@@ -154,12 +154,12 @@ impl Command {
         stopping || self.queue.is_empty()
     }
 
-    /// Whether output can be handed on or thrown away.
+    /// Whether output can be delivered or thrown away.
     pub(super) fn has_queued(&self) -> bool {
         !self.queue.is_empty() && (!self.output.is_closed() || self.discards())
     }
 
-    /// Hands on as much output as the reader has room for, and waits until there is room. It may be dropped at its
+    /// Delivers as much output as the reader has room for, and waits until there is room. It may be dropped at its
     /// await.
     pub(super) async fn hand_on(&mut self) {
         match self.output.reserve().await {
@@ -209,7 +209,7 @@ impl Command {
         self.ended.is_some() && (self.queue.is_empty() || self.output.is_closed())
     }
 
-    /// Hands on the exit, or an error. The caller may be gone.
+    /// Delivers the exit, or an error. The caller may be gone.
     pub(super) fn finish(self, error: Option<EngineError>) {
         let Self { id, starting, ended, output, exit, .. } = self;
         drop(output);

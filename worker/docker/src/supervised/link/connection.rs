@@ -73,7 +73,7 @@ impl Connection {
     }
 
     /// Reads (if `wants_more`) or writes, whichever is possible first. After an error, such as a frame that cannot be
-    /// decoded, the connection is over. It may be dropped at its await.
+    /// decoded, the connection is over. This method is cancel-safe.
     pub(super) async fn exchange(&mut self, wants_more: bool) -> io::Result<Exchanged> {
         tokio::select! {
             received = self.incoming.receive(), if wants_more => received.map(Exchanged::Received),
@@ -93,7 +93,7 @@ impl Incoming {
 }
 
 impl Outgoing {
-    /// Writes some of the queue. Waits for ever if it is empty.
+    /// Writes some of the queue. Waits forever if it is empty.
     async fn send(&mut self) -> io::Result<()> {
         if self.waiting.is_empty() {
             return std::future::pending().await;

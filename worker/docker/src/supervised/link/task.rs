@@ -69,7 +69,7 @@ enum Event {
     Accepted(std::io::Result<Visitor>),
     Exchanged(std::io::Result<Exchanged>),
     Checked(Option<EngineError>),
-    /// Some output was handed on, or spooled.
+    /// Some output was delivered, or spooled.
     Moved,
 }
 
@@ -150,7 +150,8 @@ impl Task {
         let progress = async {
             match command {
                 Some(command) if has_queued => command.hand_on().await,
-                // Only one acknowledgement is in the buffer at a time. The next one covers all that has come meanwhile.
+                // Only one acknowledgement is in the buffer at a time. The next one covers all that has arrived
+                // meanwhile.
                 Some(command) if is_idle => command.spooled().await,
                 _ => std::future::pending().await,
             }
