@@ -144,11 +144,13 @@ def test_steps_trust_the_operators_authority_and_their_own(operator, company):
     parent = {"image": IMAGE, "run": f"/check all {' '.join(CLIENTS)} maven", "snapshot": "always"}
     child = {"name": "child", "from": "s", "user": "tester", "env": {"NODE_EXTRA_CA_CERTS": "/stranger/ca.pem"}}
     operator.coordinator().worker(ADMIN, "--slots", "1")
-    operator.run(parent, child | {"sudo": True, "run": "/check own node; sudo /check sudo curl java"})
+    changed = 'JAVA_TOOL_OPTIONS="$JAVA_TOOL_OPTIONS -Dsmuggled" sudo /check changed java'
+    operator.run(parent, child | {"sudo": True, "run": f"/check own node; sudo /check sudo curl java; {changed}"})
     assert trusted(operator.ok("logs", "last", "s"), "all") == usual(*CLIENTS, "maven")
     log = operator.ok("logs", "last", "child")
     assert {"company", "stranger"} <= set(trusted(log, "own")["node"])
     assert trusted(log, "sudo") == usual("curl", "java")
+    assert "-Dsmuggled" not in log, "Java prints the options that reach it"
     assert_no_trace(images() - before, company)
 
 

@@ -31,7 +31,10 @@ pub(super) fn add_variables(env: &mut Environment, added: &[u8], system: &[u8]) 
         let changed = match property(options, STORE) {
             Some(own) if copies::is_stale(own) => Some(replace(options, own, &default_store(env, added, system)?)),
             Some(own) if copies::is_copy(own) => None,
-            Some(own) => extend(&[own.into()], added)?.map(|copy| replace(options, own, &copy)),
+            Some(own) => match extended(&[own.into()], added) {
+                Some(store) => Some(replace(options, own, &copies::write(&(copies::name_for(own) + ".p12"), &store)?)),
+                None => None,
+            },
             None if name == TOOL_OPTIONS => {
                 Some(format!("{STORE}{} {options}", default_store(env, added, system)?).trim_end().to_owned())
             }
@@ -50,21 +53,20 @@ fn default_store(env: &Environment, added: &[u8], system: &[u8]) -> io::Result<S
     let store_of = |home: &Path| JDK_STORES.iter().find_map(|store| fs::canonicalize(home.join(store)).ok());
     let mut stores: Vec<_> = homes.into_iter().flatten().filter_map(store_of).collect();
     stores.dedup();
-    match extend(&stores, added)? {
-        Some(copy) => Ok(copy),
-        None => copies::write("ca-bundle.p12", &Keystore::encode(&[added, system].map(Keystore::from_pem))),
-    }
+    let store = extended(&stores, added).unwrap_or_else(|| Keystore::encode(&[added, system].map(Keystore::from_pem)));
+    // The rule for sudo has this name.
+    copies::write("ca-bundle.p12", &store)
 }
 
-/// Returns the path of a store with all of these certificates, or `None` if no original can be read.
-fn extend(originals: &[PathBuf], added: &[u8]) -> io::Result<Option<String>> {
+/// Returns a store with all of these certificates, or `None` if no original can be read.
+fn extended(originals: &[PathBuf], added: &[u8]) -> Option<Vec<u8>> {
     let read = |path: &PathBuf| Keystore::decode(&copies::read_original(path)?);
     let mut stores: Vec<_> = originals.iter().filter_map(read).collect();
     if stores.is_empty() {
-        return Ok(None);
+        return None;
     }
     stores.push(Keystore::from_pem(added));
-    copies::write(&format!("{}.p12", copies::name_for(originals)), &Keystore::encode(&stores)).map(Some)
+    Some(Keystore::encode(&stores))
 }
 
 /// The last value of a property. Quotes may surround the value or the whole option.
