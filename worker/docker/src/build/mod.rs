@@ -77,7 +77,7 @@ impl Builds {
             if let Err(error) = self.images.ensure(&dockerfile::on_this_platform(base)).await {
                 let _ = progress.send(error.to_string()).await; // the receiver may be gone
                 // `BuildKit` would pull a damaged base again by itself, and reuse the damaged layers.
-                if matches!(error, EngineError::Unusable { .. }) {
+                if self.images.verification.is_on() && error.class() != ErrorClass::Request {
                     return Err(error);
                 }
                 pull_failed = pull_failed.or(Some(error).filter(|error| error.class() != ErrorClass::Request));

@@ -36,7 +36,7 @@ impl Verification {
         *self.0.lock() = Some(scratch);
     }
 
-    pub(super) fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.0.lock().is_some()
     }
 

@@ -50,8 +50,10 @@ pub(super) async fn remove(parts: &Parts, info: &SystemInfo, since_ms: u64, scra
         };
         // The power cut may have happened after the last layer was registered, but before the image was tagged.
         if is_suspect && listed.repo_tags.iter().all(|name| name == "<none>:<none>") {
+            // A failed verification does not prove damage, so an image that somebody pulled by its digest stays.
+            let is_dangling = listed.repo_digests.iter().all(|name| name == "<none>@<none>");
             match verify(api, &listed.id, scratch).await {
-                Err(EngineError::Refused { .. }) => discard(api, &listed.id).await?,
+                Err(EngineError::Refused { .. }) if is_dangling => discard(api, &listed.id).await?,
                 verified => verified?,
             }
         }
