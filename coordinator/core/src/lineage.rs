@@ -1,4 +1,4 @@
-//! What a debug session (P31) or a sandbox (P34) needs of a run's journal.
+//! Extracts what a debug session (P31) or a sandbox (P34) needs from a run's journal.
 
 use longshore_protocol::debug::{Lineage, PastStep};
 use longshore_protocol::event::AttemptId;

@@ -14,7 +14,7 @@ use crate::state::{AttemptKey, Stage, is_of_row};
 const LISTING_DELAY_MS: Millis = 2000;
 
 impl Core {
-    /// The keys whose records steps wait for. Each must be answered with
+    /// The cache keys that waiting steps need to have looked up. The driver must answer each key with
     /// [`Input::LookedUp`](crate::journal::Input::LookedUp).
     pub fn cache_lookups(&self) -> impl Iterator<Item = &CacheKey> {
         self.equal.lookups()
@@ -84,7 +84,8 @@ impl Core {
         waits && (has_files || has_failed) && !expired
     }
 
-    /// Whether a live worker has listed a record's snapshot, or cannot have done so yet.
+    /// Whether a live worker has listed a record's snapshot, or the record is too new for any heartbeat to list the
+    /// snapshot.
     pub(super) fn has_snapshot(&self, record: &CacheRecord) -> bool {
         let Some(snapshot) = &record.shared.result.snapshot else { return false };
         let unlisted = |worker| {

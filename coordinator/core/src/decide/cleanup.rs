@@ -81,7 +81,7 @@ impl Core {
         owned.chain(listed).map(name).collect()
     }
 
-    /// The worker that an ephemeral snapshot is named after.
+    /// The worker that committed an ephemeral snapshot, according to the snapshot's name.
     fn committer(&self, snapshot: &SnapshotId) -> Option<&Worker> {
         let owner = snapshot.owner()?;
         let workers = &self.state.workers;

@@ -1,9 +1,9 @@
 //! The timeouts that the coordinator enforces: the run's timeout, and the `queue_timeout` of a step that is waiting for
 //! a worker. The worker enforces a command's timeout.
 //!
-//! Both follow from the journal: a run's time counts from its submission or last retry, a step's from when it was
-//! ready. A row opens long before its turn, so its time counts from when a row of its run last had a worker. Time that
-//! the clock skips does not count.
+//! Both deadlines follow from the journal: a run's time counts from its submission or last retry, a step's from when it
+//! was ready. A row opens long before its turn, so its time counts from when a row of its run last had a worker. Time
+//! that the clock skips does not count.
 
 use longshore_pipeline::duration_text;
 use longshore_protocol::RunId;

@@ -1,4 +1,5 @@
-//! What a journal entry changes beside the state: timers, queues, lanes, shares, and the steps to look at next.
+//! Updates the data that is derived from journal entries: timers, queues, lanes, fair shares, and the steps to look at
+//! next.
 
 use std::sync::Arc;
 

@@ -114,7 +114,7 @@ impl Core {
     }
 }
 
-/// What the worker does with the files of a step that passes.
+/// Decides what the worker does with the files of a step that passes.
 fn handover_of(run: &Run, index: usize) -> Handover {
     let of = run.original(index);
     let planned = run.planned(index);

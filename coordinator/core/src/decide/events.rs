@@ -1,4 +1,5 @@
-//! Workers' events: numbers (P9), incarnations (P10), claims (P5), results (P11), and stale ones (P12).
+//! Handles workers' events: checks their numbers (P9) and incarnations (P10), processes claims (P5) and results (P11),
+//! and drops stale events (P12).
 
 use std::collections::BTreeSet;
 
@@ -141,7 +142,7 @@ impl Core {
         }
     }
 
-    /// What is known of an incarnation that has not joined. A later start replaces an earlier one.
+    /// The record of an incarnation that has not joined yet. A later incarnation replaces an earlier one.
     pub(super) fn unjoined(&mut self, sender: Sender) -> &mut Unjoined {
         let since = self.fleet.tick;
         let new = || Unjoined { incarnation: sender.incarnation, heartbeat: None, since, sync_asked: None };
@@ -300,7 +301,8 @@ impl Core {
         self.close_complete_log(key, now, out);
     }
 
-    /// The result is in the journal. Once the log is closed too, the worker may delete its record.
+    /// Repeats `settled` for a result that is already in the journal. The worker may delete its record only once the
+    /// log is closed too.
     fn repeat_settled(&self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         if self.state.attempt(key).log.is_some() {
             Self::reply(sender, Control::Settled { claim: self.state.attempt_id(key) }, out);

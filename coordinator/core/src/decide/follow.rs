@@ -110,7 +110,7 @@ impl Core {
         })
     }
 
-    /// Called when an attempt ended: its followers take its result, or the next of them runs.
+    /// Called when an attempt ended: its followers take its result, or the next follower runs.
     pub(super) fn end_followers(&mut self, leader: AttemptKey, now: Millis, out: &mut Decision) {
         for follower in self.equal.followers(&self.state.attempt_id(leader)).collect::<Vec<_>>() {
             if let Some(shared) = self.shared_result(leader) {
@@ -134,7 +134,7 @@ impl Core {
         {
             self.tell(owner, self.cancel_message(key, by), out);
         }
-        // The follower waits only for the rest of a log whose command has ended.
+        // The follower's log stays open for the remaining output only if the leader's command has ended.
         if leader.end.is_none() || leader.owner.is_none() {
             self.close_log(follower, LogGap::None, now, out);
         }

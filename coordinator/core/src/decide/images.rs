@@ -45,7 +45,7 @@ pub(super) struct Resolving {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pulling {
     Allowed,
-    /// The registry limits the rate of pulls. The question stays open if no host has the image.
+    /// The registry limits the rate of pulls. The request stays open if no host has the image.
     Held,
     /// The pull shows whether the registry's limit has ended.
     Probing,
@@ -57,7 +57,7 @@ impl Resolving {
         Self { steps: BTreeSet::new(), first, since, asked_others: false, silent, rules, pulling: Pulling::Allowed }
     }
 
-    /// A question that only a later pull by this worker can answer.
+    /// A resolve request that only a later pull by this worker can answer.
     pub(super) fn held_for(worker: WorkerId, rules: ImageRules, since: u64) -> Self {
         Self { asked_others: true, silent: BTreeSet::new(), pulling: Pulling::Held, ..Self::new(worker, rules, since) }
     }
@@ -169,7 +169,7 @@ impl Core {
         self.ask(question, out);
     }
 
-    /// The question that a worker's answer belongs to.
+    /// The resolve request that a worker's answer belongs to.
     pub(super) fn question_to(&self, worker: &WorkerId, run: RunId, reference: &str) -> Question {
         (run, ImageName { reference: reference.to_owned(), pool: self.state.workers[worker].hello.pool.clone() })
     }
@@ -261,7 +261,7 @@ impl Core {
         unanswered.map(|step| run.row_that_names(step, name)).chain(for_run.then_some(None)).collect()
     }
 
-    /// On each tick: asks more workers, asks again, or begins again if all that were asked are gone.
+    /// On each tick: asks more workers, asks again, or begins again if all the workers that were asked are gone.
     pub(super) fn repeat_questions(&mut self, out: &mut Decision) {
         for question in self.resolving.keys().cloned().collect::<Vec<_>>() {
             let Some(resolving) = self.resolving.get_mut(&question) else { continue };

@@ -81,8 +81,8 @@ pub struct Core {
     changed: BTreeSet<(RunId, usize)>,
     /// Steps to look at again at a given moment.
     timers: BTreeSet<(Millis, RunId, usize)>,
-    /// Steps whose parent's files are out of reach, while no worker could rebuild them; or whose image no worker
-    /// could resolve; or whose pool has only workers that are too old (P28).
+    /// Steps that are waiting for a suitable worker to join. No live worker can reach or rebuild their parent's files,
+    /// no worker can resolve their image, or all workers of their pool are too old (P28).
     pub(super) stranded: BTreeSet<(RunId, usize)>,
     /// When each run exceeds its timeout.
     deadlines: BTreeSet<(Millis, RunId)>,
@@ -105,13 +105,13 @@ pub struct Core {
     to_resolve_again: BTreeMap<(RunId, ImageName), Option<WorkerId>>,
     /// The registries that refuse pulls with status 429, by host.
     rate_limits: BTreeMap<String, RateLimit>,
-    /// By pool: lanes of a worker or an Engine that have a free slot and still wait, because a step in the pool's lane
-    /// goes first.
+    /// For each pool, the lanes of a worker or an Engine that have a free slot and still wait, because a step in the
+    /// pool's lane goes first.
     yielding: BTreeMap<PoolName, BTreeSet<Lane>>,
     /// The steps that wait for the answer to a [`RowsWanted`].
     reading_rows: BTreeSet<(RunId, ExecutionId)>,
-    /// By open run: when a worker last ended an attempt of one of its rows. A new leader cannot know that, and
-    /// takes the start of its term.
+    /// For each open run, the time when a worker last ended an attempt of one of its rows. A new leader cannot know
+    /// that, and uses the start of its term.
     row_ended_at: BTreeMap<RunId, Millis>,
 }
 
@@ -191,7 +191,7 @@ enum Start {
     New,
     /// An earlier start.
     Old,
-    /// The same start with another nonce: the state directory was copied.
+    /// The same start number with a different nonce: the state directory was copied.
     Copied,
 }
 

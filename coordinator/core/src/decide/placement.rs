@@ -312,7 +312,7 @@ impl Core {
     fn spare(&self, id: &WorkerId) -> i64 {
         let Some(slots) = self.slots.of_worker(id) else { return i64::MIN };
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-        // The journal may know of claims since the last heartbeat, and the heartbeat of a full disk.
+        // The journal may have claims that are newer than the last heartbeat, and the heartbeat may report a full disk.
         let unowned = count(slots.slots) - count(slots.owned);
         let reported = self.fleet.slots_free(id).map_or(unowned, i64::from);
         unowned.min(reported) - count(slots.queued)

@@ -1,4 +1,4 @@
-//! Which copy of an image a run accepts, and when its steps must agree on one (P24).
+//! Decides which copy of an image a run accepts, and when the run must pin the image for all its steps (P24).
 
 use longshore_protocol::PoolName;
 use longshore_protocol::pull::{ImageRules, PinnedImage, PullPolicy};
@@ -7,7 +7,8 @@ use super::Core;
 use crate::journal::ImageName;
 use crate::state::{Run, is_of_row};
 
-/// In a pipeline with more steps, every image counts as shared: a search for each step would take quadratic time.
+/// In a pipeline with more steps than this, every image counts as shared: a search for each step would take quadratic
+/// time.
 const SEARCHED_STEPS_MAX: usize = 1024;
 
 impl Run {

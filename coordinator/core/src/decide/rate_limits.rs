@@ -1,9 +1,9 @@
 //! The fleet waits for a registry that refuses pulls with status 429 (P24).
 //!
-//! While a registry is limited, a step first resolves its images from there, without a pull. If a host has the image,
-//! the step runs. Otherwise its question is held. After each pause, one held question is asked with a pull, as a probe.
-//! Any answer to a probe but 429 ends the limit. None of this is journaled: a new leader learns it from the next
-//! refusal.
+//! While a registry is rate-limited, a step first resolves its images from that registry, without a pull. If a host has
+//! the image, the step runs. Otherwise its resolve request is held. After each pause, one held request is sent with a
+//! pull, as a probe. Any answer to a probe but 429 ends the limit. None of this is journaled: a new leader learns of
+//! the limit from the next refusal.
 
 use longshore_protocol::pull::split_registry;
 use longshore_protocol::{RunId, WorkerId};
@@ -45,7 +45,7 @@ impl Core {
         })
     }
 
-    /// Called when a worker's pull for a question, or ahead of a row, was refused.
+    /// Called when a registry refused a worker's pull, either for a resolve request or in advance of a row.
     pub(super) fn on_resolve_refused(&mut self, worker: &WorkerId, run: RunId, reference: &str, out: &mut Decision) {
         self.begin_rate_limit(reference);
         let question = self.question_to(worker, run, reference);

@@ -60,7 +60,7 @@ impl Core {
         self.append(Entry::RebuildStarted { run: id, execution: step.execution, rebuild }, now, out);
     }
 
-    /// Called when a worker did not find the files that a child was to start from. They may have been rebuilt
+    /// Called when a worker did not find the files that a child was to start from. The files may have been rebuilt
     /// meanwhile.
     pub(super) fn files_not_found(&mut self, child: AttemptKey, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&child.run];
@@ -143,7 +143,7 @@ impl Core {
         let execution = step.execution;
         let ephemeral = run.has_ephemeral_files(index);
         if files.parked.is_some() {
-            // If a child took the container and that report was lost, the worker finds nothing to remove (P19).
+            // If a child took the container and the report of that was lost, the worker finds nothing to remove (P19).
             self.append(Entry::Released { run: id, execution }, now, out);
             let claim = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
             self.tell(&files.worker, Control::Release { claim }, out);

@@ -32,8 +32,7 @@ impl Core {
     /// the ones that wait for a step that did not pass and is not retried. A false condition is no reason to retry, nor
     /// is an allowed failure unless its step is `named`, or its files are needed.
     ///
-    /// # Errors
-    /// There is no such step, or the run cannot be retried.
+    /// # Errors There is no step to retry, or the run cannot be retried.
     pub fn retryable(
         &self,
         run: RunId,

@@ -13,7 +13,7 @@ use crate::journal::JobQueue;
 use crate::schedule::{Lane, Needs, Reservation, WorkerSlots};
 use crate::state::{AttemptKey, Run, Stage};
 
-/// A step in a lane that needs more than a slot.
+/// A waiting step that needs memory, CPUs or GPUs in addition to a slot.
 pub(crate) struct SizedStep {
     pub(crate) wants: Reservation,
     pub(super) needs: Needs,
@@ -40,7 +40,7 @@ impl Core {
         if wanted == 0 || counts().any(|count| count >= wanted) { None } else { counts().max() }
     }
 
-    /// `None` if the step needs only a slot, or is in no lane.
+    /// A waiting step with its resource needs. `None` if the step needs only a slot, or is in no lane.
     pub(crate) fn sized(&self, id: RunId, index: usize) -> Option<SizedStep> {
         let run = &self.state.runs[&id];
         let size = Some(run.size(index)).filter(|size| *size != Size::NONE)?;
@@ -80,7 +80,8 @@ impl Core {
         self.fits(worker, step) || step.zip(self.slots.of_worker(worker)).is_some_and(waits_for_slot)
     }
 
-    /// The reservations that came before a step's own, except those of steps that it would overtake in one lane too.
+    /// The reservations that a step must respect: those older than its own, except for steps that it would overtake if
+    /// they shared a lane.
     fn kept_for_others(&self, worker: &WorkerId, slots: &WorkerSlots, step: &SizedStep) -> Size {
         let earlier = self.reservations.at(worker).iter().take_while(|other| other.lane != step.wants.lane);
         let ahead = earlier.filter(|other| !self.goes_before(&slots.pool, &step.wants.step, &other.step));
@@ -146,8 +147,8 @@ impl Core {
         }
     }
 
-    /// Called when a step has left a lane. The reservation may have been for it, and a lane of another size may have
-    /// yielded to it.
+    /// Called when a step has left a lane. The reservation may have been for that step, and a lane of another size may
+    /// have yielded to the step.
     pub(super) fn lane_shrank(&mut self, lane: &Lane) {
         if self.ready.len(lane) == 0 {
             self.release_room(lane);

@@ -25,10 +25,10 @@ const OPEN_BESIDE_SLOTS: usize = 64;
 /// worthwhile either.
 const OPEN_MIN: usize = 8;
 
-/// Above this size of a run's open rows, each of its steps opens one at a time.
+/// If a run's open rows exceed this total size, each step of the run opens only one row at a time.
 const OPEN_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Rows that open in one transaction.
+/// The maximum number of rows that open in one transaction.
 const PAGE_ROWS: usize = 256;
 
 impl Core {
@@ -82,7 +82,7 @@ impl Core {
         }
     }
 
-    /// How many rows of a head may open now. A share of the run's window below `worth` does not count.
+    /// How many rows of a step with `for_each` may open now. A share of the run's window below `worth` does not count.
     fn room(&self, run: &Run, head: usize, worth: usize) -> usize {
         let set = &run.rows.sets[&head];
         let open = usize::try_from(set.open).unwrap_or(usize::MAX);

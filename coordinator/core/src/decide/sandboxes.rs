@@ -1,4 +1,4 @@
-//! Where a sandbox differs from other steps (P34): it holds a slot only until it runs, outlives its worker's lease, and
+//! How a sandbox differs from other steps (P34): it holds a slot only until it runs, outlives its worker's lease, and
 //! once it has run, never runs again.
 
 use longshore_protocol::features::KeptFiles;
@@ -11,7 +11,7 @@ use super::{Core, Decision};
 use crate::journal::{End, Millis, RetryCause};
 use crate::state::{AttemptKey, AttemptState, Run, Step};
 
-/// The default of `--orphan`, for a worker whose `hello` was lost: heartbeats do not say it.
+/// The default of `--orphan`, for a worker whose `hello` was lost: heartbeats do not include the value.
 const ORPHAN_SECS_USUAL: u64 = 600;
 
 impl Core {

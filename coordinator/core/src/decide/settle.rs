@@ -95,7 +95,8 @@ impl Core {
             (Some(InfraCause::HandedBack), _) => Some(RetryCause::HandedBack),
             (Some(InfraCause::RateLimited), _) => Some(RetryCause::RateLimited),
             (Some(InfraCause::GoVoid), _) => Some(RetryCause::GoVoid), // P18
-            // Another attempt would find no files either, would write the same ones, or would wait as long.
+            // A retry would not help: it would also find no files, would write the same files, or would wait just as
+            // long.
             (Some(InfraCause::Lineage | InfraCause::ReservedNames | InfraCause::InvalidValues), _)
             | (_, Outcome::Infra { stage: InfraStage::Queue, .. }) => None,
             (_, Outcome::Infra { .. }) => {

@@ -23,7 +23,7 @@ const ORDERS_MAX: usize = 4;
 /// How many hosts may fetch one snapshot at a time. More would share the store's network, and no step would start soon.
 const FETCHES_MAX: usize = 16;
 
-/// Ancestors whose copies count in the cost of a move. A chain may have thousands.
+/// How many ancestors' snapshots are considered when the cost of a transfer is estimated. A chain may have thousands.
 const ANCESTORS_MAX: usize = 16;
 
 /// The workers among which a snapshot moves.
@@ -66,7 +66,8 @@ impl Core {
             (Placement::Transfer { snapshot, to }, true) if is_current => {
                 self.order_transfers(&key, (id, index), &snapshot, Hosts { holders: &[], to: to.as_deref() }, now, out);
             }
-            // The snapshot has arrived, or is lost. The other steps follow, because this changes their demand.
+            // The snapshot has arrived, or is lost. Placing this step again changes the demand, so the other waiting
+            // steps are placed again too.
             _ => {
                 self.leave_lane(id, index);
                 self.changed.insert((id, index));

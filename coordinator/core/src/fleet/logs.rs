@@ -35,7 +35,7 @@ struct Log {
     told_at: Option<u64>,
     /// The tick at which the log last grew.
     grew: u64,
-    /// What was stored when the rest was last requested, and the tick.
+    /// The offsets and the tick at which the missing output was last requested.
     asked: Option<(Offsets, u64)>,
     due: Option<u64>,
 }

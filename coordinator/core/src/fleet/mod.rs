@@ -1,4 +1,5 @@
-//! What the journal does not hold: silence counted in ticks (P8), what heartbeats report, how much output is stored.
+//! The state that is not in the journal: how many ticks each worker has been silent (P8), what heartbeats report, and
+//! how much output is stored.
 //!
 //! All of this data may be lost at any moment: a new leader starts without it. Every conclusion from it is a journal
 //! entry.
@@ -33,8 +34,8 @@ pub(crate) struct Fleet {
     pub(crate) transfers: Transfers,
     /// The workers that reported a snapshot. INVARIANT: the exact reverse of [`WorkerStatus::snapshots`].
     held_by: BTreeMap<SnapshotId, BTreeSet<WorkerId>>,
-    /// The content of each image when a step last started from it, by the pipelines' reference. A hint where to look
-    /// for cached files. INVARIANT: at most [`IMAGES_MAX`].
+    /// The content of each image when a step last started from it, by the pipelines' reference. This hints at where to
+    /// look for cached files. INVARIANT: at most [`IMAGES_MAX`].
     images: BTreeMap<String, ImageHash>,
 }
 
@@ -47,7 +48,7 @@ const IMAGES_MAX: usize = 1000;
 pub(crate) struct WorkerStatus {
     /// The tick from which the worker's lease counts: its last heartbeat, or another proof that it is alive.
     pub(crate) heard_at: u64,
-    /// `None` before the first heartbeat.
+    /// The number of free slots. `None` before the first heartbeat.
     pub(crate) slots_free: Option<u32>,
     /// The snapshots on the worker's Engine.
     pub(crate) snapshots: BTreeSet<SnapshotId>,
@@ -123,7 +124,8 @@ impl Fleet {
         new
     }
 
-    /// Called when a worker was told to remove its copy. If a later heartbeat still lists it, it counts as new.
+    /// Called when a worker was told to remove its copy of a snapshot. If a later heartbeat still lists the copy, the
+    /// copy counts as new.
     pub(crate) fn forget_copy(&mut self, worker: &WorkerId, snapshot: &SnapshotId) {
         self.status(worker).snapshots.remove(snapshot);
         if self.held_by.get_mut(snapshot).is_some_and(|workers| workers.remove(worker) && workers.is_empty()) {
@@ -161,7 +163,7 @@ impl Fleet {
         status.draining.then(|| format!("worker {worker} is drained"))
     }
 
-    /// An image's content, as the last step that started from it reported.
+    /// Records an image's content, as the last step that started from it reported.
     pub(crate) fn learn_image(&mut self, reference: &str, image: ImageHash) {
         if let Some(known) = self.images.get_mut(reference) {
             *known = image;
@@ -190,7 +192,7 @@ impl Fleet {
         self.workers.get(worker).is_some_and(|status| status.full.contains(claim))
     }
 
-    /// Whether a worker has yet to admit an attempt that it has claimed.
+    /// Whether a worker has yet to find room for an attempt that it has claimed.
     pub(crate) fn needs_room(&self, worker: &WorkerId, claim: &AttemptId) -> bool {
         self.workers.get(worker).is_some_and(|status| status.needs_room.contains(claim))
     }

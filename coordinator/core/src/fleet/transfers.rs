@@ -14,7 +14,7 @@ const MOVE_BASE_MS: Millis = 300;
 /// The assumed time per MB of a push or a fetch until a transfer has been measured. This is about 1 Gbit/s.
 const FIRST_US_PER_MB: u64 = 10_000;
 
-/// Smaller transfers say nothing about the rate.
+/// Transfers below this size are too small to measure the transfer rate.
 const MEASURED_MB_MIN: u64 = 16;
 
 /// Consecutive failures after which steps stop waiting for a snapshot. The waits between them add up to 7 s, in
@@ -36,7 +36,7 @@ pub(crate) struct Transfers {
     us_per_mb: Option<u64>,
 }
 
-/// What is known of one snapshot, beside what heartbeats list.
+/// What is known about one snapshot in addition to what heartbeats list.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     /// The steps whose files the snapshot holds, or the rows whose image it is; `None` for a run's image.

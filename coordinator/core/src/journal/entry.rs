@@ -137,8 +137,8 @@ pub enum Entry {
         attempt: Attempt,
         /// The owner.
         worker: WorkerId,
-        /// The number of the event with the claim. Where a heartbeat had it first (P7), the number of the next event.
-        /// Older journals have 0 for that.
+        /// The number of the event with the claim. If a heartbeat reported the claim first (P7), this is the number of
+        /// the next event. Older journals have 0 in that case.
         number: u64,
     },
     /// The command's process started.
@@ -298,7 +298,8 @@ pub enum Entry {
         /// The result.
         shared: Box<SharedResult>,
     },
-    /// A cancelled step left its attempt to the steps that follow it (P26). Its end no longer concerns the step.
+    /// A cancelled step left its attempt to the steps that follow it (P26). The attempt's end no longer concerns the
+    /// step.
     Detached {
         /// The run.
         run: RunId,

@@ -7,7 +7,7 @@ use longshore_protocol::features::Input;
 use longshore_protocol::job::Command;
 use serde::{Deserialize, Serialize};
 
-/// All that was not known of a step at submission. It is journalled, so that replay evaluates no expression.
+/// Everything that was unknown about a step at submission. It is journalled, so that replay evaluates no expression.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Evaluation {
     /// The files that the step gets, or each of its instances.
@@ -50,7 +50,7 @@ pub struct Rendered {
     pub env: IndexMap<String, String>,
 }
 
-/// An instance of a computed matrix. The rest of it is as in its placeholder.
+/// An instance of a computed matrix. Its other settings come from its placeholder.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PlannedInstance {
     /// The instance's name, such as `test[dir=api]`.

@@ -113,7 +113,7 @@ pub enum Input {
     },
     /// The answer to one of [`Decision::comparisons`](crate::Decision::comparisons) (P36).
     Compared {
-        /// The question.
+        /// The comparison that was requested.
         comparison: Box<Comparison>,
         /// Why the snapshot cannot be updated, for people. `None` if it can.
         obstacle: Option<String>,

@@ -1,4 +1,4 @@
-//! What the results of a step's rows add up to.
+//! Counts the results of a step's rows.
 
 use std::collections::BTreeMap;
 

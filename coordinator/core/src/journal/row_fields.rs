@@ -1,4 +1,4 @@
-//! What a result keeps of its row.
+//! Selects the fields of a row that are stored with its result.
 
 use std::collections::BTreeMap;
 

@@ -30,7 +30,7 @@ pub struct RowCursor {
     pub retries_left: u64,
 }
 
-/// All that closed rows leave in the state.
+/// A summary of a step's closed rows, which is all that the state keeps of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// Which row is next.
@@ -50,7 +50,7 @@ pub struct StoredRow {
     pub number: u64,
     /// The row's key.
     pub key: String,
-    /// The row. With `file`, only its short fields and what templates may read.
+    /// The row. If `file` is set, this has only its short fields and what templates may read.
     pub json: String,
     /// Set if the row is too large for a job: a tar with the whole row as [`LARGE_ROW_FILE`]. Since format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]

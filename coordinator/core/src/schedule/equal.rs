@@ -37,7 +37,7 @@ impl EqualSteps {
         self.looking.keys()
     }
 
-    /// Returns the steps that waited for this lookup. They count as missed until they stop waiting.
+    /// Returns the steps that waited for this lookup. They count as cache misses until they stop waiting.
     pub(crate) fn looked_up(&mut self, key: &CacheKey) -> Steps {
         let Some(steps) = self.looking.remove(key) else { return Steps::new() };
         self.missed.entry(key.clone()).or_default().extend(&steps);

@@ -1,9 +1,9 @@
 //! Weighted fair shares of slot-time.
 //!
 //! Start-time fair queueing (Goyal, Vin, Cheng: "Start-time Fair Queueing", SIGCOMM 1996) on slot-milliseconds, once
-//! among the tenants of a pool and once among each tenant's runs there. Each has an account of the slot-time that it
-//! received, divided by its weight; of those with waiting steps, the one that received least goes next. Two things
-//! differ from packets:
+//! among the tenants of a pool and once among each tenant's runs there. Each tenant and run has an account of the
+//! slot-time that it received, divided by its weight; of those with waiting steps, the one that received least goes
+//! next. Two things differ from scheduling network packets:
 //!
 //! * Nobody knows how long a step will take. An attempt is paid for when it is dispatched, by what its tenant's attempts took
 //!   lately; again while it runs longer than that; and the surplus is refunded when it ends. So running attempts cost more

@@ -1,4 +1,4 @@
-//! How much of each worker's capacity is spoken for: by attempts, and by steps that wait for room.
+//! How much of each worker's capacity is taken by attempts, or reserved for steps that wait for room.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Steps that are ready and wait for room on a queue.
 //!
 //! They wait in *lanes*, by where they can go, so that a lane without room costs nothing, however many steps wait in
-//! it. Within a lane they are sorted by tenant, priority, run and step, and a choice looks at the first of each.
+//! it. Within a lane they are sorted by tenant, priority, run and step, and a choice looks at the first entry on each
+//! level.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Concurrency groups of whole runs: those of one group run one after the other.
+//! Concurrency groups of whole runs. The runs of one group execute one after the other.
 
 use std::collections::{BTreeMap, VecDeque};
 

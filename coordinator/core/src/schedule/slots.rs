@@ -82,7 +82,7 @@ impl WorkerSlots {
         self.slots.saturating_sub(self.owned + self.queued)
     }
 
-    /// Negative while the worker has spare slots; else the number of jobs that wait for one.
+    /// The worker's load: negative while it has spare slots, and otherwise the number of jobs waiting for a slot.
     fn load(&self) -> isize {
         (self.owned + self.queued).cast_signed() - self.slots.cast_signed()
     }

@@ -171,7 +171,7 @@ impl State {
 
     fn joined(&mut self, id: &WorkerId, incarnation: Incarnation, hello: &Hello) -> Checked {
         let known = self.workers.get(id);
-        // P10: an older start is stale; the same start with another nonce is a copied disk.
+        // P10: an older start is stale; the same start with another nonce means that the worker's disk was copied.
         ensure(known.is_none_or(|known| known.incarnation.start < incarnation.start), "a later start is known")?;
         let known = self.workers.remove(id);
         let (mut owned, mut spooled) = known.map(|known| (known.owned, known.spooled)).unwrap_or_default();

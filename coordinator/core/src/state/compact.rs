@@ -98,7 +98,7 @@ impl Deref for CompactStep {
 }
 
 impl CompactPipeline {
-    /// `cached` has one entry per step: see [`recipes`](super::recipes).
+    /// Compacts a pipeline. `cached` has one entry per step: see [`recipes`](super::recipes).
     pub(crate) fn new(tenant: &str, pipeline: &Pipeline, cached: Vec<CacheIdentity>) -> Self {
         let mut steps: Vec<CompactStep> = Vec::with_capacity(pipeline.steps.len());
         for (step, CacheIdentity { recipe: cached, seen_sources }) in pipeline.steps.iter().zip(cached) {

@@ -73,7 +73,7 @@ impl State {
 }
 
 impl Run {
-    /// Whether a step uses results of others that were not looked at yet.
+    /// Whether a step uses the results of other steps and has not been evaluated yet.
     pub(crate) fn awaits_evaluation(&self, step: usize) -> bool {
         let step = self.original(step);
         (self.planned(step).uses_results() || self.rows.sets.contains_key(&step))

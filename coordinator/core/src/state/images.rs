@@ -1,4 +1,4 @@
-//! What the names of a run's images stand for (P24).
+//! Tracks the content that each image name of a run is pinned to (P24).
 
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::features::{Build, ImageContents};

@@ -330,7 +330,7 @@ impl Run {
         if is_of_row(step) { member_of(step) } else { self.original(step) }
     }
 
-    /// A node of the graph as a step sees it: its instance in the step's row, if it has one.
+    /// Maps a graph node to its instance in the step's row, if the row has such an instance.
     pub(crate) fn seen_from(&self, step: usize, node: usize) -> usize {
         let has_instance = is_of_row(step) && self.rows.head_of(node) == self.rows.head_of(member_of(step));
         if has_instance { in_same_row(step, node) } else { node }

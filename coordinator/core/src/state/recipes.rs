@@ -1,4 +1,4 @@
-//! The recipes of a run's cached steps: their keys, without the image.
+//! Computes the recipes of a run's cached steps. A recipe is a cache key without the image.
 
 use longshore_pipeline::{Pipeline, PlannedStep, SourceDir};
 use longshore_protocol::BlobHash;

@@ -13,7 +13,7 @@ impl Run {
         self.find(&ExecutionId::of_step(self.id, name))
     }
 
-    /// Whether `after` goes on however `before` ends.
+    /// Whether the step `after` may run regardless of the outcome of the step `before`.
     pub(crate) fn only_waits(&self, before: usize, after: usize) -> bool {
         // A matrix is computed once. From then on its placeholder only adds up its instances.
         if self.graph.instances.contains_key(&after) {
@@ -27,7 +27,7 @@ impl Run {
         !self.planned(after).when.is_passed() || self.graph.asked.contains(&(self.node(before), written))
     }
 
-    /// Whether a step keeps one that waits for it from running.
+    /// Whether the step `before` prevents its dependent `after` from running.
     pub(crate) fn blocks(&self, before: usize, after: usize) -> bool {
         self.steps[before].outcome.is_none() || !(self.counts_as_passed(before) || self.only_waits(before, after))
     }
@@ -81,7 +81,7 @@ impl Run {
         first.outcome.as_ref().map_or(Verdict::Skipped, |outcome| Verdict::of_row(outcome, has_run))
     }
 
-    /// The step that a skipped one names.
+    /// The step that a skipped step's outcome names as the cause.
     fn blamed(&self, skipped: usize, name: &str) -> Option<usize> {
         match RowId::of_name(name).filter(|_| is_of_row(skipped)) {
             Some((member, _)) => Some(self.seen_from(skipped, self.named(&member)?)),

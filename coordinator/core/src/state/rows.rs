@@ -1,4 +1,4 @@
-//! The steps that stand for rows, and the rows that are open (P32).
+//! The steps that run once per row, and the rows that are open (P32).
 //!
 //! INVARIANT: a closed row has changed nothing in the state but its step's [`Checkpoint`]. So the entries of closed
 //! rows can leave the journal, and no check here may depend on them.

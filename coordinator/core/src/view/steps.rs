@@ -159,7 +159,7 @@ pub(super) fn step_view(run: &Run, index: usize) -> StepView {
     }
 }
 
-/// `None` unless the step stands for rows.
+/// The summary of a step's rows. `None` if the step has no rows.
 fn rows_view(run: &Run, member: usize) -> Option<RowsView> {
     let head = run.rows.head_of(member)?;
     let set = &run.rows.sets[&head];

@@ -63,7 +63,7 @@ pub(super) struct Retries {
 }
 
 impl<'a> Timeline<'a> {
-    /// `None` if the run has no such step.
+    /// Reads a step's timeline from the journal. `None` if the run has no such step.
     pub(super) fn of(
         run: RunId,
         name: &StepName,
@@ -181,7 +181,8 @@ impl<'a> Timeline<'a> {
         self.entries.push(TimelineEntry { at_ms, about, attempt, charge: None, cause: None, text });
     }
 
-    /// `build`, or `build~1` for a rebuild. Knows the step itself, the steps it waits for, and their rebuilds.
+    /// The name of an execution, such as `build`, or `build~1` for a rebuild. Knows the step itself, the steps it waits
+    /// for, and their rebuilds.
     pub(super) fn name_of(&self, execution: ExecutionId) -> String {
         if let Some((of, number)) = self.progress.rebuild(execution) {
             return format!("{}~{number}", self.name_of(of));

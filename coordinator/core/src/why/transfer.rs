@@ -5,7 +5,7 @@ use longshore_protocol::transfer::{Transfer, TransferEnd, TransferFault};
 
 use super::words::{self, time};
 
-/// `what` is `the files of build`, or `an image`.
+/// Describes a transfer. `what` is `the files of build`, or `an image`.
 pub(super) fn sentence(worker: &WorkerId, what: &str, transfer: &Transfer) -> String {
     let worker = words::worker(worker);
     let figures = format!("{:.1} MB in {}", transfer.bytes as f64 / 1e6, time(transfer.took_ms));

@@ -30,7 +30,8 @@ pub(super) fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     if names.is_empty() { last } else { format!("{} and {last}", names.join(", ")) }
 }
 
-/// `worker NAME`. The worker of `longshore run` has a random id that nobody knows, so it gets other words.
+/// Names a worker as `worker NAME`. The worker of `longshore run` has a random id that nobody knows, so it gets other
+/// words.
 pub(super) fn worker(id: &WorkerId) -> String {
     let text = id.as_str();
     let embedded = text.len() == 50 && text.starts_with('e') && text.as_bytes()[17] == b'-';
