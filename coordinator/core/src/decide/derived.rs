@@ -243,7 +243,7 @@ impl Core {
         let tenant = Arc::clone(&run.tenant);
         let weight = self.config.weight(&tenant);
         let in_group = group_member(run, key.run, key.step);
-        self.shares.dispatched((key.run, key.step), queue, &pool, (&tenant, weight), at);
+        self.shares.dispatched((key.run, key.step), queue, &pool, &tenant, weight, at);
         self.leave_lane(key.run, key.step);
         if let Some((name, group_member)) = in_group {
             self.groups.hold(name, &group_member);

@@ -42,10 +42,10 @@ impl Core {
         match placed {
             Some((JobQueue::Worker(worker), base)) if self.pulls.contains(id, index) => {
                 let (row, base) = self.row_for(&worker, id, index).unwrap_or((index, base));
-                self.send_job(id, row, (JobQueue::Worker(worker.clone()), base), now, out);
+                self.send_job(id, row, JobQueue::Worker(worker.clone()), base, now, out);
                 self.assign_group(&worker, id, row);
             }
-            Some(placed) => self.send_job(id, index, placed, now, out),
+            Some((queue, base)) => self.send_job(id, index, queue, base, now, out),
             None => {
                 self.leave_lane(id, index);
                 self.changed.insert((id, index));
@@ -53,7 +53,7 @@ impl Core {
         }
     }
 
-    fn send_job(&mut self, id: RunId, index: usize, (queue, base): (JobQueue, Base), now: Millis, out: &mut Decision) {
+    fn send_job(&mut self, id: RunId, index: usize, queue: JobQueue, base: Base, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let execution = run.steps[index].execution;
         let attempt = run.steps[index].last().next();

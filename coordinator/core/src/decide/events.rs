@@ -62,7 +62,7 @@ impl Core {
             Event::Resolved { run, reference, image, digest, id, rate_limited: false } => {
                 let engine = self.state.workers[sender.worker].hello.engine.clone();
                 let found = image.map(|image| ResolvedImage { image, engine, digest: digest.clone(), id: id.clone() });
-                self.on_resolved(sender.worker, (*run, reference), found.as_ref(), now, out);
+                self.on_resolved(sender.worker, *run, reference, found.as_ref(), now, out);
             }
             Event::Records { records } | Event::Hello(Hello { records, .. }) => {
                 self.on_all_records(sender, records, now, out);

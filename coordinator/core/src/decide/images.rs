@@ -178,7 +178,8 @@ impl Core {
     pub(super) fn on_resolved(
         &mut self,
         worker: &WorkerId,
-        (run, reference): (RunId, &str),
+        run: RunId,
+        reference: &str,
         found: Option<&ResolvedImage>,
         now: Millis,
         out: &mut Decision,

@@ -158,7 +158,7 @@ impl Core {
             let repeat = 1 + u32::try_from(cursor.begun % u64::from(repeats)).expect("less than a number of 32 bits");
             let offset = if repeat == repeats { rows[next].end } else { cursor.offset };
             let cursor = RowCursor { begun: cursor.begun + 1, offset, ..cursor };
-            self.append(opening(run, head, (&rows[next], repeat), &[], cursor), now, out);
+            self.append(opening(run, head, &rows[next], repeat, &[], cursor), now, out);
         }
     }
 
@@ -179,7 +179,7 @@ impl Core {
             let retried = RowId { number: row.number, repeat: *repeat };
             let retries_left = cursor.retries_left.saturating_sub(1);
             let cursor = RowCursor { retried: Some(retried), retries_left, ..cursor };
-            self.append(opening(run, head, (row, *repeat), earlier, cursor), now, out);
+            self.append(opening(run, head, row, *repeat, earlier, cursor), now, out);
         }
     }
 
@@ -249,7 +249,7 @@ fn is_valid(StoredRow { number, key, json, file, .. }: &StoredRow) -> bool {
     (1..=ROWS_MAX).contains(number) && fits_in_job && !key.contains(char::is_control)
 }
 
-fn opening(run: &Run, head: usize, (row, repeat): (&StoredRow, u32), earlier: &[Earlier], cursor: RowCursor) -> Entry {
+fn opening(run: &Run, head: usize, row: &StoredRow, repeat: u32, earlier: &[Earlier], cursor: RowCursor) -> Entry {
     let id = RowId { number: row.number, repeat };
     let cursor = RowCursor { opened: cursor.opened + 1, ..cursor };
     let steps = run.rows.sets[&head].members.iter().enumerate().map(|(place, member)| {

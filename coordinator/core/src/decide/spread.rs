@@ -59,12 +59,12 @@ impl Core {
             (Placement::Beside(beside), false) if is_current => {
                 let hosts = Hosts { holders: &beside.workers, to: None };
                 for (snapshot, _) in &key.1 {
-                    self.order_transfers(&key, (id, index), snapshot, hosts, now, out);
+                    self.order_transfers(&key, snapshot, hosts, now, out);
                 }
                 self.share_steps(&key, &beside.workers, now);
             }
             (Placement::Transfer { snapshot, to }, true) if is_current => {
-                self.order_transfers(&key, (id, index), &snapshot, Hosts { holders: &[], to: to.as_deref() }, now, out);
+                self.order_transfers(&key, &snapshot, Hosts { holders: &[], to: to.as_deref() }, now, out);
             }
             // The snapshot has arrived, or is lost. Placing this step again changes the demand, so the other waiting
             // steps are placed again too.
@@ -113,12 +113,12 @@ impl Core {
     fn order_transfers(
         &mut self,
         key: &DemandKey,
-        (id, index): (RunId, usize),
         snapshot: &SnapshotId,
         hosts: Hosts,
         now: Millis,
         out: &mut Decision,
     ) {
+        let Some((id, index)) = self.demands.get(key).map(Demand::any) else { return };
         let run = &self.state.runs[&id];
         let Some(start) = run.needed_snapshots(index).find(|needed| needed.id == *snapshot) else { return };
         let Some(copies) = self.fleet.transfers.get(snapshot) else { return };

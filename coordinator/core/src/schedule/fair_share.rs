@@ -176,7 +176,8 @@ impl FairShare {
         step: (RunId, usize),
         queue: &JobQueue,
         pool: &PoolName,
-        (tenant, weight): (&Arc<str>, u32),
+        tenant: &Arc<str>,
+        weight: u32,
         at: Millis,
     ) {
         let queued = queue.is_of_pool();

@@ -36,7 +36,7 @@ impl State {
                 self.dispatched(*run, *execution, *attempt, new)
             }
             Entry::Accepted { run, execution, attempt, worker, number } => {
-                self.accepted(*run, *execution, *attempt, (worker, *number), at)
+                self.accepted(*run, *execution, *attempt, worker, *number, at)
             }
             Entry::Started { run, execution, attempt, container } => {
                 self.started(*run, *execution, *attempt, container, at)

@@ -40,7 +40,8 @@ impl State {
         id: RunId,
         execution: ExecutionId,
         attempt: Attempt,
-        (worker_id, number): (&WorkerId, u64),
+        worker_id: &WorkerId,
+        number: u64,
         at: Millis,
     ) -> Checked {
         let worker = self.workers.get_mut(worker_id).ok_or("the worker never joined")?;

@@ -85,7 +85,7 @@ impl<'a> Timeline<'a> {
             Some(execution) => ExecutionId::of_step(run, &step.name) == execution,
             None => step.name == written,
         })?;
-        let mut timeline = Self::begin(run, pipeline, (step, row), name, *at);
+        let mut timeline = Self::begin(run, pipeline, step, row, name, *at);
         entries[1..].iter().for_each(|(at, entry)| timeline.follow(*at, entry));
         Some(timeline)
     }
@@ -93,7 +93,8 @@ impl<'a> Timeline<'a> {
     fn begin(
         run: RunId,
         pipeline: &Pipeline,
-        (step, row): (&'a PlannedStep, Option<&'a OpenedRow>),
+        step: &'a PlannedStep,
+        row: Option<&'a OpenedRow>,
         name: &StepName,
         at: Millis,
     ) -> Self {
