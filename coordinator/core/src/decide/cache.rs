@@ -28,9 +28,9 @@ impl Core {
         if self.is_comparing_sources(id, index) || self.follow_running(id, index, &key, now, out) {
             return true;
         }
-        let missed = self.equal.has_missed(&key, (id, index));
+        let missed = self.equal.has_missed(&key, id, index);
         if !missed {
-            self.equal.look_up(key, (id, index));
+            self.equal.look_up(key, id, index);
         }
         !missed
     }

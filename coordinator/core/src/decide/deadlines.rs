@@ -151,7 +151,7 @@ impl Core {
             _ if self.run_before(id).is_some() => {
                 ("an older run of its concurrency group had not ended".to_owned(), "raise the timeout")
             }
-            Some((name, _)) if !self.groups.holds(&name, (id, index)) => {
+            Some((name, _)) if !self.groups.holds(&name, id, index) => {
                 (format!("concurrency group {} was full", name.1), "raise the group's `max` or the timeout")
             }
             _ if slots.workers == 0 => {

@@ -104,7 +104,7 @@ impl Core {
                 self.step_changed(*run, execution)
             }
             Entry::Detached { run, execution, attempt } => {
-                self.shares.ended((*run, self.key(*run, execution, *attempt).step), at);
+                self.shares.ended(*run, self.key(*run, execution, *attempt).step, at);
                 self.step_changed(*run, execution)
             }
             Entry::Transferred { worker, transfer, .. } => {
@@ -243,7 +243,7 @@ impl Core {
         let tenant = Arc::clone(&run.tenant);
         let weight = self.config.weight(&tenant);
         let in_group = group_member(run, key.run, key.step);
-        self.shares.dispatched((key.run, key.step), queue, &pool, &tenant, weight, at);
+        self.shares.dispatched(key, queue, &pool, &tenant, weight, at);
         self.leave_lane(key.run, key.step);
         if let Some((name, group_member)) = in_group {
             self.groups.hold(name, &group_member);
@@ -255,7 +255,7 @@ impl Core {
 
     /// P26: equal steps that wait for their turn can follow this attempt instead.
     fn lead_equal_steps(&mut self, key: AttemptKey) {
-        self.equal.stop_waiting((key.run, key.step));
+        self.equal.stop_waiting(key.run, key.step);
         let run = &self.state.runs[&key.run];
         let Some(cache_key) = run.cache_key(key.step).filter(|_| run.steps[key.step].rebuild_of.is_none()) else {
             return;
@@ -281,7 +281,7 @@ impl Core {
     fn stop_waiting(&mut self, id: RunId, step: usize) {
         self.leave_lane(id, step);
         self.leave_group(id, step);
-        self.equal.stop_waiting((id, step));
+        self.equal.stop_waiting(id, step);
         self.sources_checks.remove(&(id, step));
     }
 
@@ -289,7 +289,7 @@ impl Core {
     fn look_up_parent_again(&mut self, id: RunId, child: usize) {
         let run = &self.state.runs[&id];
         let Some(parent) = run.parent(child).filter(|parent| run.steps[*parent].children == 0) else { return };
-        if run.cache_key(parent).is_some_and(|key| self.equal.has_missed(&key, (id, parent))) {
+        if run.cache_key(parent).is_some_and(|key| self.equal.has_missed(&key, id, parent)) {
             self.stop_waiting(id, parent);
             self.changed.insert((id, parent));
         }
@@ -311,7 +311,7 @@ impl Core {
         self.fleet.queues.claimed(key, self.fleet.tick);
         self.fleet.logs.open(key, self.fleet.tick);
         self.add_load(key, worker);
-        self.shares.accepted((key.run, key.step), at);
+        self.shares.accepted(key.run, key.step, at);
         if is_of_row(key.step) {
             // The pool may have grown since the window was filled.
             self.changed.insert((key.run, member_of(self.state.runs[&key.run].rows.row_index(key.step))));
@@ -326,7 +326,7 @@ impl Core {
     fn started(&mut self, key: AttemptKey, at: Millis) -> Shown {
         if let Some(owner) = self.is_live_sandbox(key).then(|| self.state.attempt(key).owner.clone()).flatten() {
             // P34: the sandbox's tenant no longer pays for a slot either.
-            self.shares.ended((key.run, key.step), at);
+            self.shares.ended(key.run, key.step, at);
             self.update_slots(&owner);
         }
         self.shown(key.run, key.step)
@@ -341,7 +341,7 @@ impl Core {
                 self.fleet.learn_image(reference, *image);
             }
         }
-        self.shares.ended((key.run, key.step), at);
+        self.shares.ended(key.run, key.step, at);
         let run = &self.state.runs[&key.run];
         self.ready.refunded(&run.planned(key.step).spec.pool, &run.tenant, key.run);
         self.stop_waiting(key.run, key.step);

@@ -21,7 +21,7 @@ impl Core {
         if self.ready.lane_of(id, index).is_some() {
             return;
         }
-        self.demands.remove((id, index));
+        self.demands.remove(id, index);
         // P26: an earlier attempt may be detached: its step was cancelled, but it still runs for its followers. The
         // step waits until that attempt has ended.
         if self.waits_for_images(id, index, out)
@@ -33,7 +33,7 @@ impl Core {
         let Some(lane) = self.lane(id, index, now, out) else { return self.leave_group(id, index) };
         let run = &self.state.runs[&id];
         if let Some((name, group_member)) = group_member(run, id, index)
-            && !self.groups.holds(&name, (id, index))
+            && !self.groups.holds(&name, id, index)
         {
             return self.groups.wait(name, &group_member); // comes back here when it is admitted
         }
@@ -233,7 +233,7 @@ impl Core {
 
     /// Called when a step no longer waits for room.
     pub(super) fn leave_lane(&mut self, id: RunId, index: usize) {
-        self.demands.remove((id, index));
+        self.demands.remove(id, index);
         if self.ready.lane_of(id, index).is_none() {
             return;
         }

@@ -81,7 +81,8 @@ impl Core {
 
     pub(super) fn on_compared(&mut self, comparison: &Comparison, obstacle: Option<&String>) {
         let found = self.state.runs.get(&comparison.run).and_then(|run| run.find(&comparison.execution));
-        let Some(step) = found.map(|index| (comparison.run, index)) else { return };
+        let Some(index) = found else { return };
+        let step = (comparison.run, index);
         let asked = SourcesCheck::Comparing(comparison.survey.clone());
         let Some(check) = self.sources_checks.get_mut(&step).filter(|check| **check == asked) else { return };
         if let Some(reason) = obstacle {
@@ -89,7 +90,7 @@ impl Core {
         } else {
             *check = SourcesCheck::Updatable(comparison.survey.clone());
             // The step looks its record up again, because that may have been replaced or deleted meanwhile.
-            self.equal.stop_waiting(step);
+            self.equal.stop_waiting(comparison.run, index);
         }
         self.changed.insert(step);
     }

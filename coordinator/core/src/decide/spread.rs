@@ -39,7 +39,7 @@ impl Core {
     /// Notes that a ready step waits for a host with its snapshot: in the lane of this Engine, or in none.
     pub(super) fn add_demand(&mut self, id: RunId, index: usize, engine: Option<EngineId>, now: Millis) {
         if let Some(key) = self.demand_key(id, index) {
-            self.demands.put(key, engine, (id, index), now);
+            self.demands.put(key, engine, id, index, now);
         }
     }
 
@@ -55,7 +55,7 @@ impl Core {
         let Some(key) = self.demands.next_changed() else { return false };
         let Some((id, index)) = self.demands.get(&key).map(Demand::any) else { return true };
         let is_current = self.demand_key(id, index).as_ref() == Some(&key);
-        match (self.place(&self.state.runs[&id], index), self.demands.has_no_host((id, index))) {
+        match (self.place(&self.state.runs[&id], index), self.demands.has_no_host(id, index)) {
             (Placement::Beside(beside), false) if is_current => {
                 let hosts = Hosts { holders: &beside.workers, to: None };
                 for (snapshot, _) in &key.1 {
@@ -104,7 +104,7 @@ impl Core {
                     self.lane_shrank(&from);
                 }
                 self.ready.put(to, &step, self.state.step(id, index).ready_at);
-                self.demands.put(Arc::clone(key), Some(engine.clone()), (id, index), now);
+                self.demands.put(Arc::clone(key), Some(engine.clone()), id, index, now);
             }
         }
     }

@@ -55,21 +55,21 @@ impl Demand {
 
 impl Demands {
     /// Adds a step, or moves it to the lane of another Engine.
-    pub(crate) fn put(&mut self, key: DemandKey, engine: Option<EngineId>, step: (RunId, usize), now: Millis) {
-        self.remove(step);
+    pub(crate) fn put(&mut self, key: DemandKey, engine: Option<EngineId>, id: RunId, index: usize, now: Millis) {
+        self.remove(id, index);
         let entry = self.all.entry(key);
         let key = Arc::clone(entry.key());
         let demand = entry.or_insert_with(|| Demand { lanes: BTreeMap::new(), progress_at: now, step_ms: None });
-        demand.lanes.entry(engine.clone()).or_default().insert(step);
+        demand.lanes.entry(engine.clone()).or_default().insert((id, index));
         self.changed.insert(Arc::clone(&key));
-        self.places.insert(step, (key, engine));
+        self.places.insert((id, index), (key, engine));
     }
 
-    pub(crate) fn remove(&mut self, step: (RunId, usize)) {
-        let Some((key, engine)) = self.places.remove(&step) else { return };
+    pub(crate) fn remove(&mut self, id: RunId, index: usize) {
+        let Some((key, engine)) = self.places.remove(&(id, index)) else { return };
         let demand = self.all.get_mut(&key).expect("a place names a demand");
         let lane = demand.lanes.get_mut(&engine).expect("a place names a lane");
-        lane.remove(&step);
+        lane.remove(&(id, index));
         if lane.is_empty() {
             demand.lanes.remove(&engine);
         }
@@ -85,8 +85,8 @@ impl Demands {
     }
 
     /// Whether a step waits until a host of its pool has fetched its snapshot.
-    pub(crate) fn has_no_host(&self, step: (RunId, usize)) -> bool {
-        self.places.get(&step).is_some_and(|(_, engine)| engine.is_none())
+    pub(crate) fn has_no_host(&self, id: RunId, index: usize) -> bool {
+        self.places.get(&(id, index)).is_some_and(|(_, engine)| engine.is_none())
     }
 
     /// A step that started from the snapshot has ended. Its duration has a weight of one quarter, so the average

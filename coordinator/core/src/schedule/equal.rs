@@ -27,10 +27,10 @@ pub(crate) struct EqualSteps {
 }
 
 impl EqualSteps {
-    pub(crate) fn look_up(&mut self, key: CacheKey, step: (RunId, usize)) {
-        self.stop_waiting(step);
-        self.looking.entry(key.clone()).or_default().insert(step);
-        self.waiting.insert(step, key);
+    pub(crate) fn look_up(&mut self, key: CacheKey, id: RunId, index: usize) {
+        self.stop_waiting(id, index);
+        self.looking.entry(key.clone()).or_default().insert((id, index));
+        self.waiting.insert((id, index), key);
     }
 
     pub(crate) fn lookups(&self) -> impl Iterator<Item = &CacheKey> {
@@ -44,14 +44,14 @@ impl EqualSteps {
         steps
     }
 
-    pub(crate) fn has_missed(&self, key: &CacheKey, step: (RunId, usize)) -> bool {
-        self.missed.get(key).is_some_and(|steps| steps.contains(&step))
+    pub(crate) fn has_missed(&self, key: &CacheKey, id: RunId, index: usize) -> bool {
+        self.missed.get(key).is_some_and(|steps| steps.contains(&(id, index)))
     }
 
-    pub(crate) fn stop_waiting(&mut self, step: (RunId, usize)) {
-        let Some(key) = self.waiting.remove(&step) else { return };
-        remove(&mut self.looking, &key, &step);
-        remove(&mut self.missed, &key, &step);
+    pub(crate) fn stop_waiting(&mut self, id: RunId, index: usize) {
+        let Some(key) = self.waiting.remove(&(id, index)) else { return };
+        remove(&mut self.looking, &key, &(id, index));
+        remove(&mut self.missed, &key, &(id, index));
     }
 
     /// Called when an attempt was dispatched. Returns the equal steps that were about to run too.

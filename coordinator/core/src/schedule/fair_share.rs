@@ -5,12 +5,12 @@
 //! slot-time that it received, divided by its weight; of those with waiting steps, the one that received least goes
 //! next. Two things differ from scheduling network packets:
 //!
-//! * Nobody knows how long a step will take. An attempt is paid for when it is dispatched, by what its tenant's attempts took
-//!   lately; again while it runs longer than that; and the surplus is refunded when it ends. So running attempts cost more
-//!   as time passes, where stride scheduling would charge all of them alike.
-//! * A tenant that returns after a pause starts where the others are: at what the last chosen one had consumed, or at the
-//!   least that any waiting one has received. Unused time is no credit, and advance payments count only for the time that
-//!   has passed, because the rest may be refunded.
+//! * Nobody knows how long a step will take. So a tenant pays for an attempt at dispatch, based on the duration of its
+//!   recent attempts. It pays again if the attempt runs longer, and any surplus is refunded at the end. Running
+//!   attempts therefore cost more as time passes, whereas stride scheduling would charge all of them the same.
+//! * A tenant that returns after a pause starts level with the others: at what the most recently chosen tenant had
+//!   consumed, or at the minimum that any waiting tenant has received. Unused time earns no credit. Advance payments
+//!   count only for the time that has passed, because the rest may be refunded.
 //!
 //! Pools have separate accounts: a slot in one is of no use to a step of another.
 
@@ -21,6 +21,7 @@ use longshore_protocol::{PoolName, RunId};
 
 use super::least_first::LeastFirst;
 use crate::journal::{JobQueue, Millis};
+use crate::state::AttemptKey;
 
 /// The initial charge for a tenant's attempts, and the minimum charge for any attempt, in ms. One second is enough:
 /// longer steps are charged as they run, and when many attempts are dispatched at once, each still counts.
@@ -173,7 +174,7 @@ impl FairShare {
     /// An attempt was dispatched: its tenant pays in advance.
     pub(crate) fn dispatched(
         &mut self,
-        step: (RunId, usize),
+        key: AttemptKey,
         queue: &JobQueue,
         pool: &PoolName,
         tenant: &Arc<str>,
@@ -185,42 +186,42 @@ impl FairShare {
         let of_tenant = of_pool.tenant(tenant, weight);
         let paid_ms = of_tenant.usual_ms;
         let before = of_tenant.account.consumed(at, of_tenant.weight);
-        let run = of_tenant.runs.entry(step.0).or_default();
+        let run = of_tenant.runs.entry(key.run).or_default();
         of_tenant.reached = of_tenant.reached.max(run.consumed(at, 1));
         run.opened(paid_ms);
         if queued {
             of_tenant.account.queued += 1;
             run.queued += 1;
-            of_tenant.queued.insert(&step.0);
+            of_tenant.queued.insert(&key.run);
         }
         of_tenant.account.opened(paid_ms);
         of_pool.reached = of_pool.reached.max(before);
-        self.pay(pool, tenant, step.0, paid_ms);
+        self.pay(pool, tenant, key.run, paid_ms);
         let bill = Bill { pool: pool.clone(), tenant: Arc::clone(tenant), paid_ms, accepted_at: None, queued };
-        self.bills.insert(step, bill);
+        self.bills.insert((key.run, key.step), bill);
     }
 
     /// A worker claimed an attempt: its time counts from now on.
-    pub(crate) fn accepted(&mut self, step: (RunId, usize), at: Millis) {
-        self.left_queue(step);
-        let Some(bill) = self.bills.get_mut(&step) else { return };
+    pub(crate) fn accepted(&mut self, id: RunId, index: usize, at: Millis) {
+        self.left_queue(id, index);
+        let Some(bill) = self.bills.get_mut(&(id, index)) else { return };
         bill.accepted_at = Some(at);
-        self.due.insert((at + bill.paid_ms, step.0, step.1));
+        self.due.insert((at + bill.paid_ms, id, index));
         let pool = bill.pool.clone();
         let tenant = Arc::clone(&bill.tenant);
-        self.each_account(&pool, &tenant, step.0, |account| account.owned(at));
+        self.each_account(&pool, &tenant, id, |account| account.owned(at));
     }
 
-    fn left_queue(&mut self, step: (RunId, usize)) {
-        let Some(bill) = self.bills.get_mut(&step).filter(|bill| bill.queued) else { return };
+    fn left_queue(&mut self, id: RunId, index: usize) {
+        let Some(bill) = self.bills.get_mut(&(id, index)).filter(|bill| bill.queued) else { return };
         bill.queued = false;
         let pool = self.pools.get_mut(&bill.pool).expect("a bill names a pool");
         let tenant = pool.tenants.get_mut(&bill.tenant).expect("a bill names a tenant");
         tenant.account.queued -= 1;
-        let run = tenant.runs.get_mut(&step.0).expect("a run with a bill has an account");
+        let run = tenant.runs.get_mut(&id).expect("a run with a bill has an account");
         run.queued -= 1;
         if run.queued == 0 {
-            tenant.queued.remove(&step.0);
+            tenant.queued.remove(&id);
         }
     }
 
@@ -261,14 +262,14 @@ impl FairShare {
     }
 
     /// An attempt ended: the surplus is refunded.
-    pub(crate) fn ended(&mut self, step: (RunId, usize), at: Millis) {
-        self.left_queue(step);
-        let Some(bill) = self.bills.remove(&step) else { return };
+    pub(crate) fn ended(&mut self, id: RunId, index: usize, at: Millis) {
+        self.left_queue(id, index);
+        let Some(bill) = self.bills.remove(&(id, index)) else { return };
         let took = bill.accepted_at.map(|accepted| {
-            self.due.remove(&(accepted + bill.paid_ms, step.0, step.1));
+            self.due.remove(&(accepted + bill.paid_ms, id, index));
             at.saturating_sub(accepted)
         });
-        self.each_account(&bill.pool, &bill.tenant, step.0, |account| account.closed(&bill));
+        self.each_account(&bill.pool, &bill.tenant, id, |account| account.closed(&bill));
         let Some(tenant) = self.pools.get_mut(&bill.pool).and_then(|pool| pool.tenants.get_mut(&bill.tenant)) else {
             return;
         };
@@ -278,9 +279,9 @@ impl FairShare {
         }
         let took = took.unwrap_or(0);
         if took > bill.paid_ms {
-            self.pay(&bill.pool, &bill.tenant, step.0, took - bill.paid_ms);
+            self.pay(&bill.pool, &bill.tenant, id, took - bill.paid_ms);
         } else {
-            self.refund(&bill, step.0, bill.paid_ms - took);
+            self.refund(&bill, id, bill.paid_ms - took);
         }
     }
 

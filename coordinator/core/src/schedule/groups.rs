@@ -47,8 +47,8 @@ impl GroupMember {
 }
 
 impl Groups {
-    pub(crate) fn holds(&self, name: &GroupName, step: (RunId, usize)) -> bool {
-        self.groups.get(name).is_some_and(|group| group.holders.contains(&step))
+    pub(crate) fn holds(&self, name: &GroupName, id: RunId, index: usize) -> bool {
+        self.groups.get(name).is_some_and(|group| group.holders.contains(&(id, index)))
     }
 
     /// The steps that hold a place.

@@ -149,7 +149,7 @@ impl Core {
         if let Some(waits) = self.waits_for_turn(id, index) {
             return Some(waits);
         }
-        if self.demands.has_no_host((id, index)) {
+        if self.demands.has_no_host(id, index) {
             return Some(WaitsFor::Transfer);
         }
         if run.parent(index).is_none() && run.image(index).is_some_and(|image| !image.resolved) {

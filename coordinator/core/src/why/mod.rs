@@ -1,11 +1,12 @@
 //! Explains in plain sentences why a step is in its state: what it waits for, why it was retried or rebuilt, why its
 //! cache key was missed, why it settled as it did.
 //!
-//! * [`timeline`] reads the run's journal, so a run that is long done is explained like a live one;
-//! * [`ended`] how an attempt ended, and whose retries that uses up; [`cache`] why a cache key was missed; [`settled`] why
-//!   the step has its outcome; [`shared`] and [`transfer`] what it got from equal steps and other hosts;
-//! * [`now`] adds what only the live core knows: the queue before the step, silent workers, unreachable files;
-//! * [`progress`] how far the other steps of the run are; [`words`] what things are called in a sentence.
+//! * [`timeline`] reads the run's journal, so a run that finished long ago is explained like a live one.
+//! * [`ended`] says how an attempt ended, and which retry limit that counts against.
+//! * [`cache`] explains a cache miss, and [`settled`] explains the step's outcome.
+//! * [`shared`] and [`transfer`] say what the step got from equal steps and from other hosts.
+//! * [`now`] adds what only the live core knows: the queue ahead of the step, silent workers and unreachable files.
+//! * [`progress`] tracks the other steps of the run, and [`words`] formats names and numbers for sentences.
 //!
 //! This module does no I/O: it turns journal entries into sentences.
 
