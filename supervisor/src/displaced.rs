@@ -1,5 +1,5 @@
-//! A file that makes room for a secret's, and comes back after the command. Meanwhile it has no name, so the command
-//! can neither copy nor delete it.
+//! A file that is unlinked to make room for a secret's file, and is restored after the command. Meanwhile it has no
+//! name, so the command can neither copy nor delete it.
 
 use std::ffi::{CString, OsStr};
 use std::fs::{File, FileTimes, Permissions};
@@ -16,7 +16,7 @@ pub(crate) enum Displaced {
 }
 
 impl Displaced {
-    /// Removes a name. `None` if nothing has it.
+    /// Unlinks a file and keeps it for later. Returns `None` if no file has this name.
     pub(crate) fn take(directory: impl AsFd, name: &OsStr) -> io::Result<Option<Self>> {
         let found = match statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => return Ok(None),
@@ -36,12 +36,13 @@ impl Displaced {
         Ok(Some(displaced))
     }
 
-    /// With its content, owner, mode and time.
+    /// Restores the file with its content, owner, mode and time.
     pub(crate) fn put_back(self, directory: impl AsFd, name: &OsStr) -> io::Result<()> {
         match self {
             Self::File(mut old) => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-                let (about, mut new) = (old.metadata()?, File::from(openat(&directory, name, flags, Mode::empty())?));
+                let about = old.metadata()?;
+                let mut new = File::from(openat(&directory, name, flags, Mode::empty())?);
                 io::copy(&mut old, &mut new)?;
                 fchown(&new, Some(about.uid()), Some(about.gid()))?;
                 new.set_permissions(Permissions::from_mode(about.mode()))?;
@@ -49,7 +50,8 @@ impl Displaced {
             }
             Self::Link { target, uid, gid } => {
                 symlinkat(&target, &directory, name)?;
-                let (uid, gid) = (Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));
+                let uid = Some(Uid::from_raw(uid));
+                let gid = Some(Gid::from_raw(gid));
                 Ok(chownat(&directory, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?)
             }
         }

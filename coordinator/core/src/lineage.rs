@@ -1,4 +1,4 @@
-//! What a debug session (P31) or a sandbox (P34) needs of a run's journal.
+//! Extracts what a debug session (P31) or a sandbox (P34) needs from a run's journal.
 
 use longshore_protocol::debug::{Lineage, PastStep};
 use longshore_protocol::event::AttemptId;
@@ -20,7 +20,8 @@ pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Res
     if run.has_uncompared_sources(index) {
         step.snapshot = None;
     }
-    // P36: a hit with other sources is opened like a child of itself, which gets the update and nothing else.
+    // P36: a cache hit that was made with other sources is opened through an extra child step, which only updates the
+    // sources.
     if let Some(survey) = run.survey_of_outdated_files(index) {
         ancestors.push(index);
         step.snapshot = None;
@@ -54,7 +55,8 @@ pub fn kept_files(
     let is_usable = !run.has_ephemeral_files(index) && !has_other_sources;
     let files = run.available_files(index).filter(|_| is_usable).and_then(|files| {
         let made_by = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
-        let (snapshot, engine) = (files.snapshot.clone()?, files.engine.clone());
+        let snapshot = files.snapshot.clone()?;
+        let engine = files.engine.clone();
         Some(KeptFiles { snapshot, made_by, engine, image: files.image, bytes: files.bytes })
     });
     Ok((run.image_name(index).reference, files))
@@ -76,11 +78,12 @@ fn find(state: &State, id: RunId, step: ExecutionId) -> Result<(&Run, usize), &'
 fn past_step(run: &Run, index: usize) -> Result<PastStep, String> {
     let step = &run.steps[index];
     let last = step.attempts.last();
-    // A rebuild or an eviction may have committed the files of a pass later. Those of a failure are its last attempt's.
+    // A rebuild or an eviction may have committed the files of a pass later. A failed step's files come from its last
+    // attempt.
     let of_pass = step.files.as_deref().filter(|_| step.has_passed()).map(StepFiles::name);
     Ok(PastStep {
         name: run.planned(index).name.clone(),
-        // By that, workers of every version know not to run it again.
+        // `exclusive` tells workers of every version not to run the step again.
         spec: StepSpec { exclusive: run.planned(index).runs_once(), ..spec_of(run, index)? },
         attempt: AttemptId { run: run.id, execution: step.execution, attempt: step.last() },
         worker: last.and_then(|attempt| attempt.owner.clone()),

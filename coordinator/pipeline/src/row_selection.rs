@@ -8,8 +8,8 @@ use super::model::Pipeline;
 use super::rows::{RowData, RowSource};
 
 impl Pipeline {
-    /// Lets each step with `for_each` run only the rows with these keys, if any are given, and only the first `limit` of
-    /// those. Call it before the rows are read. It fails if something is selected and no step has rows.
+    /// Lets each step with `for_each` run only the rows with these keys, if any are given, and only the first `limit`
+    /// of those. Call it before the rows are read. The call fails if something is selected and no step has rows.
     pub fn select_rows(&mut self, limit: Option<u64>, keys: &[String]) -> Result<(), String> {
         if limit.is_none() && keys.is_empty() {
             return Ok(());
@@ -18,12 +18,14 @@ impl Pipeline {
         let mut heads = self.steps.iter_mut().filter_map(|step| step.for_each.as_deref_mut()).peekable();
         heads.peek().ok_or("no step has `for_each`, so there are no rows to select")?;
         for for_each in heads {
-            (for_each.limit, for_each.only_keys) = (limit, keys.to_vec());
+            for_each.limit = limit;
+            for_each.only_keys = keys.to_vec();
         }
         Ok(())
     }
 
-    /// What the submitter has assumed about its data files, for their author. Call it after the rows are read.
+    /// The assumptions that were made while reading the data files, to be shown to their author. Call this after the
+    /// rows are read.
     pub fn row_assumptions(&self) -> Vec<String> {
         let mut all = IndexSet::new();
         for for_each in self.steps.iter().filter_map(|step| step.for_each.as_deref()) {
@@ -34,7 +36,7 @@ impl Pipeline {
         all.into_iter().collect()
     }
 
-    /// The blobs with the rows that the submitter has read. Several steps may have the same.
+    /// The blobs with the rows that the submitter has read. Several steps may share a blob.
     pub fn row_blobs(&self) -> impl Iterator<Item = &Blob> {
         self.steps.iter().filter_map(|step| step.for_each.as_ref()?.data.as_ref()).flat_map(RowData::blobs)
     }

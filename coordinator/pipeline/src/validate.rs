@@ -17,7 +17,7 @@ use super::row_value::uses_row;
 /// Checks a resolved pipeline without its file. The result of [`parse`](super::parse) always passes.
 ///
 /// # Errors
-/// The first thing that is wrong, for the submitter.
+/// Returns a message for the submitter that describes the first problem.
 pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
     limits::name(&pipeline.name)?;
     check_labels(&pipeline.labels)?;
@@ -28,8 +28,10 @@ pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
         return Err(format!("the pipeline has {count} steps, but must have 1 to {STEPS_MAX}"));
     }
     let mut names = HashSet::new();
-    let (mut cache_keys, mut computed) = (HashMap::new(), HashSet::new());
-    let (mut edges, mut text_bytes) = (0, 0);
+    let mut cache_keys = HashMap::new();
+    let mut computed = HashSet::new();
+    let mut edges = 0;
+    let mut text_bytes = 0;
     for step in &pipeline.steps {
         let in_step = |message| format!("step `{}`: {message}", step.name);
         for needed in step.waits_for() {
@@ -141,7 +143,7 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     step.cache_key.as_deref().map_or(Ok(()), limits::cache_key)
 }
 
-/// The core reads the results of other steps for this, so the step must wait for them.
+/// Checks that a step waits for every step whose results the core must read to evaluate it.
 fn evaluated(step: &PlannedStep) -> Result<(), String> {
     if !step.is_evaluated() {
         return Ok(());

@@ -16,13 +16,14 @@ pub(super) type Layers<'a> = Vec<&'a Path>;
 /// What an image has at a path.
 pub(super) enum Found<'a> {
     Directory(Details, Layers<'a>),
-    /// Any other kind, by its path on the host.
+    /// Any file that is not a directory, with its path on the host.
     File(PathBuf),
 }
 
 /// `layers` are those of the directory above `path`.
 pub(super) fn look_up<'a>(path: &Path, layers: &[&'a Path], prefix: &str) -> Result<Option<Found<'a>>, Unfit> {
-    let (mut topmost, mut merged) = (None, Vec::new());
+    let mut topmost = None;
+    let mut merged = Vec::new();
     for layer in layers {
         let in_layer = layer.join(path);
         match Entry::read(&in_layer, prefix)? {

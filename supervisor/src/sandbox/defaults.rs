@@ -1,15 +1,18 @@
-//! Who a call is from, where it begins and what it finds in its environment: the image's, the sandbox's, then its own.
+//! The user, working directory and environment of a call. The call's own settings override the sandbox's, which
+//! override the image's.
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
 
 use longshore_supervisor::calls::{Cause, Failure, Settings, Start};
 use longshore_supervisor::wire::StartCommand;
 
+use crate::authorities::Authorities;
 use crate::directory::Owner;
 use crate::users::{self, Names};
 
-/// What bash reads after a login's profile. `/dev` is in no snapshot.
+/// The script that bash reads after the login profile. It is in `/dev`, which snapshots do not include.
 const AFTER_PROFILE: &str = "/dev/longshore-profile";
 
 /// Debian's profile replaces `PATH`, and with it an image's toolchains. This restores the image's directories in their
@@ -37,11 +40,12 @@ unset LONGSHORE_PATH
 pub(super) struct Defaults {
     image: StartCommand,
     pub(super) settings: Settings,
+    pub(super) authorities: Option<Rc<Authorities>>,
 }
 
 /// The files as one user finds them.
 pub(super) struct View {
-    /// As it was named.
+    /// The user, as it was specified.
     user: String,
     pub(super) owner: Owner,
     home: PathBuf,
@@ -49,23 +53,24 @@ pub(super) struct View {
 }
 
 impl Defaults {
-    pub(super) fn of(start: &StartCommand) -> Self {
-        // Without it a login shell keeps the profile's `PATH`.
+    pub(super) fn of(start: &StartCommand, authorities: Option<Rc<Authorities>>) -> Self {
+        // If this write fails, a login shell keeps the profile's `PATH`.
         drop(fs::write(AFTER_PROFILE, RESTORE_PATH));
         write_names();
-        Self { image: start.clone(), settings: Settings::default() }
+        Self { image: start.clone(), settings: Settings::default(), authorities }
     }
 
     pub(super) fn view(&self, user: Option<&str>) -> Result<View, Failure> {
         let user = user.or(self.settings.user.as_deref()).or(self.image.user.as_deref()).unwrap_or_default();
         let identity = users::find(user).map_err(|reason| Cause::UnknownUser.because(reason))?;
-        let (home, owner) = (PathBuf::from(identity.home), Owner { uid: identity.uid, gid: identity.gid });
+        let home = PathBuf::from(identity.home);
+        let owner = Owner { uid: identity.uid, gid: identity.gid };
         let workdir = self.settings.workdir.as_ref().or(self.image.workdir.as_ref());
         let workdir = workdir.map_or_else(|| home.clone(), |workdir| home.join(workdir));
         Ok(View { user: user.to_owned(), owner, home, workdir })
     }
 
-    /// A caller's process as a command.
+    /// Converts a caller's request for a process into a [`StartCommand`].
     pub(super) fn command(&self, start: &Start) -> Result<StartCommand, Failure> {
         if start.as_step {
             let StartCommand { mut env, workdir, user, .. } = self.image.clone();
@@ -79,7 +84,7 @@ impl Defaults {
         }
         let name = Names::read().of_user(view.owner.uid);
         let of_user = [("USER", name.clone()), ("LOGNAME", name), ("HOME", view.home.display().to_string())];
-        // The image's own values are for its own user.
+        // The image's values for these variables apply only to the image's own user.
         let keeps_image = start.user.is_none() && self.settings.user.is_none();
         let is_new = |name: &str| !keeps_image || self.image.env.iter().all(|(known, _)| known != name);
         let mut env = self.image.env.clone();
@@ -91,7 +96,8 @@ impl Defaults {
         if let (true, Some(path), None) = (is_login, value("PATH"), value("BASH_ENV")) {
             env.extend([("LONGSHORE_PATH".to_owned(), path), ("BASH_ENV".to_owned(), AFTER_PROFILE.to_owned())]);
         }
-        let (argv, workdir) = (start.argv.clone(), Some(workdir.display().to_string()));
+        let argv = start.argv.clone();
+        let workdir = Some(workdir.display().to_string());
         Ok(StartCommand { argv, env, workdir, user: Some(view.user), ..StartCommand::default() })
     }
 }
@@ -109,7 +115,7 @@ fn write_names() {
 }
 
 impl View {
-    /// Absolute, without `.`; `..` is left to the kernel, which knows the links.
+    /// Returns an absolute path without `.` components. `..` is left to the kernel, which knows the links.
     pub(super) fn path(&self, given: &str) -> PathBuf {
         let whole = match Path::new(given).strip_prefix("~") {
             Ok(rest) => self.home.join(rest),
@@ -125,7 +131,8 @@ mod tests {
 
     #[test]
     fn a_path_begins_at_the_root_at_home_or_in_the_working_directory() {
-        let (home, workdir) = ("/home/me".into(), "/work".into());
+        let home = "/home/me".into();
+        let workdir = "/work".into();
         let view = View { user: String::new(), owner: Owner { uid: 0, gid: 0 }, home, workdir };
         for (given, path) in
             [("", "/work"), ("./a/", "/work/a"), ("/a", "/a"), ("~/a", "/home/me/a"), ("~a", "/work/~a")]

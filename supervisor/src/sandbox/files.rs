@@ -17,12 +17,13 @@ use super::entry;
 use crate::directory::Owner;
 use crate::users::Names;
 
-/// Of a file that is read: as much as the socket holds.
+/// The chunk size for reading a file. It matches the socket's buffer.
 const PIECE_BYTES: usize = 256 * 1024;
 
 pub(super) fn serve(socket: BorrowedFd<'_>, view: &View, path: &str, action: FileAction) {
     let Ok(socket) = socket.try_clone_to_owned().map(UnixStream::from) else { return };
-    let (mut call, path) = (FileCall { socket, names: Names::read(), owner: view.owner }, view.path(path));
+    let mut call = FileCall { socket, names: Names::read(), owner: view.owner };
+    let path = view.path(path);
     let done = call.socket.set_nonblocking(false).and_then(|()| match action {
         FileAction::Stat => call.entry(&path),
         FileAction::List { depth } => call.list(&path, depth).map(|()| Reply::Done),
@@ -43,7 +44,7 @@ pub(super) fn serve(socket: BorrowedFd<'_>, view: &View, path: &str, action: Fil
 struct FileCall {
     socket: UnixStream,
     names: Names,
-    /// Of what it makes.
+    /// The owner of the files and directories that the call creates.
     owner: Owner,
 }
 
@@ -58,7 +59,8 @@ impl FileCall {
         entry::of(path, &self.names).map(Reply::Entry)
     }
 
-    /// Links to directories are not entered. What goes meanwhile, or cannot be read below the first level, is left out.
+    /// Links to directories are not entered. Entries that disappear meanwhile, or that cannot be read below the first
+    /// level, are omitted.
     fn list(&mut self, directory: &Path, depth: u32) -> io::Result<()> {
         let mut found: Vec<_> = fs::read_dir(directory)?.collect::<io::Result<_>>()?;
         found.sort_by_cached_key(fs::DirEntry::file_name);
@@ -83,7 +85,7 @@ impl FileCall {
         let missing: Vec<&Path> = directory.ancestors().take_while(|above| !above.exists()).collect();
         for one in missing.into_iter().rev() {
             match fs::create_dir(one) {
-                // Another call has just made it.
+                // Another call has just created the directory.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 made => made.and_then(|()| chown(one, Some(self.owner.uid), Some(self.owner.gid)))?,
             }
@@ -107,7 +109,8 @@ impl FileCall {
     fn read(&mut self, path: &Path) -> io::Result<()> {
         let mut file = regular(OpenOptions::new().read(true), path)?;
         self.reply(&self.entry(&fs::canonicalize(path)?)?)?;
-        let (mut piece, mut out) = (vec![0; PIECE_BYTES], Vec::new());
+        let mut piece = vec![0; PIECE_BYTES];
+        let mut out = Vec::new();
         while let read @ 1.. = file.read(&mut piece)? {
             out.clear();
             calls::frame(Kind::Data, &piece[..read], &mut out);
@@ -132,7 +135,8 @@ impl FileCall {
             fsetxattr(&file, name, value.as_bytes(), XattrFlags::empty())?;
         }
         self.reply(&Reply::Done)?;
-        let (mut header, mut piece) = ([0; 5], Vec::new());
+        let mut header = [0; 5];
+        let mut piece = Vec::new();
         loop {
             self.socket.read_exact(&mut header)?;
             piece.resize(calls::header(header)?.1, 0);
@@ -145,7 +149,7 @@ impl FileCall {
     }
 }
 
-/// A pipe would hold the call for ever, and a device may have no end.
+/// Opens only regular files. A pipe would block the call forever, and a device may have no end.
 fn regular(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     let file = options.custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(path)?;
     match file.metadata()? {

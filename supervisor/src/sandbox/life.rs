@@ -1,24 +1,30 @@
 //! Until when a sandbox runs, and whether its processes are stopped.
 
+use std::rc::Rc;
+
 use longshore_supervisor::calls::UNCLAIMED_MS;
 
 use super::tree::Stopped;
+use crate::authorities::Authorities;
 use crate::sys;
 
 pub(super) struct Life {
-    /// `None` while it is paused.
+    /// When the sandbox expires. `None` while it is paused.
     until_ms: Option<u64>,
-    /// Whether it pauses then, and does not end.
+    /// Whether the sandbox pauses instead of ending when it expires.
     pauses: bool,
-    /// Whether a caller holds it, for a snapshot.
+    /// Whether a caller is holding the sandbox for a snapshot.
     is_held: bool,
-    /// INVARIANT: set while it is paused or held.
+    /// INVARIANT: set while the sandbox is paused or held.
     stopped: Option<Stopped>,
+    /// The CA certificates' rule for sudo is withdrawn while the processes are stopped, which is when snapshots are
+    /// taken.
+    authorities: Option<Rc<Authorities>>,
 }
 
 impl Life {
-    pub(super) fn new(now_ms: u64) -> Self {
-        Self { until_ms: Some(now_ms + UNCLAIMED_MS), pauses: false, is_held: false, stopped: None }
+    pub(super) fn new(now_ms: u64, authorities: Option<Rc<Authorities>>) -> Self {
+        Self { until_ms: Some(now_ms + UNCLAIMED_MS), pauses: false, is_held: false, stopped: None, authorities }
     }
 
     pub(super) fn deadline_ms(&self) -> Option<u64> {
@@ -45,14 +51,15 @@ impl Life {
         if self.pauses && self.until_ms.is_some_and(|until| now_ms >= until) {
             self.pause();
         }
-        // A timer of its own may have woken a process.
+        // A process may have been woken by one of its own timers.
         if self.is_stopped() {
             sys::signal_all(libc::SIGSTOP);
         }
     }
 
     pub(super) fn run_until(&mut self, until_ms: u64, pauses: bool) {
-        (self.until_ms, self.pauses) = (Some(until_ms), pauses);
+        self.until_ms = Some(until_ms);
+        self.pauses = pauses;
         self.apply();
     }
 
@@ -69,7 +76,13 @@ impl Life {
     fn apply(&mut self) {
         if self.is_paused() || self.is_held {
             self.stopped.get_or_insert_with(Stopped::all);
+            if let Some(authorities) = &self.authorities {
+                authorities.sudo.withdraw();
+            }
         } else if let Some(stopped) = self.stopped.take() {
+            if let Some(authorities) = &self.authorities {
+                authorities.sudo.restore();
+            }
             stopped.resume();
         }
     }

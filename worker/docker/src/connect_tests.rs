@@ -9,7 +9,7 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::*;
 
-/// What `GET /version` of Podman 4.3.1 says, without what nobody reads.
+/// Podman 4.3.1's response to `GET /version`, without the fields that Longshore ignores.
 const PODMAN_SAYS: &str = r#"{"Platform": {"Name": "linux/amd64/debian-12"}, "Version": "4.3.1", "ApiVersion": "1.41",
     "Components": [{"Name": "Podman Engine", "Version": "4.3.1", "Details": {"APIVersion": "4.3.1"}},
                    {"Name": "OCI Runtime (crun)", "Version": "crun version 1.8.1"}]}"#;
@@ -24,10 +24,12 @@ fn docker_says(api: &str) -> String {
 /// The first line of each request, and whether it has credentials.
 type Heard = Arc<Mutex<Vec<(String, bool)>>>;
 
-/// Says who it is, has nothing, and refuses everything else. Ends with the test's runtime.
+/// Starts a fake Engine that reports its version, has no objects, and refuses all other requests. It ends with the
+/// test's runtime.
 fn server(socket: &Path, version: String) -> Heard {
     let heard = Heard::default();
-    let (listener, all) = (UnixListener::bind(socket).unwrap(), Arc::clone(&heard));
+    let listener = UnixListener::bind(socket).unwrap();
+    let all = Arc::clone(&heard);
     tokio::spawn(async move {
         while let Ok((connection, _)) = listener.accept().await {
             answer(connection, &version, &all).await;
@@ -47,6 +49,7 @@ async fn answer(mut connection: UnixStream, version: &str, heard: &Heard) {
         "version" => ("200 OK", version),
         "info" => ("200 OK", r#"{"ID": "one", "NCPU": 2}"#),
         _ if line.contains("/containers/json") => ("200 OK", "[]"),
+        _ if line.contains("/volumes/create") => ("201 Created", VOLUME),
         _ if line.contains("/images/going/") => ("500 Internal Server Error", r#"{"message": "layer does not exist"}"#),
         _ if line.contains("/images/hollow/") => ("200 OK", HOLLOW_IMAGE),
         _ if line.contains("/images/garbled/") => ("200 OK", "<html>"),
@@ -61,18 +64,22 @@ async fn answer(mut connection: UnixStream, version: &str, heard: &Heard) {
     connection.write_all(answer.as_bytes()).await.unwrap();
 }
 
+const VOLUME: &str =
+    r#"{"Name": "v", "Driver": "local", "Mountpoint": "", "Labels": {}, "Scope": "local", "Options": {}}"#;
+
 async fn engine(dir: &Path) -> Result<DockerEngine, EngineError> {
-    let (address, settings) = (format!("unix://{}", dir.join("sock").display()), Settings::default());
+    let address = format!("unix://{}", dir.join("sock").display());
+    let settings = Settings::default();
     let endpoint = Endpoint::find(Some(&address), &Environment::default(), &settings, dir)?;
     DockerEngine::open(&endpoint, &settings, dir.to_owned()).await
 }
 
 #[tokio::test]
 async fn every_request_names_the_version_that_was_agreed_on() {
-    // An older Engine's newest, and the client's own where the Engine is ahead of it.
+    // The agreed version is an older Engine's newest one, or the client's newest one if the Engine is newer.
     for (speaks, agreed) in [("1.43", "1.43".to_owned()), ("1.999", bollard::API_DEFAULT_VERSION.to_string())] {
         let dir = tempfile::tempdir().unwrap();
-        // Credentials change the request of a pull, which must not cost it its version.
+        // Adding credentials modifies the request that pulls an image. The API version must stay in its path.
         std::fs::write(dir.path().join("config.json"), r#"{"auths": {"r.example": {"auth": "bWU6cHc="}}}"#).unwrap();
         let heard = server(&dir.path().join("sock"), docker_says(speaks));
         let engine = engine(dir.path()).await.unwrap();
@@ -90,7 +97,7 @@ async fn every_request_names_the_version_that_was_agreed_on() {
     }
 }
 
-/// A worker does both before it is ready.
+/// A worker calls `info` and measures the disk before it is ready.
 #[tokio::test]
 async fn measuring_the_disk_does_not_repeat_the_slow_info_call() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,14 +1,17 @@
 //! The Docker Engine, through its API. Each module uses only those above it:
 //!
-//! 1. [`api`] finds the Engine and connects to it;
-//! 2. [`images`] pulls images, and [`build`] builds them;
+//! 1. [`api`] finds the Engine and connects to it, and [`notes`] records there what is not yet on its disk;
+//! 2. [`images`] pulls images;
 //! 3. [`containers`] creates and removes containers, and says what they are given (`docs/containers.md`);
 //! 4. [`direct`] runs a command as the first process of its container;
 //! 5. [`supervised`] runs commands by a supervisor, which is the first process: this is the usual way;
-//! 6. [`namespaces`] keeps network namespaces ready for new containers, and [`services`] runs containers beside a step;
-//! 7. [`outputs`] reads what steps hand out, [`snapshots`] commits what they have written, and [`layers`] moves it between Engines;
+//! 6. [`namespaces`] keeps network namespaces ready for new containers, [`services`] runs containers beside a step, and
+//!    [`build`] builds images;
+//! 7. [`outputs`] reads the outputs of steps, [`snapshots`] commits what they have written, and [`layers`] moves it
+//!    between Engines;
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
-//!    worker and saves its [`findings`], and [`traces`] finds what workers have left here;
+//!    worker and saves its [`findings`], [`traces`] finds what workers have left here, and [`recovery`] removes what a
+//!    power cut may have damaged;
 //! 9. [`shells`] runs the commands of debug sessions;
 //! 10. [`engine`] implements the traits with them.
 
@@ -22,8 +25,10 @@ mod images;
 mod layers;
 mod lifecycle;
 mod namespaces;
+mod notes;
 mod outputs;
 mod parts;
+mod recovery;
 mod services;
 mod setup;
 mod shells;
@@ -43,7 +48,8 @@ use self::api::{Api, Endpoint, Environment, Settings, config_dir};
 pub use self::containers::sees_layers;
 use self::parts::Parts;
 
-/// A Docker Engine. Clones share all connections, which close with the last one. The containers go on, and can be adopted.
+/// A Docker Engine. Clones share all connections, which close with the last one. The containers keep running, and can
+/// be adopted.
 #[derive(Clone)]
 pub struct DockerEngine {
     parts: Arc<Parts>,
@@ -52,9 +58,9 @@ pub struct DockerEngine {
 }
 
 impl DockerEngine {
-    /// Connects to an Engine: at `address`, else where Docker's own client would look (`DOCKER_HOST`, the current context,
-    /// `/var/run/docker.sock`). The Engine must know version 1.41 of the API or a later one. Addresses are `unix://…` or
-    /// `tcp://…`, the latter with TLS if the context or `DOCKER_TLS_VERIFY` asks for it.
+    /// Connects to an Engine: at `address`, else where Docker's own client would look (`DOCKER_HOST`, the current
+    /// context, `/var/run/docker.sock`). The Engine must know version 1.41 of the API or a later one. Addresses are
+    /// `unix://…` or `tcp://…`, the latter with TLS if the context or `DOCKER_TLS_VERIFY` asks for it.
     pub async fn connect(address: Option<&str>) -> Result<Self, EngineError> {
         let config_dir = config_dir();
         let settings = Settings::read(&config_dir);
@@ -70,14 +76,14 @@ impl DockerEngine {
         Ok(Self { parts, _life: Arc::new(life.drop_guard()) })
     }
 
-    /// Removes what was made for dead workers themselves, the holders of their network namespaces for instance. `is_dead`
-    /// gets a worker, and whether the container has ended. To be called after the containers of their attempts are gone
-    /// ([`Containers::destroy`]).
+    /// Removes what was made for dead workers themselves, the holders of their network namespaces for instance.
+    /// `is_dead` gets a worker, and whether the container has ended. To be called after the containers of their
+    /// attempts are gone ([`Containers::destroy`]).
     pub async fn remove_dead(&self, is_dead: impl Fn(&WorkerId, bool) -> bool) -> Result<(), EngineError> {
         traces::remove_dead(&self.parts, is_dead).await
     }
 
-    /// Those of these workers that have a container or a snapshot here.
+    /// Returns the given workers that still have a container or a snapshot on this Engine.
     pub async fn have_left(&self, workers: Vec<WorkerId>) -> Result<BTreeSet<WorkerId>, EngineError> {
         traces::have_left(&self.parts.api, workers).await
     }

@@ -1,4 +1,5 @@
-//! A step's container, from its creation to its removal: with a supervisor and a pooled network namespace where they work.
+//! A step's container, from its creation to its removal: with a supervisor and a pooled network namespace where they
+//! work.
 
 use std::io::Cursor;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use longshore_protocol::job::Network;
 use super::api::errors::lacks_layer;
 use super::parts::Parts;
 use super::supervised::volumes_of;
-use super::{containers, direct};
+use super::{containers, direct, recovery};
 
 pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
     create_container(parts, spec).await.map_err(|error| {
@@ -30,6 +31,7 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
     }
     let no_image = || EngineError::NoImage { reference: spec.image.clone(), reason: "it is not here".to_owned() };
     let image = parts.api.inspect_image(&spec.image).await?.ok_or_else(no_image)?;
+    Box::pin(recovery::caches::prepare(&parts.api, spec)).await?;
     loop {
         if parts.supervisors.exec_mode().await != ExecMode::Supervised {
             break direct::create(&parts.api, spec, image.config.as_ref(), &parts.proxies, &parts.ipv6).await?;
@@ -49,7 +51,8 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
 
 async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
     let is_plain = spec.network == Network::None && spec.hosts.is_empty() && parts.supervisors.runtime().is_none();
-    // A sandbox would keep a namespace from steps for hours. It gets one that the Engine does not set up, which is as quick.
+    // A sandbox would occupy a pooled namespace for hours. So it gets a namespace that the Engine does not set up,
+    // which is just as quick.
     let is_bare = is_plain && spec.command.provided.sandbox;
     let joined = if is_plain && !is_bare { parts.namespaces.take(&spec.tenant, &spec.name).await } else { None };
     let config = image.config.as_ref();
@@ -62,7 +65,7 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
     }
     created.map_err(|error| containers::create_error(error, spec))?;
     let Some(user) = containers::unprivileged_user(spec, config) else { return Ok(()) };
-    // Boxed: it is large, and few containers need it.
+    // The future is boxed because it is large, and few containers need it.
     let given = Box::pin(give_parents_of_mounts(parts, spec, user)).await;
     if given.is_err()
         && let Err(error) = Box::pin(destroy(parts, &spec.name)).await
@@ -72,8 +75,8 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
     given
 }
 
-/// The Engine makes the missing directories above a mount for root. A user with a cache at `~/.cache/pip` could not
-/// write to `~/.cache` then.
+/// The Engine makes the missing directories above a mount with root as their owner. A user with a cache at
+/// `~/.cache/pip` could not write to `~/.cache` then.
 async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
     if containers::mount_points(&spec.shape).next().is_none() {
         return Ok(());
@@ -97,21 +100,22 @@ pub(super) async fn retire(parts: &Parts, container: &ContainerName) -> Result<(
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
     shut_down(parts, container, containers::remove(&parts.api, container.as_str())).await?;
     parts.snapshots.release(container);
-    // This container may have been the last to use a removed snapshot. The container itself is gone, as was asked for, so
-    // a failure here is only logged.
+    // This container may have been the last to use a removed snapshot. The container itself is gone, as was asked for,
+    // so a failure here is only logged.
     if let Err(error) = parts.snapshots.remove_unused().await {
         tracing::warn!(%container, %error, "a removed snapshot is still here");
     }
     Ok(())
 }
 
-/// Frees all that a container has beside its files. After `finish` it must not run any more.
+/// Frees all of a container's resources except its files. The container must no longer be running after `finish`.
 async fn shut_down(
     parts: &Parts,
     container: &ContainerName,
     finish: impl Future<Output = Result<(), EngineError>>,
 ) -> Result<(), EngineError> {
-    // A pooled namespace is cleaned, so its services go first. But the command must end even if the Engine does not answer.
+    // The services are removed first, because a pooled namespace must be left clean. But the command must end even if
+    // the Engine does not respond.
     let services = parts.services.remove(container).await;
     let in_order = end(parts, container).await;
     services?;
@@ -122,13 +126,14 @@ async fn shut_down(
     Ok(())
 }
 
-/// Ends a container's supervisor, which makes the removal six times as fast. If the container shares a pooled namespace, it
-/// is cleaned first. Returns whether that worked, so that the namespace can be used again.
+/// Ends a container's supervisor, which makes the removal six times as fast. If the container shares a pooled
+/// namespace, it is cleaned first. Returns whether that worked, so that the namespace can be used again.
 async fn end(parts: &Parts, container: &ContainerName) -> bool {
     let supervisors = &parts.supervisors;
     let shares = parts.namespaces.is_used_by(container);
     if shares && matches!(supervisors.is_running(container).await, Some(Ok(true))) {
-        // Whoever waits for the command gets its real end, and not the error of a cleaned container.
+        // Stop the command first, so that a caller who waits for it gets its real exit instead of an error about a
+        // cleaned container.
         if let Err(error) = supervisors.stop(container, Duration::ZERO).await {
             tracing::debug!(%container, %error, "the command of a container that will be removed could not be ended");
         }

@@ -16,7 +16,7 @@ use super::supervised::Supervisors;
 
 pub(super) struct Parts {
     pub(super) api: Api,
-    /// Given to every command.
+    /// The proxy variables that every command gets.
     pub(super) proxies: Arc<ProxyEnvironment>,
     pub(super) ipv6: Arc<Ipv6>,
     pub(super) images: Images,
@@ -28,14 +28,15 @@ pub(super) struct Parts {
     pub(super) snapshots: Snapshots,
     pub(super) storage: Storage,
     pub(super) next_load: NextLoad,
-    /// The Engine's id and version, once it has said them.
+    /// The Engine's id and version, once it has reported them.
     pub(super) identity: OnceLock<String>,
 }
 
 impl Parts {
     /// `config_dir` is the directory of Docker's own `config.json`.
     pub(super) fn new(api: Api, proxies: ProxyEnvironment, config_dir: PathBuf) -> Self {
-        let (proxies, ipv6) = (Arc::new(proxies), Arc::new(Ipv6::default()));
+        let proxies = Arc::new(proxies);
+        let ipv6 = Arc::new(Ipv6::default());
         let supervisors = Arc::new(Supervisors::new(api.clone(), Arc::clone(&proxies), Arc::clone(&ipv6)));
         let images = Images::new(api.clone(), config_dir);
         Self {

@@ -1,4 +1,4 @@
-//! The trait [`Shells`], by the Engine's `exec`.
+//! Implements [`Shells`] with the Engine's `exec` call.
 
 use std::time::Duration;
 
@@ -49,7 +49,8 @@ impl Shells for DockerEngine {
     }
 
     async fn resize_shell(&self, id: &str, size: TerminalSize) -> Result<(), EngineError> {
-        let (api, size) = (&self.parts.api, ResizeExecOptions { height: size.rows, width: size.columns });
+        let api = &self.parts.api;
+        let size = ResizeExecOptions { height: size.rows, width: size.columns };
         api.limited("resize", QUESTION, api.client().resize_exec(id, size)).await
     }
 
@@ -75,8 +76,8 @@ impl Shells for DockerEngine {
     }
 }
 
-/// The OOM killer is to take the process first, as it does a step's. Its terminal gets its size here,
-/// because an Engine before 23 can only change that after the start.
+/// The OOM killer should kill this process first, like a step's process. Its terminal gets its size here, because an
+/// Engine before 23 can only change that after the start.
 fn wrapped(argv: &[String], terminal: Option<&Terminal>) -> Vec<String> {
     let size = terminal.map(|Terminal { size, .. }| format!("stty rows {} cols {};", size.rows, size.columns));
     let prepare = format!("echo 1000 > /proc/self/oom_score_adj; echo $$ > {PID_FILE}; {}", size.unwrap_or_default());
@@ -87,8 +88,8 @@ fn wrapped(argv: &[String], terminal: Option<&Terminal>) -> Vec<String> {
 async fn exec(api: &Api, container: &ContainerName, config: ExecConfig) -> Result<Shell, EngineError> {
     let config = ExecConfig { attach_stdout: Some(true), attach_stderr: Some(true), ..config };
     let id = api.limited("exec", QUESTION, api.client().create_exec(container.as_str(), config)).await?.id;
-    // Without `tty` here the Engine frames a terminal's output too. Unframed, the client would take the bytes 0 to 2 for
-    // the start of a frame.
+    // Without `tty` here the Engine frames a terminal's output too. Unframed, the client would take the bytes 0 to 2
+    // for the start of a frame.
     let started = api.limited("exec", QUESTION, api.client().start_exec(&id, None)).await?;
     let StartExecResults::Attached { output, input } = started else { return Err(api.lost("the shell is detached")) };
     let api = api.clone();

@@ -1,17 +1,16 @@
-//! What an Engine holds of a worker, alive or dead. By this a worker knows its Engine again, and the objects of dead workers
-//! are found and removed.
+//! Finds the objects that a live or dead worker has on an Engine. A worker uses them to recognise its Engine. The
+//! objects of dead workers are removed.
 
 use std::collections::BTreeSet;
 
-use bollard::query_parameters::TagImageOptionsBuilder;
 use longshore_engine::EngineError;
 use longshore_protocol::WorkerId;
 
-use super::api::{Api, QUESTION};
+use super::api::Api;
 use super::containers::{self, names_of};
 use super::images::{EMPTY_IMAGE, ensure_empty_image};
 use super::parts::Parts;
-use super::snapshots;
+use super::{recovery, snapshots};
 
 /// The repository of marks: each is one more name of the empty image. It is not below `longshore/`, where snapshots are
 /// listed.
@@ -23,8 +22,7 @@ pub(super) async fn mark(api: &Api, worker: &WorkerId) -> Result<(), EngineError
         return Ok(());
     }
     ensure_empty_image(api).await?;
-    let options = TagImageOptionsBuilder::new().repo(MARKS).tag(worker.as_str()).build();
-    api.limited("tag", QUESTION, api.client().tag_image(EMPTY_IMAGE, Some(options))).await
+    api.tag_image(EMPTY_IMAGE, &format!("{MARKS}:{worker}")).await
 }
 
 async fn is_marked(api: &Api, worker: &WorkerId) -> Result<bool, EngineError> {
@@ -36,7 +34,7 @@ pub(super) async fn holds(api: &Api, worker: &WorkerId) -> Result<bool, EngineEr
     Ok(is_marked(api, worker).await? || !have_left(api, vec![worker.clone()]).await?.is_empty())
 }
 
-/// Those of these workers that have a container or a snapshot here.
+/// Returns the given workers that still have a container or a snapshot on this Engine.
 pub(super) async fn have_left(api: &Api, mut workers: Vec<WorkerId>) -> Result<BTreeSet<WorkerId>, EngineError> {
     let mut found = BTreeSet::new();
     if workers.is_empty() {
@@ -66,14 +64,15 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
     let mut workers = BTreeSet::new();
     for (name, ended) in containers(&parts.api).await? {
         let Some(worker) = owner_of_own(&name).filter(|worker| is_dead(worker, ended)) else { continue };
-        // The Engine ends it: its supervisor and its directory belong to the other worker.
+        // Let the Engine kill the container, because its supervisor and its directory belong to the other worker.
         containers::remove(&parts.api, &name).await?;
         workers.insert(worker);
     }
     for worker in workers {
         parts.snapshots.remove_unfinished(&worker).await?;
     }
-    parts.snapshots.remove_drafts(|worker| is_dead(worker, false)).await
+    parts.snapshots.remove_drafts(|worker| is_dead(worker, false)).await?;
+    recovery::settle(parts, |worker| is_dead(worker, false)).await
 }
 
 /// The worker for which a container was made: `longshore.<worker>.net.<n>`, `longshore.<worker>.flat.<fence>`,
@@ -81,11 +80,13 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
 /// attempts, and of somebody else.
 fn owner_of_own(container: &str) -> Option<WorkerId> {
     let mut parts = container.strip_prefix("longshore.")?.split('.');
-    let (worker, kind) = (parts.next()?, parts.next()?);
+    let worker = parts.next()?;
+    let kind = parts.next()?;
     worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "sync" | "ipv6" | "view"))
 }
 
-/// The names of containers that may be Longshore's, and whether each has ended. A new one has not.
+/// The names of containers that may be Longshore's, and whether each has ended. A container that was never started does
+/// not count as ended.
 async fn containers(api: &Api) -> Result<Vec<(String, bool)>, EngineError> {
     let found = api.list_containers(Some(("name", "longshore."))).await?;
     let named = found.iter().filter_map(|container| {

@@ -28,14 +28,16 @@ pub(crate) fn start<E: Engine>(context: &Arc<Context<E>>, session: ExecutionId) 
 }
 
 async fn serve<E: Engine>(context: &Context<E>, relay: Relay, session: ExecutionId) -> io::Result<()> {
-    let (link, stopping) = (Link::new(relay, session)?, &context.shutdown.stopping);
+    let link = Link::new(relay, session)?;
+    let stopping = &context.shutdown.stopping;
     let Some(attached) = stopping.run_until_cancelled(link.post("attach", &[])).await else { return Ok(()) };
     let attached = attached?.error_for_status().map_err(io::Error::other)?;
     let mut lines = LineReader::new(attached.bytes_stream().map_err(io::Error::other));
     let order = lines.next().await?;
-    let ((received, inputs), (outputs, to_send)) = (mpsc::channel(1), mpsc::channel(BATCH_MAX));
+    let (received, inputs) = mpsc::channel(1);
+    let (outputs, to_send) = mpsc::channel(BATCH_MAX);
     let carry = async {
-        // For the last output, which says why.
+        // Allow time to send the last output, which tells the user why the session ended.
         let too_late = async {
             stopping.cancelled().await;
             tokio::time::sleep(KEEP_ALIVE).await;
@@ -71,7 +73,8 @@ impl Link {
         Ok(Self { client: relay.client()?, session, relay })
     }
 
-    /// Returns when all is sent, or the session is gone. Empty requests keep it alive, and find that out.
+    /// Returns when all output has been sent or the session is gone. Empty requests keep the session alive, and detect
+    /// when it is gone.
     async fn send_all(&self, mut outputs: mpsc::Receiver<DebugOutput>) {
         let mut batch = Vec::new();
         while !batch.is_empty() || timeout(KEEP_ALIVE, outputs.recv_many(&mut batch, BATCH_MAX)).await != Ok(0) {

@@ -1,5 +1,5 @@
-//! Runs the user's command in the session's container: as a process of a [sandbox](super::sandbox), or without a supervisor
-//! by the Engine's [`exec`](super::exec).
+//! Runs the user's command in the session's container: as a process of a [sandbox](super::sandbox), or without a
+//! supervisor by the Engine's [`exec`](super::exec).
 
 use std::time::Duration;
 
@@ -25,9 +25,11 @@ pub(super) async fn run<E: Engine>(
     user: &User,
     inputs: mpsc::Receiver<DebugInput>,
 ) -> Result<u8, Failed> {
-    let (context, step, request) = (scratch.context, &order.lineage.step, &order.request);
-    // Without a supervisor, the container lives as long as this command. The shell runs beside it, and must not find the
-    // passwords of proxies in its environment.
+    let context = scratch.context;
+    let step = &order.lineage.step;
+    let request = &order.request;
+    // Without a supervisor, the container lives as long as this command. The shell runs beside it, and must not find
+    // the passwords of proxies in its environment.
     let wait = format!("PATH=$PATH:/usr/bin:/bin; exec env -i sleep {}", SESSION_MAX.as_secs());
     let mut own =
         CommandSpec { argv: script(&wait), limit: SESSION_MAX, ..scratch.command(step, &Entrypoint::default()).await };
@@ -40,11 +42,11 @@ pub(super) async fn run<E: Engine>(
         user.note(format!("a session does not get the step's {left_out}")).await;
     }
     let argv = if request.command.is_empty() { script(DEFAULT_SHELL) } else { request.command.clone() };
-    let wanted = (argv, request.terminal.as_ref());
+    let terminal = request.terminal.as_ref();
     if own.provided.sandbox {
-        Box::pin(sandbox::run(&context.engine, (&container, own), wanted, user, inputs)).await
+        Box::pin(sandbox::run(&context.engine, &container, own, argv, terminal, user, inputs)).await
     } else {
-        Box::pin(exec::run(&context.engine, (&container, own), wanted, user, inputs)).await
+        Box::pin(exec::run(&context.engine, &container, own, argv, terminal, user, inputs)).await
     }
 }
 

@@ -19,12 +19,13 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     // A late heartbeat is outdated: the next one replaces it.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stopping = false;
-    let (mut draining, mut refused) = (context.draining.subscribe(), context.blobs.store.refused.subscribe());
+    let mut draining = context.draining.subscribe();
+    let mut refused = context.blobs.store.refused.subscribe();
     loop {
         tokio::select! {
             biased;
             () = context.shutdown.stopped.cancelled() => return,
-            // At once, so that the coordinator sends no more jobs.
+            // Send a heartbeat immediately, so that the coordinator sends no more jobs.
             () = context.shutdown.stopping.cancelled(), if !stopping => stopping = true,
             _ = draining.changed() => {}
             _ = refused.changed() => {}
@@ -33,7 +34,8 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
         let connected = context.broker.connected();
         metrics::gauge!(BROKER_CONNECTED).set(f64::from(u8::from(connected)));
         metrics::gauge!(SLOTS_FREE).set(f64::from(context.slots_free()));
-        // At most one is on its way, and none waits for the broker: it would be outdated when it arrived.
+        // At most one heartbeat is in flight. None is queued while the broker is unreachable, because it would be
+        // outdated on arrival.
         let sent = connected && {
             let publish = context.broker.publish(messages(&context));
             let published = context.shutdown.stopped.run_until_cancelled(timeout(every, publish)).await;
@@ -51,8 +53,10 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
     // attempt whose `accepted` has this number or a smaller one is listed below, or the coordinator has settled or
     // abandoned it.
     let last_event = context.reporter.last_sent();
-    let (disk_free_bytes, disk_full) = (*context.host_disk.free_bytes.borrow(), *context.host_disk.full.borrow());
-    let (draining, token_refused) = (*context.draining.borrow(), *context.blobs.store.refused.borrow());
+    let disk_free_bytes = *context.host_disk.free_bytes.borrow();
+    let disk_full = *context.host_disk.full.borrow();
+    let draining = *context.draining.borrow();
+    let token_refused = *context.blobs.store.refused.borrow();
     let body = wire::encode(&HeartbeatMessage::Heartbeat(Heartbeat {
         worker: context.id.clone(),
         incarnation: context.incarnation,

@@ -1,5 +1,5 @@
-//! Exclusive steps (P18, `docs/internals/decisions/exclusive.md`): when one may start, how its lease is extended, and how the
-//! worker makes sure that it has ended.
+//! Exclusive steps (P18, `docs/internals/decisions/exclusive.md`): when one may start, how its lease is extended, and
+//! how the worker makes sure that it has ended.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::state::context::Context;
 use crate::state::lease::Lease;
 use crate::workspace::container;
 
-/// Refuses an exclusive step if nobody here could end it in time.
+/// Refuses an exclusive step if there is no supervisor to stop it in time.
 pub(super) async fn check_supported<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
     if !job.spec.exclusive {
         return Ok(());
@@ -24,7 +24,8 @@ pub(super) async fn check_supported<E: Engine>(context: &Context<E>, job: &Job) 
     let refused = |reason: String| Err(End::infra(InfraStage::Prepare, reason));
     let lease = context.config.lease;
     if lease < LEASE_MIN {
-        let (lease, min) = (lease.as_secs(), LEASE_MIN.as_secs());
+        let lease = lease.as_secs();
+        let min = LEASE_MIN.as_secs();
         return refused(format!(
             "an exclusive step needs a lease of at least {min} s, and this fleet's is {lease} s: start its \
              coordinators and workers with `--lease {min}` or more"

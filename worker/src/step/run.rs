@@ -23,19 +23,21 @@ use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
 use crate::workspace::Workspace;
 
-/// Runs a claimed attempt in a task of its own, or continues an adopted one from what was `found`. `held` is dropped at its end.
+/// Runs a claimed attempt in a task of its own, or continues an adopted one from what was `found`. `held` is dropped at
+/// its end.
 pub(crate) fn spawn<E: Engine>(
     context: &Arc<Context<E>>,
     job: Job,
     attempt: AttemptHandle,
     found: Found,
-    (delivered, slot): (Instant, Option<OwnedSemaphorePermit>),
+    delivered: Instant,
+    slot: Option<OwnedSemaphorePermit>,
     held: impl Send + 'static,
 ) {
     let sandbox = job.spec.features.sandbox.as_ref().map(|_| attempt.key);
     sandbox.inspect(|key| context.sandboxes.expect(*key));
-    let (tasks, context) =
-        (if sandbox.is_some() { &context.sandbox_tasks } else { &context.attempt_tasks }, Arc::clone(context));
+    let tasks = if sandbox.is_some() { &context.sandbox_tasks } else { &context.attempt_tasks };
+    let context = Arc::clone(context);
     tasks.spawn(async move {
         run(&context, job, attempt, found, delivered, slot).await;
         sandbox.inspect(|key| context.sandboxes.remove(*key));
@@ -56,7 +58,8 @@ async fn run<E: Engine>(
     let fence = context.fence(&attempt.claim);
     match open_spool(context, &job, &attempt, spool).await {
         Ok(spool) => {
-            // An adopted attempt has a supervisor. For a new one this waits until the Engine knows.
+            // An adopted attempt has a supervisor. For a new attempt, wait until the Engine has detected whether
+            // supervisors work.
             let supervised = !matches!(state, FoundState::Nothing) || context.supervised().await;
             let workspace = Workspace::new(&job, &fence, taken.as_deref(), supervised);
             let mut task = Task {
@@ -107,7 +110,8 @@ async fn open_spool<E: Engine>(
 ) -> std::io::Result<SpoolWriter> {
     let total = job.spec.output_max.unwrap_or(context.config.output_bytes_max);
     let limits = OutputLimits { held: context.config.spool_bytes_max, total };
-    let (progress, share) = (attempt.progress.clone(), Arc::clone(&attempt.share));
+    let progress = attempt.progress.clone();
+    let share = Arc::clone(&attempt.share);
     // A found spool is continued even if the attempt starts from the beginning: the coordinator may have some of it.
     let spool = SpoolWriter::open(&attempt.spool, found, progress, share, limits).await?;
     Ok(spool.showing(attempt.partials.clone()))
@@ -134,7 +138,8 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         FoundState::Result(CommandResult { outcome, exec_ms, usage, outputs, observed }) => {
             // The last incarnation may have begun its commit.
             task.workspace.doubt();
-            (task.outputs, task.observed) = (outputs, observed.map(|it| *it).unwrap_or_default());
+            task.outputs = outputs;
+            task.observed = observed.map(|it| *it).unwrap_or_default();
             task.set_run_time(Duration::from_millis(exec_ms));
             End { usage: usage.map(Box::new), ..End::of(outcome) }
         }
@@ -143,7 +148,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             if let Outcome::Infra { reason, .. } = &end.outcome {
                 task.note(reason).await;
             }
-            // Its container was removed, if the Engine answered.
+            // The attempt's container was removed, if the Engine answered.
             return End { may_still_run: task.job.spec.exclusive, ..end };
         }
     };
@@ -165,6 +170,7 @@ async fn unless_files_lost<E: Engine>(context: &Context<E>, task: &mut Task, end
     let Some(layer) = context.engine.lost_layer(task.workspace.container()).await else { return end };
     let reason = EngineError::LayerLost { layer }.to_string();
     task.note(&reason).await;
-    // The container goes before the retry comes: the Engine keeps its record of the layer until then.
+    // Remove the container before the retry, because the Engine keeps its record of the lost layer while the container
+    // exists.
     End { may_still_run: true, usage: end.usage, ..End::infra(InfraStage::Exec, reason) }
 }

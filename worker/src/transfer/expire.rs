@@ -1,5 +1,5 @@
-//! Deletes the manifests of ephemeral snapshots that have left the Engine and that no run needs. One try each: many
-//! registries forbid it, and then their own retention rules must do it.
+//! Deletes the manifests of ephemeral snapshots that have left the Engine and that no run needs. Each deletion is tried
+//! only once. Many registries forbid deletion, and then their own retention rules must remove the manifests.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ const UNRELEASED_FOR: Duration = Duration::from_hours(24);
 
 /// Runs until it is dropped. Returns at once without a registry.
 pub(super) async fn run<E: Engine>(shared: &Shared<E>) {
-    let (context, Some(address)) = (&shared.context, &shared.address) else { return };
+    let Some(address) = &shared.address else { return };
+    let context = &shared.context;
     loop {
         tokio::time::sleep(context.config.heartbeat).await;
         let pushed = shared.manifests.lock().await.clone();
@@ -20,7 +21,7 @@ pub(super) async fn run<E: Engine>(shared: &Shared<E>) {
             if !released && at.elapsed() < UNRELEASED_FOR {
                 continue;
             }
-            // The list has only the newest ones.
+            // Ask the Engine too, because the worker's list has only the newest snapshots.
             if context.snapshots.has(&snapshot) || context.engine.snapshot_exists(&snapshot).await.unwrap_or(true) {
                 continue;
             }

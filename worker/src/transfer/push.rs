@@ -19,7 +19,7 @@ pub(super) async fn push<E: Engine>(shared: &Shared<E>, order: &Push, progress: 
     let error = loop {
         match push_once(shared, order, route, progress).await {
             Ok(to) => return TransferEnd::Pushed { to },
-            // The Engine itself may know better how to read it.
+            // Fall back to the Engine's own export, which may be able to read the layer correctly.
             Err(error @ TransferError::Damaged(_)) if route == Route::Quick => {
                 progress.note(&error);
                 route = Route::Slow;
@@ -52,7 +52,8 @@ async fn push_once<E: Engine>(
     route: Route,
     progress: &mut Progress,
 ) -> Result<Location, TransferError> {
-    let (context, snapshot) = (&shared.context, &order.snapshot);
+    let context = &shared.context;
+    let snapshot = &order.snapshot;
     let base = context.engine.find_image(&order.base).await?;
     let stand_in = || base.clone().filter(|base| SnapshotId::of_image(base.image.hash) == *snapshot);
     let Some(image) = context.engine.find_image(snapshot.as_str()).await?.or_else(stand_in) else {
@@ -80,7 +81,8 @@ async fn push_layers<E: Engine>(
     progress: &mut Progress,
 ) -> Result<Vec<Descriptor>, TransferError> {
     let scratch = shared.context.disk.dir();
-    let (mut blobs, mut readers) = (Vec::new(), None);
+    let mut blobs = Vec::new();
+    let mut readers = None;
     for (index, layer) in image.layers.iter().enumerate().skip(first) {
         let _layer = shared.pushing.lock(vec![layer.clone()]).await;
         if let Some(blob) = shared.blob_of(layer).await
@@ -89,7 +91,7 @@ async fn push_layers<E: Engine>(
             blobs.push(blob);
             continue;
         }
-        // Only now: this may save the whole image.
+        // Open the readers only when they are needed, because opening them may export the whole image.
         let readers = match &mut readers {
             Some(readers) => readers,
             none => {
@@ -113,13 +115,14 @@ async fn push_manifest<E: Engine>(
     progress: &mut Progress,
 ) -> Result<Location, TransferError> {
     let encoded = manifest.encode(snapshot);
-    let (blob, content) = (Descriptor::of(MANIFEST_TYPE, &encoded), Content::Memory(encoded));
+    let blob = Descriptor::of(MANIFEST_TYPE, &encoded);
+    let content = Content::Memory(encoded);
     let Target::Registry(registry) = target else {
         target.put(&blob, &content, progress).await?;
         let parts = [manifest.config].into_iter().chain(manifest.layers).map(|part| part.annotations.blake3);
         return Ok(Location::Blobs { manifest: blob.annotations.blake3, parts: parts.collect() });
     };
-    // Registries may collect manifests without a tag.
+    // Tag the manifest, because registries may garbage-collect untagged manifests.
     registry.put_manifest(&snapshot.as_str().trim_start_matches("longshore/").replace(':', "-"), &content).await?;
     if snapshot.owner().is_some() {
         let pushed = PushedManifest { digest: blob.digest.clone(), at: Instant::now(), released: false };

@@ -1,4 +1,4 @@
-//! The blob store and a registry, as one kind of place for the blobs of a manifest.
+//! A common interface to the blob store and a registry, for the blobs of a manifest.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,8 @@ impl Target<'_> {
         }
     }
 
-    /// Uploads a blob unless it is there, and returns whether it did. Retries by itself, so that a layer is packed once.
+    /// Uploads a blob unless it is there, and returns whether it did. Retries by itself, so that a layer is packed
+    /// once.
     pub(super) async fn put(
         &self,
         blob: &Descriptor,

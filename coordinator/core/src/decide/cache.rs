@@ -9,11 +9,12 @@ use super::{Core, Decision};
 use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis, Verdict};
 use crate::state::{AttemptKey, Stage, is_of_row};
 
-/// A heartbeat that arrives so soon after a record was made may have been written before the commit.
+/// A heartbeat that arrives within this time after a record was made may have been written before the snapshot was
+/// committed.
 const LISTING_DELAY_MS: Millis = 2000;
 
 impl Core {
-    /// The keys whose records steps wait for. Each must be answered with
+    /// The cache keys that waiting steps need to have looked up. The driver must answer each key with
     /// [`Input::LookedUp`](crate::journal::Input::LookedUp).
     pub fn cache_lookups(&self) -> impl Iterator<Item = &CacheKey> {
         self.equal.lookups()
@@ -27,9 +28,9 @@ impl Core {
         if self.is_comparing_sources(id, index) || self.follow_running(id, index, &key, now, out) {
             return true;
         }
-        let missed = self.equal.has_missed(&key, (id, index));
+        let missed = self.equal.has_missed(&key, id, index);
         if !missed {
-            self.equal.look_up(key, (id, index));
+            self.equal.look_up(key, id, index);
         }
         !missed
     }
@@ -64,12 +65,14 @@ impl Core {
         let planned = run.planned(index);
         let has_children = run.steps[index].children > 0;
         let has_failed = !record.shared.result.outcome.is_passed();
-        // No record has the files of a failure. If only the passes of such rows were hits, each run would raise the score.
+        // Cache records never hold the files of a failed step. If only the passing rows were cache hits, only failures
+        // would run again, and each run would raise the score.
         let needs_failed_files = is_of_row(index) && run.hands_over_failed_files(index);
         if needs_failed_files || (has_failed && run.retries_failure(index)) {
             return false;
         }
-        // A row keeps its result without its snapshot: an eviction would otherwise repeat only the passes.
+        // A row's cached result stays valid without its snapshot. Otherwise an eviction would make only the passing
+        // rows run again.
         let keeps_snapshot = planned.snapshot == SnapshotRule::Always && !is_of_row(index);
         let has_files = if keeps_snapshot || (has_children && planned.runs_once()) {
             self.has_snapshot(record) // nothing would rebuild it
@@ -81,7 +84,8 @@ impl Core {
         waits && (has_files || has_failed) && !expired
     }
 
-    /// Whether a live worker has listed a record's snapshot, or cannot have done so yet.
+    /// Whether a live worker has listed a record's snapshot, or the record is too new for any heartbeat to list the
+    /// snapshot.
     pub(super) fn has_snapshot(&self, record: &CacheRecord) -> bool {
         let Some(snapshot) = &record.shared.result.snapshot else { return false };
         let unlisted = |worker| {
@@ -94,9 +98,11 @@ impl Core {
             || self.slots.beside(&record.shared.engine).any(unlisted)
     }
 
-    /// An attempt's log is whole. If it passed under a cache key, or is a row's final failure, the record of that key learns of it.
+    /// Called when an attempt's log is complete. Updates the cache record if the attempt passed under a cache key or is
+    /// a row's final failure.
     pub(super) fn update_record(&self, key: AttemptKey, now: Millis, out: &mut Decision) {
-        let (run, attempt) = (&self.state.runs[&key.run], self.state.attempt(key));
+        let run = &self.state.runs[&key.run];
+        let attempt = self.state.attempt(key);
         let passed = attempt.result().is_some_and(|result| result.outcome.is_passed());
         let is_result = passed || self.is_final_failure_of_row(key);
         // The user may have retried the step meanwhile, and other inputs give it another key.
@@ -104,7 +110,8 @@ impl Core {
         let is_outdated =
             run.pipeline.is_extended && (step.last() != key.attempt || matches!(step.stage, Stage::Waiting { .. }));
         let Some(cache_key) = run.cache_key(key.step).filter(|_| is_result && !is_outdated) else { return };
-        let (origin, log) = (run.origin(key.run, key.step, attempt), self.state.attempt_id(key));
+        let origin = run.origin(key.run, key.step, attempt);
+        let log = self.state.attempt_id(key);
         let change = match (self.result_for_key(key), run.steps[key.step].rebuild_of) {
             _ if attempt.follows.is_some() => CacheChange::Used(origin, log),
             (None, _) => return,
@@ -129,7 +136,7 @@ impl Core {
         out.cache.push((cache_key, change));
     }
 
-    /// Whether an attempt of a row has failed by its own fault, and its `retry` rule gives it no other.
+    /// Whether an attempt of a row has failed by its own fault, and its `retry` rule allows no further attempt.
     pub(super) fn is_final_failure_of_row(&self, key: AttemptKey) -> bool {
         let attempt = self.state.attempt(key);
         is_of_row(key.step)

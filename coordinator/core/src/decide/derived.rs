@@ -1,4 +1,5 @@
-//! What a journal entry changes beside the state: timers, queues, lanes, shares, and the steps to look at next.
+//! Updates the data that is derived from journal entries: timers, queues, lanes, fair shares, and the steps to look at
+//! next.
 
 use std::sync::Arc;
 
@@ -10,14 +11,15 @@ use super::{Core, Decision};
 use crate::journal::{End, Entry, JobQueue, JournaledBase, Millis};
 use crate::state::{AttemptKey, Run, Stage, is_of_row, member_of};
 
-/// Each of them may fill the window. A matrix may have thousands, and each that ends would wake all.
+/// How many steps with `for_each` are woken at once. Any of them may fill the window of open rows. A matrix may have
+/// thousands, and without a limit each one that ends would wake all the others.
 const HEADS_WOKEN: usize = 8;
 
-/// What people see differently after an entry.
+/// Which user-visible views a journal entry has changed.
 pub(super) enum Shown {
     Nothing,
     Run(RunId),
-    /// By its index in the run.
+    /// One step, identified by its index in the run.
     Step(RunId, usize),
     Steps(RunId, Vec<usize>),
     RunAndSteps(RunId, Vec<usize>),
@@ -43,7 +45,8 @@ impl Shown {
 }
 
 impl Core {
-    /// Follows an entry that the state accepted, live or on replay. This is the one place that knows what an entry leads to.
+    /// Updates the derived data after the state has accepted an entry, live or on replay. This is the one place that
+    /// knows what an entry leads to.
     pub(super) fn update_derived(&mut self, entry: &Entry, at: Millis) -> Shown {
         match entry {
             Entry::Submitted { run, .. } => self.submitted(*run),
@@ -101,7 +104,7 @@ impl Core {
                 self.step_changed(*run, execution)
             }
             Entry::Detached { run, execution, attempt } => {
-                self.shares.ended((*run, self.key(*run, execution, *attempt).step), at);
+                self.shares.ended(*run, self.key(*run, execution, *attempt).step, at);
                 self.step_changed(*run, execution)
             }
             Entry::Transferred { worker, transfer, .. } => {
@@ -182,15 +185,18 @@ impl Core {
         }
     }
 
-    /// Something changed about the rows of a head. `row`: the first step of the one that opened or closed.
+    /// Called when the rows of a step with `for_each` have changed. `row` is the first step of the row that opened or
+    /// closed.
     fn rows_changed(&mut self, id: RunId, head: &ExecutionId, row: Option<&ExecutionId>) -> Shown {
         let run = &self.state.runs[&id];
-        let (head, first) = (run.index(head), row.and_then(|row| run.find(row)));
+        let head = run.index(head);
+        let first = row.and_then(|row| run.find(row));
         let of_row = first.into_iter().flat_map(|first| run.steps_of_row(first));
         let shown = run.rows.sets[&head].members.iter().copied().chain(of_row).collect();
         self.changed.insert((id, head));
         if let Some(first) = first.filter(|first| self.state.step(id, *first).outcome.is_none()) {
-            // Also those that wait for the first: their member may be cancelled.
+            // Include the steps that wait for the row's first step, because their pipeline step may have been
+            // cancelled.
             self.changed.extend(run.steps_of_row(first).map(|step| (id, step)));
             self.start_queue_timeout(id, first);
         }
@@ -219,7 +225,8 @@ impl Core {
         Shown::Nothing
     }
 
-    /// It may have files that steps wait for, or be able to rebuild them.
+    /// Called when a lost worker returns. The worker may have files that steps are waiting for, or be able to rebuild
+    /// them.
     fn worker_returned(&mut self, worker: &WorkerId) -> Shown {
         self.update_slots(worker);
         self.changed.append(&mut self.stranded);
@@ -232,10 +239,11 @@ impl Core {
             self.add_load(key, worker);
         }
         let run = &self.state.runs[&key.run];
-        let (pool, tenant) = (run.planned(key.step).spec.pool.clone(), Arc::clone(&run.tenant));
+        let pool = run.planned(key.step).spec.pool.clone();
+        let tenant = Arc::clone(&run.tenant);
         let weight = self.config.weight(&tenant);
         let in_group = group_member(run, key.run, key.step);
-        self.shares.dispatched((key.run, key.step), queue, &pool, (&tenant, weight), at);
+        self.shares.dispatched(key, queue, &pool, &tenant, weight, at);
         self.leave_lane(key.run, key.step);
         if let Some((name, group_member)) = in_group {
             self.groups.hold(name, &group_member);
@@ -247,7 +255,7 @@ impl Core {
 
     /// P26: equal steps that wait for their turn can follow this attempt instead.
     fn lead_equal_steps(&mut self, key: AttemptKey) {
-        self.equal.stop_waiting((key.run, key.step));
+        self.equal.stop_waiting(key.run, key.step);
         let run = &self.state.runs[&key.run];
         let Some(cache_key) = run.cache_key(key.step).filter(|_| run.steps[key.step].rebuild_of.is_none()) else {
             return;
@@ -273,7 +281,7 @@ impl Core {
     fn stop_waiting(&mut self, id: RunId, step: usize) {
         self.leave_lane(id, step);
         self.leave_group(id, step);
-        self.equal.stop_waiting((id, step));
+        self.equal.stop_waiting(id, step);
         self.sources_checks.remove(&(id, step));
     }
 
@@ -281,7 +289,7 @@ impl Core {
     fn look_up_parent_again(&mut self, id: RunId, child: usize) {
         let run = &self.state.runs[&id];
         let Some(parent) = run.parent(child).filter(|parent| run.steps[*parent].children == 0) else { return };
-        if run.cache_key(parent).is_some_and(|key| self.equal.has_missed(&key, (id, parent))) {
+        if run.cache_key(parent).is_some_and(|key| self.equal.has_missed(&key, id, parent)) {
             self.stop_waiting(id, parent);
             self.changed.insert((id, parent));
         }
@@ -303,7 +311,7 @@ impl Core {
         self.fleet.queues.claimed(key, self.fleet.tick);
         self.fleet.logs.open(key, self.fleet.tick);
         self.add_load(key, worker);
-        self.shares.accepted((key.run, key.step), at);
+        self.shares.accepted(key.run, key.step, at);
         if is_of_row(key.step) {
             // The pool may have grown since the window was filled.
             self.changed.insert((key.run, member_of(self.state.runs[&key.run].rows.row_index(key.step))));
@@ -317,8 +325,8 @@ impl Core {
 
     fn started(&mut self, key: AttemptKey, at: Millis) -> Shown {
         if let Some(owner) = self.is_live_sandbox(key).then(|| self.state.attempt(key).owner.clone()).flatten() {
-            // P34: its tenant no longer pays for a slot either.
-            self.shares.ended((key.run, key.step), at);
+            // P34: the sandbox's tenant no longer pays for a slot either.
+            self.shares.ended(key.run, key.step, at);
             self.update_slots(&owner);
         }
         self.shown(key.run, key.step)
@@ -333,7 +341,7 @@ impl Core {
                 self.fleet.learn_image(reference, *image);
             }
         }
-        self.shares.ended((key.run, key.step), at);
+        self.shares.ended(key.run, key.step, at);
         let run = &self.state.runs[&key.run];
         self.ready.refunded(&run.planned(key.step).spec.pool, &run.tenant, key.run);
         self.stop_waiting(key.run, key.step);
@@ -347,7 +355,8 @@ impl Core {
         if let (Some(accepted), Some(demand)) = (attempt.accepted_at, self.demand_key(key.run, key.step)) {
             self.demands.sibling_ended(demand, at.saturating_sub(accepted), at);
         }
-        let (queue, owner) = (attempt.queue.clone(), attempt.owner.clone());
+        let queue = attempt.queue.clone();
+        let owner = attempt.owner.clone();
         if let Some(queue) = queue {
             self.queue_changed(&queue);
         }
@@ -371,6 +380,7 @@ impl Core {
         self.row_ended_at.remove(&run);
         self.fleet.transfers.forget(run);
         self.resolving.retain(|(asker, _), _| *asker != run);
+        self.to_resolve_again.retain(|(asker, _), _| *asker != run);
         if let Some(at) = self.state.runs[&run].deadline() {
             self.deadlines.remove(&(at, run));
         }
@@ -389,7 +399,7 @@ impl Core {
         self.changed.extend(is_of_row(step).then_some((id, step)));
         let run = &self.state.runs[&id];
         if run.rows.sets.contains_key(&step) && run.rows.open() > 0 {
-            // The others can have its share of the window.
+            // The other steps with `for_each` can now use this step's share of the window of open rows.
             self.changed.extend(
                 run.rows.sets.iter().filter(|(_, set)| set.open > 0).take(HEADS_WOKEN).map(|(head, _)| (id, *head)),
             );
@@ -420,7 +430,7 @@ fn waiting_for_files(run: &Run, step: usize) -> impl Iterator<Item = usize> {
     })
 }
 
-/// A step was settled: the rebuild of its parent's files, if no other step waits for them.
+/// The rebuild of a settled step's parent, if no other step is waiting for the rebuilt files.
 fn unneeded_rebuild(run: &Run, step: usize) -> Option<usize> {
     let parent = run.parent(step)?;
     if run.steps[parent].children > 0 { None } else { run.open_rebuild(parent) }

@@ -1,4 +1,5 @@
-//! Workers' events: numbers (P9), incarnations (P10), claims (P5), results (P11), and stale ones (P12).
+//! Handles workers' events: checks their numbers (P9) and incarnations (P10), processes claims (P5) and results (P11),
+//! and drops stale events (P12).
 
 use std::collections::BTreeSet;
 
@@ -29,7 +30,7 @@ impl Core {
         }
     }
 
-    /// P10: the same start with another nonce.
+    /// P10: refuses a worker that reports a known start number with a different nonce.
     pub(super) fn refuse(sender: Sender, out: &mut Decision) {
         out.fenced.push(Fenced::Incarnation);
         Self::reply(sender, Control::Refused { reason: COPIED.to_owned() }, out);
@@ -61,7 +62,7 @@ impl Core {
             Event::Resolved { run, reference, image, digest, id, rate_limited: false } => {
                 let engine = self.state.workers[sender.worker].hello.engine.clone();
                 let found = image.map(|image| ResolvedImage { image, engine, digest: digest.clone(), id: id.clone() });
-                self.on_resolved(sender.worker, (*run, reference), found.as_ref(), now, out);
+                self.on_resolved(sender.worker, *run, reference, found.as_ref(), now, out);
             }
             Event::Records { records } | Event::Hello(Hello { records, .. }) => {
                 self.on_all_records(sender, records, now, out);
@@ -91,7 +92,8 @@ impl Core {
         let hello = Hello { records: Vec::new(), ..hello.clone() };
         self.append(Entry::Joined { worker: worker.clone(), incarnation, hello }, now, out);
         self.append_heard(sender, now, out);
-        // P28: an older version may have replaced it. Its claim of such a job is stale then.
+        // P28: the worker may have restarted with an older version. Its claim of a job that it can no longer run is
+        // then stale.
         for key in self.fleet.queues.of_worker(worker) {
             if !self.can_run(worker, self.needs(&self.state.runs[&key.run], key.step).at_least()) {
                 self.job_gone(key, "its worker was replaced by one that cannot run it", now, out);
@@ -121,23 +123,26 @@ impl Core {
         })
     }
 
-    /// P9: an event is missing, so asks the worker for its records; again after some ticks.
+    /// P9: asks the worker for its records because an event is missing. Repeats the request after some ticks.
     pub(super) fn ask_sync(&mut self, worker: &WorkerId, out: &mut Decision) {
-        let (tick, resend_ticks) = (self.fleet.tick, self.config.resend_ticks);
+        let tick = self.fleet.tick;
+        let resend_ticks = self.config.resend_ticks;
         if may_ask(&mut self.fleet.status(worker).sync_asked, tick, resend_ticks) {
             self.tell(worker, Control::Sync, out);
         }
     }
 
-    /// P9: the same for a worker whose `hello` is missing. It may only be late, since heartbeats overtake events.
+    /// P9: asks a worker whose `hello` is missing for its records. The `hello` may just be late, because heartbeats can
+    /// overtake events.
     pub(super) fn ask_hello(&mut self, sender: Sender, out: &mut Decision) {
-        let (tick, resend_ticks) = (self.fleet.tick, self.config.resend_ticks);
+        let tick = self.fleet.tick;
+        let resend_ticks = self.config.resend_ticks;
         if may_ask(&mut self.unjoined(sender).sync_asked, tick, resend_ticks) {
             Self::reply(sender, Control::Sync, out);
         }
     }
 
-    /// What is known of an incarnation that has not joined. A later start replaces an earlier one.
+    /// The record of an incarnation that has not joined yet. A later incarnation replaces an earlier one.
     pub(super) fn unjoined(&mut self, sender: Sender) -> &mut Unjoined {
         let since = self.fleet.tick;
         let new = || Unjoined { incarnation: sender.incarnation, heartbeat: None, since, sync_asked: None };
@@ -148,7 +153,8 @@ impl Core {
         unjoined
     }
 
-    /// P5: the first claim makes the owner. Later claims by other workers are answered with `abandon`.
+    /// P5: the first worker to claim an attempt becomes its owner. Later claims by other workers are answered with
+    /// `abandon`.
     fn on_accepted(&mut self, sender: Sender, claim: &AttemptId, now: Millis, out: &mut Decision) {
         match self.state.ownership(sender.worker, claim) {
             Ownership::Unowned(key) => {
@@ -208,7 +214,7 @@ impl Core {
         }
     }
 
-    /// P9: all records of a worker. It has lost every attempt of its own that is not listed.
+    /// P9: handles the full list of a worker's records. An attempt that the worker owns but does not list is lost.
     fn on_all_records(&mut self, sender: Sender, records: &[AttemptRecord], now: Millis, out: &mut Decision) {
         for record in records {
             self.on_record(sender, record, now, out);
@@ -216,7 +222,7 @@ impl Core {
         self.end_unlisted(sender, sender.number, records, now, out);
     }
 
-    /// One record, from a hello, a sync or a heartbeat.
+    /// Handles one record, from a hello, a sync or a heartbeat.
     pub(super) fn on_record(&mut self, sender: Sender, record: &AttemptRecord, now: Millis, out: &mut Decision) {
         let claim = &record.claim;
         let finished = match &record.phase {
@@ -237,7 +243,7 @@ impl Core {
         if let Some(finished) = finished {
             self.end_finished(key, &finished.result, now, out);
         } else if let Some(by) = self.attempt_cancelled_by(key) {
-            // Said before, but a restarted worker has forgotten it.
+            // The cancel was sent before, but a restarted worker has forgotten it.
             Self::reply(sender, self.cancel_message(key, by), out);
         } else if record.phase == Phase::Preparing {
             // P18
@@ -272,8 +278,8 @@ impl Core {
         }
     }
 
-    /// Appends a result. An impossible one becomes `infra`: cancelled unasked, skipped, or passed without the files
-    /// that a child needs.
+    /// Appends a result. A result becomes `infra` if it is impossible: cancelled without a request, skipped, or passed
+    /// without the files that a child needs.
     fn end_finished(&mut self, key: AttemptKey, result: &AttemptResult, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&key.run];
         let needed = run.steps[run.original(key.step)].children > 0;
@@ -295,7 +301,8 @@ impl Core {
         self.close_complete_log(key, now, out);
     }
 
-    /// The result is in the journal. Once the log is closed too, the worker may delete its record.
+    /// Repeats `settled` for a result that is already in the journal. The worker may delete its record only once the
+    /// log is closed too.
     fn repeat_settled(&self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         if self.state.attempt(key).log.is_some() {
             Self::reply(sender, Control::Settled { claim: self.state.attempt_id(key) }, out);
@@ -317,15 +324,15 @@ impl Core {
         Self::reply(sender, Control::Abandon { claim: claim.clone() }, out);
     }
 
-    /// A result of a run that is settled and forgotten: a restart missed its `settled`. The files may be kept for people, so
-    /// the attempt is not abandoned.
+    /// Acknowledges a result whose run is settled and no longer in memory. The worker missed the `settled` message
+    /// while it restarted. The attempt is not abandoned, because its files may be kept for users to inspect.
     fn settle_forgotten(sender: Sender, claim: &AttemptId, fenced: Fenced, out: &mut Decision) {
         out.fenced.push(fenced);
         Self::reply(sender, Control::Settled { claim: claim.clone() }, out);
     }
 }
 
-/// Whether to ask for a sync now, and notes that: the first time, and again after some ticks.
+/// Whether to request a sync now: true the first time, and again after `resend_ticks`. Records the time of the request.
 fn may_ask(asked: &mut Option<u64>, tick: u64, resend_ticks: u32) -> bool {
     let due = asked.is_none_or(|then| then + u64::from(resend_ticks) <= tick);
     if due {

@@ -1,7 +1,9 @@
 //! Resolves an image's name once for a run, or for a row that names it (P24).
 //!
-//! One worker is asked, and pulls the image if it must. It is the same one each time for a name, so that cache keys do
-//! not depend on which host is free. If it fails or takes long, the others are asked what they have.
+//! One worker is asked, and pulls the image if it must. The same worker is always asked for a given name, so that cache
+//! keys do not depend on which host is free. If that worker fails or is slow, the other workers are asked for their
+//! local copies. If no host has the image, no attempt may use an image of that name, and the run asks again after each
+//! attempt that could not start.
 
 use std::collections::BTreeSet;
 
@@ -13,17 +15,19 @@ use longshore_protocol::{BlobHash, ExecutionId, RunId, SnapshotId, WorkerId};
 use super::{Core, Decision};
 use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
 use crate::schedule::WorkerSlots;
+use crate::state::AttemptKey;
 
-/// Ticks after which the first worker is pulling the image, or dead: a look at its Engine takes milliseconds.
+/// After this many ticks, the first worker must be pulling the image or dead, because a local lookup takes
+/// milliseconds.
 const FIRST_TICKS: u64 = 2;
 
-/// Other workers that are asked. A fleet with more has a registry.
+/// The maximum number of other workers to ask. A larger fleet is assumed to have a registry.
 const OTHERS_MAX: usize = 256;
 
-/// What an image's name stands for in a run.
+/// Identifies a request to resolve an image name for a run.
 pub(super) type Question = (RunId, ImageName);
 
-/// An open question.
+/// The state of an unanswered request to resolve an image name.
 #[derive(Debug)]
 pub(super) struct Resolving {
     steps: BTreeSet<usize>,
@@ -37,11 +41,11 @@ pub(super) struct Resolving {
     pub(super) pulling: Pulling,
 }
 
-/// Whether the first worker of a question may pull.
+/// Whether the first worker that is asked may pull the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pulling {
     Allowed,
-    /// The registry limits the rate of pulls. The question stays open if no host has the image.
+    /// The registry limits the rate of pulls. The request stays open if no host has the image.
     Held,
     /// The pull shows whether the registry's limit has ended.
     Probing,
@@ -53,12 +57,13 @@ impl Resolving {
         Self { steps: BTreeSet::new(), first, since, asked_others: false, silent, rules, pulling: Pulling::Allowed }
     }
 
-    /// A question that only a later pull by this worker can answer.
+    /// A resolve request that only a later pull by this worker can answer.
     pub(super) fn held_for(worker: WorkerId, rules: ImageRules, since: u64) -> Self {
         Self { asked_others: true, silent: BTreeSet::new(), pulling: Pulling::Held, ..Self::new(worker, rules, since) }
     }
 
-    /// The registry gives no fresh copy, so any host's will do unless the pipeline has asked for a fresh one.
+    /// Records that the registry gave no fresh copy. Any host's copy is then accepted, unless the pipeline requires a
+    /// fresh one.
     pub(super) fn note_no_pull(&mut self) {
         if !self.rules.required && self.wants_fresh_copy() {
             self.rules.policy = Some(PullPolicy::Missing);
@@ -76,6 +81,9 @@ impl Core {
     pub(super) fn waits_for_images(&mut self, id: RunId, index: usize, out: &mut Decision) -> bool {
         let run = &self.state.runs[&id];
         let is_open = |question @ (_, name): &Question| match run.image_named(index, name) {
+            Some(_) if run.found_none(name) && !run.is_named_by_row(index, name) => {
+                self.to_resolve_again.contains_key(question) || self.resolving.contains_key(question)
+            }
             Some(image) if image.resolved => {
                 self.resolving.get(question).is_some_and(|it| it.pulling != Pulling::Allowed)
             }
@@ -87,7 +95,7 @@ impl Core {
         let own = run.parent(index).is_none() && run.image(index).is_some_and(|image| !image.resolved);
         let others = run.other_images(index).filter(|name| run.images.get(name).is_some_and(|image| !image.resolved));
         open.extend(own.then(|| run.image_name(index)).into_iter().chain(others).map(|name| (id, name)));
-        // All at once, because each may be pulled.
+        // Resolve all images in parallel, because each may need a pull.
         let mut waits = false;
         for question in open {
             waits |= self.waits_for_answer(&question, index, out);
@@ -127,8 +135,10 @@ impl Core {
         } else {
             open.next()
         };
+        let finder = self.to_resolve_again.remove(question).flatten();
+        let finder = finder.and_then(|finder| workers().find(|(worker, _)| **worker == finder));
         // Workers of 0.1.0 cannot answer. They look for cached files on their own Engines.
-        let Some((first, _)) = open.or_else(|| workers().next()) else { return false };
+        let Some((first, _)) = finder.or(open).or_else(|| workers().next()) else { return false };
         let rules = if is_known { rules } else { ImageRules::default() };
         let pulling = if self.is_rate_limited(&question.1.reference) { Pulling::Held } else { Pulling::Allowed };
         let resolving =
@@ -159,16 +169,17 @@ impl Core {
         self.ask(question, out);
     }
 
-    /// The question that a worker's answer belongs to.
+    /// The resolve request that a worker's answer belongs to.
     pub(super) fn question_to(&self, worker: &WorkerId, run: RunId, reference: &str) -> Question {
         (run, ImageName { reference: reference.to_owned(), pool: self.state.workers[worker].hello.pool.clone() })
     }
 
-    /// The first worker that has the image decides.
+    /// Handles a worker's answer to `resolve`. The first worker that has the image determines its content.
     pub(super) fn on_resolved(
         &mut self,
         worker: &WorkerId,
-        (run, reference): (RunId, &str),
+        run: RunId,
+        reference: &str,
         found: Option<&ResolvedImage>,
         now: Millis,
         out: &mut Decision,
@@ -189,7 +200,12 @@ impl Core {
             None => self.ask_others(&question, out),
         }
         if found.is_some() || (!is_held && self.resolving[&question].silent.is_empty()) {
-            let askers = self.askers(&question);
+            let mut askers = self.askers(&question);
+            // P32: only the first answer without an image is journaled, however many rows ask again.
+            if found.is_some() && self.state.runs[&run].found_none(&question.1) {
+                askers.insert(None);
+                self.decide_ready_steps_again(run);
+            }
             self.end_question(&question);
             for row in askers {
                 self.append(
@@ -201,20 +217,52 @@ impl Core {
         }
     }
 
-    /// Who still needs an answer: rows that name the image, and as `None` the run.
+    /// Reconsiders a run's steps after a missing image was found, because that changes their cache keys and where they
+    /// can run.
+    fn decide_ready_steps_again(&mut self, id: RunId) {
+        for step in self.state.runs[&id].unsettled().collect::<Vec<_>>() {
+            self.leave_lane(id, step);
+        }
+        self.look_at_unsettled(id);
+    }
+
+    /// After an attempt that could not start, the run asks again for those of its images that no host had.
+    pub(super) fn note_unresolved_images(&mut self, key: AttemptKey) {
+        let run = &self.state.runs[&key.run];
+        let attempt = self.state.attempt(key);
+        let has_failed = attempt.result().is_some_and(|result| !result.outcome.is_passed());
+        if !has_failed || attempt.has_run() || run.outcome.is_some() {
+            return;
+        }
+        for name in run.unresolved_images(key.step) {
+            let finder = self.to_resolve_again.entry((key.run, name)).or_default();
+            if attempt.had_differing_image() {
+                finder.clone_from(&attempt.owner);
+            }
+        }
+    }
+
+    /// Unpins one of a step's images. The run then resolves the name again. If a row names the image, the row's worker
+    /// resolves it instead.
+    pub(super) fn give_up_image(&mut self, id: RunId, index: usize, name: ImageName, now: Millis, out: &mut Decision) {
+        let row = self.state.runs[&id].row_that_names(index, &name);
+        if row.is_none() {
+            self.to_resolve_again.insert((id, name.clone()), None);
+        }
+        self.append(Entry::ImageResolved { run: id, name, found: None, row }, now, out);
+        self.changed.insert((id, index));
+    }
+
+    /// The rows that name the image and still need an answer. `None` in the set stands for the run itself.
     fn askers(&self, question @ (id, name): &Question) -> BTreeSet<Option<ExecutionId>> {
         let run = &self.state.runs[id];
         let steps = self.resolving[question].steps.iter().copied().filter(|step| run.steps.get(*step).is_some());
         let unanswered = steps.filter(|step| run.image_named(*step, name).is_none_or(|image| !image.resolved));
-        let asker = |step| {
-            let row = run.row_with_image(step).filter(|_| run.is_named_by_row(step, name))?;
-            Some(run.steps[row].execution)
-        };
         let for_run = run.images.get(name).is_some_and(|image| !image.resolved);
-        unanswered.map(asker).chain(for_run.then_some(None)).collect()
+        unanswered.map(|step| run.row_that_names(step, name)).chain(for_run.then_some(None)).collect()
     }
 
-    /// On each tick: asks more workers, asks again, or begins again if all that were asked are gone.
+    /// On each tick: asks more workers, asks again, or begins again if all the workers that were asked are gone.
     pub(super) fn repeat_questions(&mut self, out: &mut Decision) {
         for question in self.resolving.keys().cloned().collect::<Vec<_>>() {
             let Some(resolving) = self.resolving.get_mut(&question) else { continue };

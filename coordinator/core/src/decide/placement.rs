@@ -1,4 +1,4 @@
-//! Where a step can run: where its files are, or where they can get.
+//! Decides where a step can run: on a host that has its files, or on one that can fetch them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -7,54 +7,57 @@ use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::capacity::Size;
 use longshore_protocol::job::Base;
 use longshore_protocol::outcome::{InfraCause, InfraReason};
-use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
+use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId, WorkerId};
 
 use super::room::SizedStep;
 use super::{Core, Decision};
-use crate::journal::{Entry, JobQueue, Millis};
+use crate::journal::{ImageName, JobQueue, Millis};
 use crate::schedule::{Lane, Needs};
 use crate::state::{Run, StartSnapshot, StepFiles};
 
 /// Where a step's next attempt can go.
 pub(super) enum Placement {
-    /// To any worker of its pool that has what the run needs.
+    /// The attempt can go to any worker of its pool that has what the run needs.
     Pool(Base),
-    /// To workers whose Engines have the files.
+    /// The attempt can go to workers whose Engines have the files.
     Beside(Beside),
-    /// Nowhere yet: a host of its pool must fetch the files first (P23).
-    Transfer,
-    /// Nowhere, because no host can get the image that the run has resolved (P24).
-    ImageLost,
-    /// Nowhere yet: the files are with workers that are away, and no live one could rebuild them; or the pool's
-    /// workers lack what the run needs (P28), or the step's devices.
+    /// The step must wait, because a host of its pool must fetch the files or an image first (P23).
+    Transfer {
+        snapshot: SnapshotId,
+        /// The workers that already have the snapshots that come before this one in the step's list. `None` allows any
+        /// worker.
+        to: Option<Vec<WorkerId>>,
+    },
+    /// No host can get the content that this name was resolved to, and the name may be resolved to other content (P24).
+    ImageLost(ImageName),
+    /// The step must wait for a suitable worker. Either only offline workers have its files and no live worker could
+    /// rebuild them, or the pool's workers lack the capabilities (P28) or GPUs that it needs.
     Stranded,
-    /// Nowhere, because the files are lost. With the reason, if the state still counts on them.
+    /// The parent's files are lost. Holds the reason if the state still lists them as available.
     FilesLost(Option<String>),
-    /// Nowhere, and a rebuild would not help.
+    /// The step cannot run anywhere, and a rebuild would not help.
     Impossible(InfraReason),
 }
 
+#[derive(Clone)]
 pub(super) struct Beside {
     pub(super) workers: Vec<WorkerId>,
-    /// The one of them that has the parent's parked container.
-    owner: Option<WorkerId>,
+    /// The worker in `workers` that has the parent's parked container.
+    pub(super) owner: Option<WorkerId>,
     lane: Lane,
     pub(super) base: Base,
 }
 
 impl Core {
-    /// The lane in which a step waits for room. `None` if it cannot run now; this starts what can be done about it.
+    /// The lane in which a step waits for room. If the step cannot run now, this returns `None` and starts a remedy,
+    /// such as a transfer or a rebuild.
     pub(super) fn lane(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> Option<Lane> {
         let run = &self.state.runs[&id];
         match self.place(run, index) {
             Placement::Pool(_) => return Some(lane_anywhere(run, index)),
             Placement::Beside(Beside { lane, .. }) => return Some(lane.for_size(run.size(index))),
-            Placement::Transfer => self.add_demand(id, index, None, now),
-            Placement::ImageLost => {
-                let row = run.row_with_image(index).map(|row| run.steps[row].execution);
-                self.append(Entry::ImageResolved { run: id, name: run.image_name(index), found: None, row }, now, out);
-                self.changed.insert((id, index));
-            }
+            Placement::Transfer { .. } => self.add_demand(id, index, None, now),
+            Placement::ImageLost(name) => self.give_up_image(id, index, name, now, out),
             Placement::Stranded => {
                 self.stranded.insert((id, index));
             }
@@ -64,10 +67,11 @@ impl Core {
         None
     }
 
-    /// P28: what the workers of a step's pool lack for its run: the least that one lacks. `None` if one has all, or if
-    /// the pool has no workers.
+    /// P28: the capabilities that a step needs and the best-equipped worker of its pool lacks. `None` if some worker
+    /// has them all, or if the pool has no workers.
     pub(crate) fn lacking(&self, run: &Run, index: usize) -> Option<Capabilities> {
-        let (pool, needs) = (&run.planned(index).spec.pool, run.pipeline.needs);
+        let pool = &run.planned(index).spec.pool;
+        let needs = run.pipeline.needs;
         if needs.is_empty() || self.slots.able(pool, needs).next().is_some() {
             return None;
         }
@@ -82,20 +86,21 @@ impl Core {
     }
 
     /// P28: the queue for a step that may run on any host, if one has room. A shared queue cannot filter, so a job that
-    /// needs more than one stands for goes to a worker's own.
+    /// needs more capabilities than a shared queue guarantees goes to a worker's own queue.
     pub(super) fn queue_anywhere(&self, run: &Run, index: usize, sized: Option<&SizedStep>) -> Option<JobQueue> {
-        let (pool, needs) = (&run.planned(index).spec.pool, run.pipeline.needs);
+        let pool = &run.planned(index).spec.pool;
+        let needs = run.pipeline.needs;
         if let Lane::Pool(pool) = lane_anywhere(run, index) {
             let shared = if needs.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
             return self.pool_has_room(&pool).then(|| shared(pool));
         }
-        // A broken host ends its attempts at once, so it is always the freest.
+        // A broken host fails its attempts at once, so it always has the most free slots.
         let before = run.steps[index].attempts.last().and_then(|attempt| attempt.queue.as_ref());
         let open = self.open_anywhere(pool, needs, sized);
         open.take(2).map(|worker| JobQueue::Worker(worker.clone())).min_by_key(|queue| Some(queue) == before)
     }
 
-    /// The workers on which a step that may run anywhere would start at once, the freest first.
+    /// The workers on which a step that may run anywhere would start at once, the least loaded first.
     pub(super) fn open_anywhere(
         &self,
         pool: &PoolName,
@@ -117,39 +122,25 @@ impl Core {
         if gpus.is_some() || self.lacking(run, index).is_some() {
             return Placement::Stranded;
         }
-        if let Some(files) = run.kept_files(index) {
-            return self.place_on_kept_files(run, index, files);
-        }
-        match (run.parent(index), &run.planned(index).image) {
-            (Some(parent), _) => self.place_child(run, index, parent),
-            (None, Some(image)) => self.place_on_image(run, index, image),
-            (None, None) => unreachable!("a step without a parent has an image"),
-        }
+        let placed = match (run.kept_files(index), run.parent(index), &run.planned(index).image) {
+            (Some(files), ..) => self.place_on_kept_files(run, index, files),
+            (None, Some(parent), _) => self.place_child(run, index, parent),
+            (None, None, Some(image)) => self.place_on_image(run, index, image),
+            (None, None, None) => unreachable!("a step without a parent has an image"),
+        };
+        self.place_beside_images(run, index, placed)
     }
 
-    /// Any worker of the pool, with two exceptions. If not every host can get the image, the step goes to one that has
-    /// it or can fetch it. If an Engine has the step's cached files, the step goes there.
+    /// Places a step on any worker of the pool, unless an Engine has the step's cached files.
     fn place_on_image(&self, run: &Run, index: usize, image: &str) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let base =
             Base::Image { reference: image.to_owned(), pinned: run.resolved_image(index).map(|found| found.image) };
-        if let Some(start) = run.start_snapshot(index) {
-            // Without any worker, the first to return may be the one that has it.
-            let nowhere = if self.slots.of_pool(pool).workers == 0 {
-                Placement::Stranded
-            } else if run.planned(index).spec.features.pull.is_some() {
-                // It runs on no other content. Its worker may still get this one from the registry.
-                Placement::Pool(base.clone())
-            } else {
-                Placement::ImageLost
-            };
-            return self.place_on_snapshot(self.needs(run, index), pool, &start, None, base).unwrap_or(nowhere);
-        }
         let Some(cached) = run.local_cache_name(index) else { return Placement::Pool(base) };
         let name = self.fleet.cached_name(&cached, image);
         let engines = self.fleet.who_has(&name).filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine));
         let mut workers = self.workers_beside(pool, engines.collect());
-        // A worker that takes no steps is no reason to wait, since any other will do.
+        // Do not wait for a worker that is not taking steps, because any other worker can run this step.
         let gpus = run.planned(index).spec.features.shape.gpus;
         workers
             .retain(|worker| self.slots.of_worker(worker).is_some_and(|it| it.slots > 0 && it.capacity.gpus >= gpus));
@@ -159,7 +150,7 @@ impl Core {
         }
     }
 
-    /// Where its parent's files are.
+    /// Places a step where its parent's files are.
     fn place_child(&self, run: &Run, index: usize, parent: usize) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let Some(files) = run.available_files(parent) else { return Placement::FilesLost(None) };
@@ -193,7 +184,7 @@ impl Core {
         }
     }
 
-    /// Beside a snapshot, or where it can be fetched. `None` if it cannot get to the pool.
+    /// Places a step on a host that has a snapshot or can fetch it. `None` if the snapshot cannot reach the pool.
     pub(super) fn place_on_snapshot(
         &self,
         mut needs: Needs,
@@ -203,7 +194,7 @@ impl Core {
         base: Base,
     ) -> Option<Placement> {
         let mut workers = self.workers_beside(pool, self.engines_with(start));
-        // Rather alone on a host that is too small than nowhere.
+        // Running alone on a host that is too small is better than not running at all.
         if needs != needs.at_least()
             && !workers.iter().any(|worker| self.can_run(worker, needs))
             && !self.can_transfer(pool, needs, start)
@@ -214,8 +205,20 @@ impl Core {
         if workers.iter().any(|worker| self.takes_steps(worker)) {
             workers.retain(|worker| self.takes_steps(worker));
         } else if self.can_transfer(pool, needs, start) {
-            return Some(Placement::Transfer);
+            return Some(Placement::Transfer { snapshot: start.id.clone(), to: None });
         }
+        self.place_on_workers(needs, pool, workers, owner, base)
+    }
+
+    /// Places a step on one of these workers. `None` if there is none.
+    pub(super) fn place_on_workers(
+        &self,
+        needs: Needs,
+        pool: &PoolName,
+        workers: Vec<WorkerId>,
+        owner: Option<WorkerId>,
+        base: Base,
+    ) -> Option<Placement> {
         // An Engine's lane has room whenever any of its workers has.
         let freest = self.freest(workers.iter())?;
         let engine = &self.slots.of_worker(&freest)?.engine;
@@ -227,7 +230,7 @@ impl Core {
         Some(Placement::Beside(Beside { owner: owner.filter(|owner| workers.contains(owner)), workers, lane, base }))
     }
 
-    /// Whether every worker of a pool beside an Engine may get a step with these needs.
+    /// Whether every worker of a pool on a Docker Engine may get a step with these needs.
     pub(super) fn all_can_run(&self, pool: &PoolName, engine: &EngineId, needs: Needs) -> bool {
         let mut beside = self.slots.beside(engine).filter_map(|worker| self.slots.of_worker(worker));
         beside.all(|slots| slots.pool != *pool || slots.meets(needs))
@@ -243,7 +246,7 @@ impl Core {
         (slots.pool == *pool && slots.engine == files.engine).then(|| files.worker.clone())
     }
 
-    /// The workers of a pool beside these Engines.
+    /// The workers of a pool that use these Docker Engines.
     fn workers_beside(&self, pool: &PoolName, engines: BTreeSet<&EngineId>) -> Vec<WorkerId> {
         let workers = engines.into_iter().flat_map(|engine| self.slots.beside(engine));
         workers
@@ -252,7 +255,7 @@ impl Core {
             .collect()
     }
 
-    /// The lane of the Engine with the freest of these workers.
+    /// The lane of the Engine with the least loaded of these workers.
     fn lane_beside(&self, pool: &PoolName, workers: &[WorkerId]) -> Option<Lane> {
         let freest = self.freest(workers.iter())?;
         Some(Lane::Engine(pool.clone(), self.slots.of_worker(&freest)?.engine.clone(), Size::NONE))
@@ -268,15 +271,16 @@ impl Core {
         Some(owner.unwrap_or(freest))
     }
 
-    /// No live worker of the pool is beside the files. They are given up only while a worker is there that could rebuild
-    /// them: before that, the first to return may be the one that has them.
+    /// Handles files that no live worker of the pool can reach. They are declared lost only while a live worker could
+    /// rebuild them. Until then the step waits, because the first worker to return may have them.
     fn out_of_reach(&self, run: &Run, parent: usize, pool: &PoolName, start: Option<&StartSnapshot>) -> Placement {
         let engines_of = |pool: &PoolName| -> BTreeSet<&EngineId> {
             let workers = self.state.workers.values();
             let live = workers.filter(|worker| worker.alive && worker.hello.pool == *pool);
             live.map(|worker| &worker.hello.engine).collect()
         };
-        let (rebuilders, takers) = (engines_of(&run.planned(parent).spec.pool), engines_of(pool));
+        let rebuilders = engines_of(&run.planned(parent).spec.pool);
+        let takers = engines_of(pool);
         if rebuilders.is_empty() || takers.is_empty() {
             return Placement::Stranded;
         }
@@ -297,18 +301,18 @@ impl Core {
         Placement::FilesLost(Some(reason))
     }
 
-    /// The worker with the most spare slots; of several, the first by id.
+    /// The worker with the most spare slots. Ties go to the lowest id.
     fn freest<'a>(&self, workers: impl Iterator<Item = &'a WorkerId>) -> Option<WorkerId> {
         // The journal knows of slots that became free after the last heartbeat.
         let is_busy = |worker| self.slots.of_worker(worker).is_none_or(|slots| slots.spare() == 0);
         workers.min_by_key(|worker| (Reverse(self.spare(worker)), is_busy(*worker), *worker)).cloned()
     }
 
-    /// Free slots without those for which a job is queued. Negative: the number of jobs that wait.
+    /// The number of free slots minus the number of queued jobs. A negative value means that jobs are waiting.
     fn spare(&self, id: &WorkerId) -> i64 {
         let Some(slots) = self.slots.of_worker(id) else { return i64::MIN };
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-        // The journal may know of claims since the last heartbeat, and the heartbeat of a full disk.
+        // The journal may have claims that are newer than the last heartbeat, and the heartbeat may report a full disk.
         let unowned = count(slots.slots) - count(slots.owned);
         let reported = self.fleet.slots_free(id).map_or(unowned, i64::from);
         unowned.min(reported) - count(slots.queued)

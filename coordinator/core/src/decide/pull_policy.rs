@@ -1,4 +1,4 @@
-//! Which copy of an image a run accepts, and when its steps must agree on one (P24).
+//! Decides which copy of an image a run accepts, and when the run must pin the image for all its steps (P24).
 
 use longshore_protocol::PoolName;
 use longshore_protocol::pull::{ImageRules, PinnedImage, PullPolicy};
@@ -7,7 +7,8 @@ use super::Core;
 use crate::journal::ImageName;
 use crate::state::{Run, is_of_row};
 
-/// In a pipeline with more steps, every image counts as shared: a search for each step would take quadratic time.
+/// In a pipeline with more steps than this, every image counts as shared: a search for each step would take quadratic
+/// time.
 const SEARCHED_STEPS_MAX: usize = 1024;
 
 impl Run {
@@ -21,7 +22,8 @@ impl Run {
             ))
         };
         let pinned = self.pulled_images(step).filter_map(pin).collect();
-        ImageRules { pinned, ..self.rules_with(self.planned(step).spec.features.pull) }
+        let unresolved = self.unresolved_images(step).map(|name| name.reference).collect();
+        ImageRules { pinned, unresolved, ..self.rules_with(self.planned(step).spec.features.pull) }
     }
 
     /// A policy in the pipeline takes precedence over `--no-cache`.
@@ -45,18 +47,23 @@ impl Run {
 }
 
 impl Core {
-    /// Whether the run must resolve one of a step's images so that all of its steps get the same content. An image with
-    /// one user is left to that step's worker, which saves a pull on a second host.
+    /// Whether the run must resolve one of a step's images so that all of its steps get the same content. An image that
+    /// is used only by one step without children is left to that step's worker, which saves a pull on a second host.
     pub(super) fn must_pin(&self, run: &Run, step: usize, name: &ImageName) -> bool {
         if run.is_named_by_row(step, name) {
             return false;
         }
         let own = run.planned(step).spec.features.pull;
-        let Some(policy) = own.or_else(|| self.default_policy(&name.pool)) else { return false };
-        // P20: a rebuild of the step's files must not pull a newer image.
-        let rebuild_would_pull =
-            run.steps[step].children > 0 && (policy != PullPolicy::Missing || run.pipeline.no_cache);
-        rebuild_would_pull
+        if own.or_else(|| self.default_policy(&name.pool)).is_none() {
+            return false;
+        }
+        // P20: a rebuild of the step's files may run on another host, or after the tag has moved.
+        let may_be_rebuilt = run.steps[step].children > 0;
+        // A service or a build without its image is an `error`, after which no other host would be asked.
+        let may_be_elsewhere =
+            self.slots.of_pool(&name.pool).workers > 1 && run.other_images(step).any(|it| it == *name);
+        may_be_rebuilt
+            || may_be_elsewhere
             || is_of_row(step)
             || run.pipeline.steps.len() > SEARCHED_STEPS_MAX
             || run.policies_for(name).nth(1).is_some()

@@ -1,6 +1,7 @@
-//! Whether a host has the memory, processors and devices for a step (`docs/internals/decisions/capacity.md`).
+//! Whether a host has the memory, CPUs and GPUs for a step (`docs/internals/decisions/capacity.md`).
 //!
-//! A step with a size stays in the core until it fits somewhere. Meanwhile one worker keeps room for it.
+//! A step with resource requirements (a size) is not dispatched until it fits on some worker. Meanwhile one worker
+//! reserves room for it.
 
 use longshore_protocol::capacity::Size;
 use longshore_protocol::job::Handover;
@@ -12,7 +13,7 @@ use crate::journal::JobQueue;
 use crate::schedule::{Lane, Needs, Reservation, WorkerSlots};
 use crate::state::{AttemptKey, Run, Stage};
 
-/// A step in a lane that needs more than a slot.
+/// A waiting step that needs memory, CPUs or GPUs in addition to a slot.
 pub(crate) struct SizedStep {
     pub(crate) wants: Reservation,
     pub(super) needs: Needs,
@@ -30,7 +31,8 @@ impl Core {
         self.slots.needs(&run.planned(index).spec.pool, run.capabilities_for(index), run.size(index))
     }
 
-    /// The most devices of any worker that could get a step, if that is too few. `None` if the pool has no workers.
+    /// The largest GPU count among the workers that could get a step, if the step needs more than that. `None` if the
+    /// pool has no workers.
     pub(crate) fn too_few_gpus(&self, run: &Run, index: usize) -> Option<u32> {
         let spec = &run.planned(index).spec;
         let wanted = spec.features.shape.gpus;
@@ -38,7 +40,7 @@ impl Core {
         if wanted == 0 || counts().any(|count| count >= wanted) { None } else { counts().max() }
     }
 
-    /// `None` if the step needs only a slot, or is in no lane.
+    /// A waiting step with its resource needs. `None` if the step needs only a slot, or is in no lane.
     pub(crate) fn sized(&self, id: RunId, index: usize) -> Option<SizedStep> {
         let run = &self.state.runs[&id];
         let size = Some(run.size(index)).filter(|size| *size != Size::NONE)?;
@@ -52,19 +54,21 @@ impl Core {
     /// Whether a step fits on a worker now, beside its attempts and the room that it keeps for others.
     pub(super) fn fits(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
         let (Some(step), Some(slots)) = (step, self.slots.of_worker(worker)) else { return step.is_none() };
-        let (size, taken) = (step.wants.size, slots.used + self.kept_for_others(worker, slots, step));
+        let size = step.wants.size;
+        let taken = slots.used + self.kept_for_others(worker, slots, step);
         if size.gpus > slots.capacity.gpus.into() {
             false
         } else if slots.capacity.is_unknown() {
-            // Nothing would keep an older worker from starting too many. Where all are such, slots count as before.
+            // An older worker does not check its capacity and could start too many steps. In a pool with only such
+            // workers, only slots count.
             size.memory_bytes == 0 || taken.memory_bytes == 0 || self.slots.of_pool(&slots.pool).measured == 0
         } else {
             slots.capacity.admits(taken, size)
         }
     }
 
-    /// Whether a step may go into a worker's queue as far as its size matters. While all slots are taken, one that needs no
-    /// more than a slot's share is queued ahead like any other: it will wait for the slot only.
+    /// Whether a step's size allows it into a worker's queue. While all slots are taken, a step that needs no more than
+    /// a slot's share is queued ahead like any other: it will wait for the slot only.
     pub(crate) fn may_queue(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
         let waits_for_slot = |(step, slots): (&SizedStep, &WorkerSlots)| {
             slots.spare() == 0
@@ -76,7 +80,8 @@ impl Core {
         self.fits(worker, step) || step.zip(self.slots.of_worker(worker)).is_some_and(waits_for_slot)
     }
 
-    /// The reservations that came before a step's own, except those of steps that it would overtake in one lane too.
+    /// The reservations that a step must respect: those older than its own, except for steps that it would overtake if
+    /// they shared a lane.
     fn kept_for_others(&self, worker: &WorkerId, slots: &WorkerSlots, step: &SizedStep) -> Size {
         let earlier = self.reservations.at(worker).iter().take_while(|other| other.lane != step.wants.lane);
         let ahead = earlier.filter(|other| !self.goes_before(&slots.pool, &step.wants.step, &other.step));
@@ -96,12 +101,13 @@ impl Core {
             Lane::Engine(_, engine, _) => Box::new(self.slots.beside(engine).filter_map(known)),
             Lane::Worker(_, worker, _) => Box::new(known(worker).into_iter()),
         };
-        let (pool, least) = (step.wants.lane.pool(), step.needs.at_least());
+        let pool = step.wants.lane.pool();
+        let least = step.needs.at_least();
         hosts.filter(move |(_, slots)| slots.slots > 0 && slots.pool == *pool && slots.meets(least))
     }
 
-    /// The first step of a lane without a reservation, if a free slot would not help it. It must reserve without waiting for
-    /// one: smaller steps take each slot at once.
+    /// The first step of a lane without a reservation, if a free slot would not help it. It must reserve room without
+    /// waiting for a free slot, because smaller steps would take each slot at once.
     pub(super) fn fits_nowhere(&mut self, lane: &Lane) -> Option<SizedStep> {
         if !lane.is_sized() || self.reservations.worker_of(lane).is_some() {
             return None;
@@ -112,7 +118,8 @@ impl Core {
         (!may_go).then_some(step)
     }
 
-    /// Has a worker keep room for the first step of a lane: the one that did so far, else the one with the least to wait for.
+    /// Reserves room for the first step of a lane. The reservation stays on its current worker, or else goes to the
+    /// worker with the shortest wait.
     pub(super) fn reserve(&mut self, step: &SizedStep) {
         let lane = &step.wants.lane;
         let held = self.reservations.worker_of(lane);
@@ -133,14 +140,15 @@ impl Core {
         }
     }
 
-    /// A lane needs its reservation no longer.
+    /// Releases a reservation that a lane no longer needs.
     pub(super) fn release_room(&mut self, lane: &Lane) {
         if let Some(worker) = self.reservations.remove(lane) {
             self.look_at_lanes_of(&worker);
         }
     }
 
-    /// A step has left a lane. The reservation may have been for it, and a lane of another size may have yielded to it.
+    /// Called when a step has left a lane. The reservation may have been for that step, and a lane of another size may
+    /// have yielded to the step.
     pub(super) fn lane_shrank(&mut self, lane: &Lane) {
         if self.ready.len(lane) == 0 {
             self.release_room(lane);
@@ -150,7 +158,7 @@ impl Core {
         }
     }
 
-    /// A worker takes no steps any more: the lanes that waited for it choose another.
+    /// Drops the reservations on a worker that no longer takes steps. The affected lanes choose another worker.
     pub(super) fn drop_reservations(&mut self, worker: &WorkerId) {
         for Reservation { lane, .. } in self.reservations.at(worker).to_vec() {
             self.reservations.remove(&lane);
@@ -158,7 +166,7 @@ impl Core {
         }
     }
 
-    /// An attempt was sent to a worker, or claimed by it.
+    /// Called when an attempt was sent to a worker, or claimed by it.
     pub(super) fn add_load(&mut self, key: AttemptKey, worker: &WorkerId) {
         self.loads.put(key, worker, self.state.runs[&key.run].size(key.step));
     }

@@ -1,5 +1,6 @@
-//! Rows pass through the core in a window (P32): the driver reads the next few, each opens as one step for each member, and
-//! closes when those are settled and their logs stored. A member settles when no row is left.
+//! The core holds only a window of a data set's rows (P32). The driver reads the next few rows. Each row opens as one
+//! step per *member*: the step with `for_each` (the *head*) and each step that continues its rows. A row closes when
+//! these steps are settled and their logs are stored. A member settles when no row is left.
 
 use longshore_pipeline::{ROWS_MAX, RowId, RowSource};
 use longshore_protocol::event::AttemptResult;
@@ -13,29 +14,31 @@ use crate::journal::{
 };
 use crate::state::{Run, Stage, member_of};
 
-/// A run may have so many rows open for each slot of a step's pool: one that runs, one on the queue, one whose log is on its
-/// way, and one that hides the time of the next read.
+/// A run may have this many rows open for each slot of a step's pool: one that runs, one on the queue, one whose log is
+/// on its way, and one that hides the time of the next read.
 const OPEN_PER_SLOT: usize = 4;
 
-/// And so many more, so that a pool without workers has a backlog to grow by.
+/// Additional open rows, so that a pool without workers shows a backlog that triggers scaling.
 const OPEN_BESIDE_SLOTS: usize = 64;
 
-/// Each step may have so many open, whatever the others of its run have. Fewer are not worth a read either.
+/// Each step may have this many rows open, regardless of the run's other steps. Reading fewer rows at once is not
+/// worthwhile either.
 const OPEN_MIN: usize = 8;
 
-/// Above this size of a run's open rows, each of its steps opens one at a time.
+/// If a run's open rows exceed this total size, each step of the run opens only one row at a time.
 const OPEN_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Rows that open in one transaction.
+/// The maximum number of rows that open in one transaction.
 const PAGE_ROWS: usize = 256;
 
 impl Core {
-    /// An unsettled step that stands for rows has changed, or one of its rows has.
+    /// Decides what to do after an unsettled step with rows, or one of its rows, has changed.
     pub(super) fn decide_member(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
-        let (step, cancelled_by) = (&run.steps[index], run.cancelled_by(index));
+        let step = &run.steps[index];
+        let cancelled_by = run.cancelled_by(index);
         let Some(set) = run.rows.sets.get(&index) else {
-            // Whatever happens to the run, it ends after its head.
+            // Whatever happens to the run, this step ends after the step that has the `for_each`.
             if step.blockers == 0 {
                 self.settle(id, index, run.outcome_of_rows(index), now, out);
             }
@@ -64,7 +67,8 @@ impl Core {
 
     fn ask_for_rows(&mut self, id: RunId, head: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
-        let (limit, by) = (self.room(run, head, OPEN_MIN).min(PAGE_ROWS), asker(run, head));
+        let limit = self.room(run, head, OPEN_MIN).min(PAGE_ROWS);
+        let by = asker(run, head);
         if limit == 0 || self.reading_rows.contains(&(id, by.head)) {
             return;
         }
@@ -78,7 +82,7 @@ impl Core {
         }
     }
 
-    /// How many rows of a head may open now. A share of the run's window below `worth` does not count.
+    /// How many rows of a step with `for_each` may open now. A share of the run's window below `worth` does not count.
     fn room(&self, run: &Run, head: usize, worth: usize) -> usize {
         let set = &run.rows.sets[&head];
         let open = usize::try_from(set.open).unwrap_or(usize::MAX);
@@ -108,7 +112,8 @@ impl Core {
         if !was_asked || by != asker(run, head) || !is_ready || run.cancelled_by(head).is_some() {
             return;
         }
-        let (id, execution) = (by.run, by.head);
+        let id = by.run;
+        let execution = by.head;
         match answer {
             RowsAnswer::Prepared(data) => {
                 self.append(Entry::RowsPrepared { run: id, execution, data: data.clone() }, now, out);
@@ -126,14 +131,15 @@ impl Core {
         }
     }
 
-    /// The rows cannot be read. Those that are open end first; the last of them asks again.
+    /// Fails a step whose rows cannot be read. Open rows finish first, and the last of them triggers another read.
     fn fail_rows(&mut self, id: RunId, head: usize, outcome: Outcome, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         if run.rows.sets[&head].open > 0 {
             self.changed.remove(&(id, head));
             return;
         }
-        let (execution, attempt) = (run.steps[head].execution, run.steps[head].last().next());
+        let execution = run.steps[head].execution;
+        let attempt = run.steps[head].last().next();
         let end = End::Finished(AttemptResult::bare(outcome));
         self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
     }
@@ -143,7 +149,8 @@ impl Core {
         for _ in 0..PAGE_ROWS {
             let run = &self.state.runs[&id];
             let set = &run.rows.sets[&head];
-            let (cursor, repeats) = (set.checkpoint.cursor, set.for_each.repeat);
+            let cursor = set.checkpoint.cursor;
+            let repeats = set.for_each.repeat;
             let Ok(next) = rows.binary_search_by_key(&cursor.offset, |row| row.offset) else { return };
             if set.is_exhausted() || self.room(run, head, 1) == 0 {
                 return;
@@ -151,7 +158,7 @@ impl Core {
             let repeat = 1 + u32::try_from(cursor.begun % u64::from(repeats)).expect("less than a number of 32 bits");
             let offset = if repeat == repeats { rows[next].end } else { cursor.offset };
             let cursor = RowCursor { begun: cursor.begun + 1, offset, ..cursor };
-            self.append(opening(run, head, (&rows[next], repeat), &[], cursor), now, out);
+            self.append(opening(run, head, &rows[next], repeat, &[], cursor), now, out);
         }
     }
 
@@ -168,11 +175,11 @@ impl Core {
             if self.room(run, head, 1) == 0 {
                 return;
             }
-            let (cursor, retried) =
-                (run.rows.sets[&head].checkpoint.cursor, RowId { number: row.number, repeat: *repeat });
+            let cursor = run.rows.sets[&head].checkpoint.cursor;
+            let retried = RowId { number: row.number, repeat: *repeat };
             let retries_left = cursor.retries_left.saturating_sub(1);
             let cursor = RowCursor { retried: Some(retried), retries_left, ..cursor };
-            self.append(opening(run, head, (row, *repeat), earlier, cursor), now, out);
+            self.append(opening(run, head, row, *repeat, earlier, cursor), now, out);
         }
     }
 
@@ -190,7 +197,8 @@ impl Core {
             counts.count(run.counted(step), 1);
         }
         let first = run.rows.row_index(step);
-        let (execution, row) = (run.steps[member_of(first)].execution, run.steps[first].execution);
+        let execution = run.steps[member_of(first)].execution;
+        let row = run.steps[first].execution;
         self.append(Entry::RowClosed { run: id, execution, row, checkpoint }, now, out);
     }
 
@@ -210,7 +218,7 @@ fn asker(run: &Run, head: usize) -> RowsAsker {
     RowsAsker { run: run.id, retries: run.retries, head: run.steps[head].execution }
 }
 
-/// The error is for the step's author.
+/// Builds the request for a step's next rows. The error is a message for the pipeline's author.
 fn question(run: &Run, head: usize, limit: usize) -> Result<RowsQuestion, String> {
     let set = &run.rows.sets[&head];
     let Some(data) = &set.for_each.data else {
@@ -224,7 +232,8 @@ fn question(run: &Run, head: usize, limit: usize) -> Result<RowsQuestion, String
         };
         return Ok(RowsQuestion::Prepare { for_each: Box::new(set.for_each.clone()), outputs });
     };
-    let (blob, cursor) = (data.in_running_order().0.clone(), set.checkpoint.cursor);
+    let blob = data.in_running_order().0.clone();
+    let cursor = set.checkpoint.cursor;
     Ok(match cursor.retried {
         Some(after) => {
             let members = set.members.iter().map(|member| run.planned(*member).name.clone()).collect();
@@ -234,14 +243,15 @@ fn question(run: &Run, head: usize, limit: usize) -> Result<RowsQuestion, String
     })
 }
 
-/// A client may have made the blob by hand.
+/// Validates a stored row, because a client may have made the blob by hand.
 fn is_valid(StoredRow { number, key, json, file, .. }: &StoredRow) -> bool {
     let fits_in_job = file.is_some() || json.len() <= ROW_BYTES_MAX;
     (1..=ROWS_MAX).contains(number) && fits_in_job && !key.contains(char::is_control)
 }
 
-fn opening(run: &Run, head: usize, (row, repeat): (&StoredRow, u32), earlier: &[Earlier], cursor: RowCursor) -> Entry {
-    let (id, cursor) = (RowId { number: row.number, repeat }, RowCursor { opened: cursor.opened + 1, ..cursor });
+fn opening(run: &Run, head: usize, row: &StoredRow, repeat: u32, earlier: &[Earlier], cursor: RowCursor) -> Entry {
+    let id = RowId { number: row.number, repeat };
+    let cursor = RowCursor { opened: cursor.opened + 1, ..cursor };
     let steps = run.rows.sets[&head].members.iter().enumerate().map(|(place, member)| {
         let name = &run.planned(*member).name;
         let execution = ExecutionId::of_row(run.steps[*member].execution, cursor.opened);

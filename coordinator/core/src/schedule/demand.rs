@@ -1,4 +1,4 @@
-//! Ready steps by the snapshot that they start from: what makes a transfer worth its cost (P23).
+//! Groups ready steps by the snapshot that they start from, to decide whether a transfer is worth its cost (P23).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use crate::journal::Millis;
 /// steps have waited as long as the move takes.
 const FIRST_STEP_MS: Millis = 1000;
 
-/// With the Engine that had the snapshot first. Two runs may have found one image on different hosts, and all steps of a
-/// demand must be able to run in the same places.
-pub(crate) type DemandKey = Arc<(PoolName, SnapshotId, EngineId, Needs)>;
+/// The snapshots that a step needs, each with the Engine that had it first. Two runs may have found one image
+/// on different hosts, and all steps of a demand must be able to run in the same places.
+pub(crate) type DemandKey = Arc<(PoolName, Vec<(SnapshotId, EngineId)>, Needs)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Demands {
-    /// INVARIANT: none is empty.
+    /// INVARIANT: no demand is empty.
     all: BTreeMap<DemandKey, Demand>,
-    /// INVARIANT: the exact reverse of their contents.
+    /// INVARIANT: the exact reverse index of `all`.
     places: BTreeMap<(RunId, usize), (DemandKey, Option<EngineId>)>,
     changed: BTreeSet<DemandKey>,
 }
@@ -28,9 +28,10 @@ pub(crate) struct Demands {
 /// The steps of one pool that wait to start from one snapshot.
 #[derive(Debug)]
 pub(crate) struct Demand {
-    /// By the Engine in whose lane they wait; `None` while no host of the pool can run them. INVARIANT: none is empty.
+    /// The steps, by the Engine in whose lane they wait; `None` while no host of the pool can run them. INVARIANT: none
+    /// is empty.
     pub(crate) lanes: BTreeMap<Option<EngineId>, BTreeSet<(RunId, usize)>>,
-    /// When the first one came, or a sibling last ended.
+    /// When the first step arrived, or a sibling last ended.
     progress_at: Millis,
     step_ms: Option<Millis>,
 }
@@ -40,12 +41,12 @@ impl Demand {
         self.lanes.values().map(BTreeSet::len).sum()
     }
 
-    /// One of its steps; one without a host, if there is any.
+    /// One of the waiting steps, preferably a step that has no host yet.
     pub(crate) fn any(&self) -> (RunId, usize) {
         *self.lanes.values().flatten().next().expect("no demand is empty")
     }
 
-    /// How long its last step would wait for one of so many slots, if `more` steps are still to come.
+    /// How long the last step would wait, given the number of `slots`, if `more` steps are still to come.
     pub(crate) fn wait_ms(&self, more: u64, slots: usize, now: Millis) -> Millis {
         let step_ms = self.step_ms.unwrap_or(FIRST_STEP_MS).max(now.saturating_sub(self.progress_at));
         if slots == 0 { Millis::MAX } else { step_ms.saturating_mul((self.len() as u64 + more).div_ceil(slots as u64)) }
@@ -54,21 +55,21 @@ impl Demand {
 
 impl Demands {
     /// Adds a step, or moves it to the lane of another Engine.
-    pub(crate) fn put(&mut self, key: DemandKey, engine: Option<EngineId>, step: (RunId, usize), now: Millis) {
-        self.remove(step);
+    pub(crate) fn put(&mut self, key: DemandKey, engine: Option<EngineId>, id: RunId, index: usize, now: Millis) {
+        self.remove(id, index);
         let entry = self.all.entry(key);
         let key = Arc::clone(entry.key());
         let demand = entry.or_insert_with(|| Demand { lanes: BTreeMap::new(), progress_at: now, step_ms: None });
-        demand.lanes.entry(engine.clone()).or_default().insert(step);
+        demand.lanes.entry(engine.clone()).or_default().insert((id, index));
         self.changed.insert(Arc::clone(&key));
-        self.places.insert(step, (key, engine));
+        self.places.insert((id, index), (key, engine));
     }
 
-    pub(crate) fn remove(&mut self, step: (RunId, usize)) {
-        let Some((key, engine)) = self.places.remove(&step) else { return };
+    pub(crate) fn remove(&mut self, id: RunId, index: usize) {
+        let Some((key, engine)) = self.places.remove(&(id, index)) else { return };
         let demand = self.all.get_mut(&key).expect("a place names a demand");
         let lane = demand.lanes.get_mut(&engine).expect("a place names a lane");
-        lane.remove(&step);
+        lane.remove(&(id, index));
         if lane.is_empty() {
             demand.lanes.remove(&engine);
         }
@@ -84,11 +85,12 @@ impl Demands {
     }
 
     /// Whether a step waits until a host of its pool has fetched its snapshot.
-    pub(crate) fn has_no_host(&self, step: (RunId, usize)) -> bool {
-        self.places.get(&step).is_some_and(|(_, engine)| engine.is_none())
+    pub(crate) fn has_no_host(&self, id: RunId, index: usize) -> bool {
+        self.places.get(&(id, index)).is_some_and(|(_, engine)| engine.is_none())
     }
 
-    /// A step that started from the snapshot has ended. A quarter each time: the average follows the last few.
+    /// A step that started from the snapshot has ended. Its duration has a weight of one quarter, so the average
+    /// follows the last few steps.
     pub(crate) fn sibling_ended(&mut self, key: DemandKey, took_ms: Millis, now: Millis) {
         let Some(demand) = self.all.get_mut(&key) else { return };
         demand.step_ms = Some(demand.step_ms.map_or(took_ms, |before| (before * 3 + took_ms) / 4));
@@ -96,7 +98,7 @@ impl Demands {
         self.changed.insert(key);
     }
 
-    /// Time has passed, or a transfer has ended.
+    /// Called when time has passed, or a transfer has ended.
     pub(crate) fn mark_all_changed(&mut self) {
         self.changed.extend(self.all.keys().cloned());
     }

@@ -20,41 +20,41 @@ pub(crate) struct EqualSteps {
     waiting: BTreeMap<(RunId, usize), CacheKey>,
     /// The newest attempt of each key, from its dispatch until its record is made, or it has ended without one.
     running: BTreeMap<CacheKey, AttemptKey>,
-    /// The key of each attempt, for the same time.
+    /// The cache key of each attempt, kept for the same period as in `running`.
     keys: BTreeMap<AttemptKey, CacheKey>,
     /// Unfinished attempts, by the one that they follow.
     followers: BTreeMap<(ExecutionId, Attempt), BTreeSet<AttemptKey>>,
 }
 
 impl EqualSteps {
-    pub(crate) fn look_up(&mut self, key: CacheKey, step: (RunId, usize)) {
-        self.stop_waiting(step);
-        self.looking.entry(key.clone()).or_default().insert(step);
-        self.waiting.insert(step, key);
+    pub(crate) fn look_up(&mut self, key: CacheKey, id: RunId, index: usize) {
+        self.stop_waiting(id, index);
+        self.looking.entry(key.clone()).or_default().insert((id, index));
+        self.waiting.insert((id, index), key);
     }
 
     pub(crate) fn lookups(&self) -> impl Iterator<Item = &CacheKey> {
         self.looking.keys()
     }
 
-    /// Returns the steps that waited for this lookup. They count as missed until they stop waiting.
+    /// Returns the steps that waited for this lookup. They count as cache misses until they stop waiting.
     pub(crate) fn looked_up(&mut self, key: &CacheKey) -> Steps {
         let Some(steps) = self.looking.remove(key) else { return Steps::new() };
         self.missed.entry(key.clone()).or_default().extend(&steps);
         steps
     }
 
-    pub(crate) fn has_missed(&self, key: &CacheKey, step: (RunId, usize)) -> bool {
-        self.missed.get(key).is_some_and(|steps| steps.contains(&step))
+    pub(crate) fn has_missed(&self, key: &CacheKey, id: RunId, index: usize) -> bool {
+        self.missed.get(key).is_some_and(|steps| steps.contains(&(id, index)))
     }
 
-    pub(crate) fn stop_waiting(&mut self, step: (RunId, usize)) {
-        let Some(key) = self.waiting.remove(&step) else { return };
-        remove(&mut self.looking, &key, &step);
-        remove(&mut self.missed, &key, &step);
+    pub(crate) fn stop_waiting(&mut self, id: RunId, index: usize) {
+        let Some(key) = self.waiting.remove(&(id, index)) else { return };
+        remove(&mut self.looking, &key, &(id, index));
+        remove(&mut self.missed, &key, &(id, index));
     }
 
-    /// An attempt was dispatched. Returns the equal steps that were about to run too.
+    /// Called when an attempt was dispatched. Returns the equal steps that were about to run too.
     pub(crate) fn runs(&mut self, key: CacheKey, attempt: AttemptKey) -> Steps {
         let others = self.missed.get(&key).cloned().unwrap_or_default();
         self.running.insert(key.clone(), attempt);

@@ -1,15 +1,16 @@
 //! Weighted fair shares of slot-time.
 //!
-//! Start-time fair queueing (Goyal, Vin, Cheng: "Start-time Fair Queueing", SIGCOMM 1996) on slot-milliseconds, once among
-//! the tenants of a pool and once among each tenant's runs there. Each has an account of the slot-time that it received,
-//! divided by its weight; of those with waiting steps, the one that received least goes next. Two things differ from packets:
+//! Start-time fair queueing (Goyal, Vin, Cheng: "Start-time Fair Queueing", SIGCOMM 1996) on slot-milliseconds, once
+//! among the tenants of a pool and once among each tenant's runs there. Each tenant and run has an account of the
+//! slot-time that it received, divided by its weight; of those with waiting steps, the one that received least goes
+//! next. Two things differ from scheduling network packets:
 //!
-//! * Nobody knows how long a step will take. An attempt is paid for when it is dispatched, by what its tenant's attempts took
-//!   lately; again while it runs longer than that; and the surplus is refunded when it ends. So running attempts cost more
-//!   as time passes, where stride scheduling would charge all of them alike.
-//! * A tenant that returns after a pause starts where the others are: at what the last chosen one had consumed, or at the
-//!   least that any waiting one has received. Unused time is no credit, and advance payments count only for the time that
-//!   has passed, because the rest may be refunded.
+//! * Nobody knows how long a step will take. So a tenant pays for an attempt at dispatch, based on the duration of its
+//!   recent attempts. It pays again if the attempt runs longer, and any surplus is refunded at the end. Running
+//!   attempts therefore cost more as time passes, whereas stride scheduling would charge all of them the same.
+//! * A tenant that returns after a pause starts level with the others: at what the most recently chosen tenant had
+//!   consumed, or at the minimum that any waiting tenant has received. Unused time earns no credit. Advance payments
+//!   count only for the time that has passed, because the rest may be refunded.
 //!
 //! Pools have separate accounts: a slot in one is of no use to a step of another.
 
@@ -20,23 +21,25 @@ use longshore_protocol::{PoolName, RunId};
 
 use super::least_first::LeastFirst;
 use crate::journal::{JobQueue, Millis};
+use crate::state::AttemptKey;
 
-/// The first payment for a tenant's attempts, and the least for any, ms. A second: build steps take longer and pay as they
-/// run, and of many attempts dispatched at one moment each one counts.
+/// The initial charge for a tenant's attempts, and the minimum charge for any attempt, in ms. One second is enough:
+/// longer steps are charged as they run, and when many attempts are dispatched at once, each still counts.
 const FIRST_PAY_MS: u64 = 1_000;
 
 /// Received milliseconds are counted in thousandths, so that weights up to a thousand can divide them.
 const SCALE: u64 = 1_000;
 
 /// How much more a run may have received than another of its tenant and still continue in its parked containers, in
-/// slot-milliseconds. A minute: a small run finishes in one go, so that a thousand of them do not park a thousand
-/// containers, and a large one gives way soon.
+/// slot-milliseconds. With one minute, a small run finishes in one go, so that a thousand of them do not park a
+/// thousand containers, and a large one gives way soon.
 const AHEAD_MS: u64 = 60_000;
 
 /// Weights are whole numbers from 1 to this.
 pub const WEIGHT_MAX: u32 = 1_000;
 
-/// Whether one run received so much less than another that it goes before that one's parked containers.
+/// Whether run `one` has received so much less slot-time than `other` that it goes first, even before steps that would
+/// continue in the parked containers of `other`.
 pub(crate) fn is_behind(one: u64, other: u64) -> bool {
     one.saturating_add(AHEAD_MS * SCALE) < other
 }
@@ -53,7 +56,8 @@ pub(crate) struct FairShare {
 #[derive(Debug, Default)]
 struct Pool {
     tenants: BTreeMap<Arc<str>, Tenant>,
-    /// What the last chosen tenant had consumed then, lowered to the least that a waiting one has after a refund.
+    /// The slot-time that the most recently chosen tenant had consumed when it was chosen. After a refund, this drops
+    /// to the minimum among the waiting tenants.
     reached: u64,
 }
 
@@ -61,11 +65,11 @@ struct Pool {
 struct Tenant {
     weight: u64,
     account: Account,
-    /// A moving average of what its attempts take, ms.
+    /// A moving average of the duration of the tenant's attempts, in ms.
     usual_ms: u64,
     /// INVARIANT: one per unsettled run that waits here or for which an attempt was paid here.
     runs: BTreeMap<RunId, Account>,
-    /// As [`Pool::reached`], among its runs.
+    /// Like [`Pool::reached`], but among the tenant's runs.
     reached: u64,
     /// Runs with unclaimed jobs in the pool's queue.
     queued: LeastFirst<RunId, u64>,
@@ -81,15 +85,15 @@ struct Account {
     queued: usize,
     /// Attempts that have not ended.
     open: usize,
-    /// What was paid for those, ms.
+    /// The slot-time paid for the unfinished attempts, in ms.
     paid_ms: u64,
-    /// How many of them have an owner, and the sum of the times since when.
+    /// How many unfinished attempts have an owner, and the sum of the times at which they were claimed.
     owned: u64,
     owned_since: u64,
 }
 
 impl Account {
-    /// What was received by now; of advance payments only the time that has passed.
+    /// The slot-time consumed so far. Advance payments count only for the time that has passed.
     fn consumed(&self, now: Millis, weight: u64) -> u64 {
         let passed = (self.owned * now).saturating_sub(self.owned_since);
         self.received.saturating_sub(self.paid_ms.saturating_sub(passed) * SCALE / weight)
@@ -122,7 +126,7 @@ struct Bill {
     tenant: Arc<str>,
     paid_ms: u64,
     accepted_at: Option<Millis>,
-    /// Its job is unclaimed in the pool's queue.
+    /// The attempt's job is unclaimed in the pool's queue.
     queued: bool,
 }
 
@@ -154,13 +158,14 @@ impl FairShare {
         }
     }
 
-    /// What a tenant received here. If two received the same, the one with fewer open attempts goes first.
+    /// The slot-time that a tenant has received in this pool. If two tenants received the same, the one with fewer open
+    /// attempts goes first.
     pub(crate) fn of_tenant(&self, pool: &PoolName, tenant: &str) -> (u64, usize) {
         let tenant = self.pools.get(pool).and_then(|pool| pool.tenants.get(tenant));
         tenant.map_or((0, 0), Tenant::received)
     }
 
-    /// What each of a tenant's runs received here.
+    /// The slot-time that each of a tenant's runs has received in this pool.
     pub(crate) fn of_runs(&self, pool: &PoolName, tenant: &str) -> impl Fn(RunId) -> u64 {
         let tenant = self.pools.get(pool).and_then(|pool| pool.tenants.get(tenant));
         move |run| tenant.and_then(|tenant| tenant.runs.get(&run)).map_or(0, |run| run.received)
@@ -169,10 +174,11 @@ impl FairShare {
     /// An attempt was dispatched: its tenant pays in advance.
     pub(crate) fn dispatched(
         &mut self,
-        step: (RunId, usize),
+        key: AttemptKey,
         queue: &JobQueue,
         pool: &PoolName,
-        (tenant, weight): (&Arc<str>, u32),
+        tenant: &Arc<str>,
+        weight: u32,
         at: Millis,
     ) {
         let queued = queue.is_of_pool();
@@ -180,45 +186,47 @@ impl FairShare {
         let of_tenant = of_pool.tenant(tenant, weight);
         let paid_ms = of_tenant.usual_ms;
         let before = of_tenant.account.consumed(at, of_tenant.weight);
-        let run = of_tenant.runs.entry(step.0).or_default();
+        let run = of_tenant.runs.entry(key.run).or_default();
         of_tenant.reached = of_tenant.reached.max(run.consumed(at, 1));
         run.opened(paid_ms);
         if queued {
             of_tenant.account.queued += 1;
             run.queued += 1;
-            of_tenant.queued.insert(&step.0);
+            of_tenant.queued.insert(&key.run);
         }
         of_tenant.account.opened(paid_ms);
         of_pool.reached = of_pool.reached.max(before);
-        self.pay(pool, tenant, step.0, paid_ms);
+        self.pay(pool, tenant, key.run, paid_ms);
         let bill = Bill { pool: pool.clone(), tenant: Arc::clone(tenant), paid_ms, accepted_at: None, queued };
-        self.bills.insert(step, bill);
+        self.bills.insert((key.run, key.step), bill);
     }
 
     /// A worker claimed an attempt: its time counts from now on.
-    pub(crate) fn accepted(&mut self, step: (RunId, usize), at: Millis) {
-        self.left_queue(step);
-        let Some(bill) = self.bills.get_mut(&step) else { return };
+    pub(crate) fn accepted(&mut self, id: RunId, index: usize, at: Millis) {
+        self.left_queue(id, index);
+        let Some(bill) = self.bills.get_mut(&(id, index)) else { return };
         bill.accepted_at = Some(at);
-        self.due.insert((at + bill.paid_ms, step.0, step.1));
-        let (pool, tenant) = (bill.pool.clone(), Arc::clone(&bill.tenant));
-        self.each_account(&pool, &tenant, step.0, |account| account.owned(at));
+        self.due.insert((at + bill.paid_ms, id, index));
+        let pool = bill.pool.clone();
+        let tenant = Arc::clone(&bill.tenant);
+        self.each_account(&pool, &tenant, id, |account| account.owned(at));
     }
 
-    fn left_queue(&mut self, step: (RunId, usize)) {
-        let Some(bill) = self.bills.get_mut(&step).filter(|bill| bill.queued) else { return };
+    fn left_queue(&mut self, id: RunId, index: usize) {
+        let Some(bill) = self.bills.get_mut(&(id, index)).filter(|bill| bill.queued) else { return };
         bill.queued = false;
         let pool = self.pools.get_mut(&bill.pool).expect("a bill names a pool");
         let tenant = pool.tenants.get_mut(&bill.tenant).expect("a bill names a tenant");
         tenant.account.queued -= 1;
-        let run = tenant.runs.get_mut(&step.0).expect("a run with a bill has an account");
+        let run = tenant.runs.get_mut(&id).expect("a run with a bill has an account");
         run.queued -= 1;
         if run.queued == 0 {
-            tenant.queued.remove(&step.0);
+            tenant.queued.remove(&id);
         }
     }
 
-    /// Whether the pool's queue holds a job of a tenant that received less, or of a run of the same tenant that did.
+    /// Whether the pool's queue holds a job of a tenant with less slot-time than `tenant`, or of one of this tenant's
+    /// runs with less slot-time than `run`.
     pub(crate) fn less_is_queued(&mut self, pool: &PoolName, tenant: &str, run: RunId) -> bool {
         let received = self.of_tenant(pool, tenant);
         let Some(pool) = self.pools.get_mut(pool) else { return false };
@@ -232,8 +240,8 @@ impl FairShare {
         queued.first(of_run).is_some_and(|first| first != run && is_behind(of_run(&first), of_run(&run)))
     }
 
-    /// Pays again for attempts that have used up their payment. A quarter more each time: so an attempt costs a few dozen
-    /// payments however long it runs, and is never paid more than a quarter in advance.
+    /// Pays again for attempts that have used up their payment. Each payment adds a quarter, so an attempt needs only a
+    /// few dozen payments however long it runs, and is never paid more than a quarter in advance.
     pub(crate) fn time_passed(&mut self, now: Millis) {
         while let Some(&(at, run, step)) = self.due.first() {
             if at > now {
@@ -245,7 +253,8 @@ impl FairShare {
             let more = elapsed.saturating_sub(bill.paid_ms) + (elapsed / 4).max(FIRST_PAY_MS);
             bill.paid_ms += more;
             let until = bill.accepted_at.unwrap_or(now) + bill.paid_ms;
-            let (pool, tenant) = (bill.pool.clone(), Arc::clone(&bill.tenant));
+            let pool = bill.pool.clone();
+            let tenant = Arc::clone(&bill.tenant);
             self.due.insert((until, run, step));
             self.pay(&pool, &tenant, run, more);
             self.each_account(&pool, &tenant, run, |account| account.paid_ms += more);
@@ -253,26 +262,26 @@ impl FairShare {
     }
 
     /// An attempt ended: the surplus is refunded.
-    pub(crate) fn ended(&mut self, step: (RunId, usize), at: Millis) {
-        self.left_queue(step);
-        let Some(bill) = self.bills.remove(&step) else { return };
+    pub(crate) fn ended(&mut self, id: RunId, index: usize, at: Millis) {
+        self.left_queue(id, index);
+        let Some(bill) = self.bills.remove(&(id, index)) else { return };
         let took = bill.accepted_at.map(|accepted| {
-            self.due.remove(&(accepted + bill.paid_ms, step.0, step.1));
+            self.due.remove(&(accepted + bill.paid_ms, id, index));
             at.saturating_sub(accepted)
         });
-        self.each_account(&bill.pool, &bill.tenant, step.0, |account| account.closed(&bill));
+        self.each_account(&bill.pool, &bill.tenant, id, |account| account.closed(&bill));
         let Some(tenant) = self.pools.get_mut(&bill.pool).and_then(|pool| pool.tenants.get_mut(&bill.tenant)) else {
             return;
         };
         if let Some(took) = took {
-            // An eighth each time: the average follows the last dozen attempts.
+            // Each attempt has a weight of one eighth, so the average follows the last dozen attempts.
             tenant.usual_ms = (tenant.usual_ms * 7 + took.max(FIRST_PAY_MS)) / 8;
         }
         let took = took.unwrap_or(0);
         if took > bill.paid_ms {
-            self.pay(&bill.pool, &bill.tenant, step.0, took - bill.paid_ms);
+            self.pay(&bill.pool, &bill.tenant, id, took - bill.paid_ms);
         } else {
-            self.refund(&bill, step.0, bill.paid_ms - took);
+            self.refund(&bill, id, bill.paid_ms - took);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Concurrency groups of whole runs: those of one group run one after the other.
+//! Concurrency groups of whole runs. The runs of one group execute one after the other.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +15,7 @@ impl RunGroups {
         self.0.entry(name).or_default().push_back(run);
     }
 
-    /// The group's runs. It is the first one's turn.
+    /// The group's runs, in order. Only the first may run now.
     pub(crate) fn runs(&self, name: &GroupName) -> impl Iterator<Item = RunId> {
         self.0.get(name).into_iter().flatten().copied()
     }

@@ -6,7 +6,7 @@ use super::check::{Checked, ensure};
 use super::{Run, Stage, State};
 use crate::journal::Millis;
 
-/// It holds for all attempts, until the user retries the step.
+/// The state of a step's approval. An approval covers all attempts, until the user retries the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Approval {
     NotAsked,
@@ -29,7 +29,8 @@ impl State {
         let (run, index) = self.of(run, execution)?;
         ensure(run.is_asking(index), "the step does not wait for an approval")?;
         let step = &mut run.steps[index];
-        (step.approval, step.ready_at) = (Approval::Given, at);
+        step.approval = Approval::Given;
+        step.ready_at = at;
         Ok(())
     }
 }

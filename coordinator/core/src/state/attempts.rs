@@ -40,7 +40,8 @@ impl State {
         id: RunId,
         execution: ExecutionId,
         attempt: Attempt,
-        (worker_id, number): (&WorkerId, u64),
+        worker_id: &WorkerId,
+        number: u64,
         at: Millis,
     ) -> Checked {
         let worker = self.workers.get_mut(worker_id).ok_or("the worker never joined")?;
@@ -52,8 +53,8 @@ impl State {
         current.owner = Some(worker_id.clone());
         current.accepted_at = Some(at);
         run.logs_open += 1;
-        // P7: a heartbeat brought the claim before its event. Only heartbeats sent after that event can show that the worker
-        // no longer has the attempt.
+        // P7: a heartbeat brought the claim before its event. Only heartbeats sent after that event can show that the
+        // worker no longer has the attempt.
         let number = if number == 0 { worker.number + 1 } else { number };
         worker.owned.insert(AttemptKey { run: id, step, attempt }, number);
         Ok(())
@@ -73,8 +74,9 @@ impl State {
         ensure(current.started_at.is_none(), "it started before")?;
         current.started_at = Some(at);
         current.container = Some(container.to_owned());
-        let (base, owner) = (current.base.clone(), current.owner.clone());
-        // P32: a row leaves no trace outside itself. Its step's parent is always committed.
+        let base = current.base.clone();
+        let owner = current.owner.clone();
+        // P32: a row must not change any state outside itself. A parent outside the row always has committed files.
         if let Some(parent) = run.parent(step).filter(|parent| is_of_row(*parent) == is_of_row(step))
             && let Some(files) = run.steps[parent].files.as_mut()
             && files.is_base(base.as_ref())
@@ -109,9 +111,7 @@ impl State {
         current.end = Some(end.clone());
         current.ended_at = Some(at);
         let owner = current.owner.clone();
-        if run.steps[index].attempt(attempt).is_some_and(|ended| run.lacked_own_image(index, ended)) {
-            run.must_resolve(index).scarce = true; // P24
-        }
+        run.note_lacked_images(index, attempt); // P24
         if !detached {
             let step = &mut run.steps[index];
             step.stage = Stage::Ended;
@@ -165,7 +165,7 @@ impl State {
             RetryCause::Infra => (Some(&mut charged.infra), outcome.is_some_and(|outcome| outcome.is_infra())),
             RetryCause::User => (Some(&mut charged.user), outcome.is_some_and(|outcome| outcome.is_users_failure())),
             RetryCause::Gone => (Some(&mut charged.gone), matches!(last.end, Some(End::Gone { .. }))),
-            // P20: charged to nobody; the number of rebuilds is limited instead.
+            // P20: this counts against no retry limit; the number of rebuilds is limited instead.
             RetryCause::Lineage => (None, last.missed_its_files()),
             RetryCause::HandedBack => (None, cause == Some(InfraCause::HandedBack)),
             RetryCause::RateLimited => (Some(&mut charged.gone), cause == Some(InfraCause::RateLimited)),

@@ -1,12 +1,12 @@
-//! What the names of a run's images stand for (P24).
+//! Tracks the content that each image name of a run is pinned to (P24).
 
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::features::{Build, ImageContents};
-use longshore_protocol::{ExecutionId, ImageHash, RunId};
+use longshore_protocol::{Attempt, ExecutionId, ImageHash, RunId, SnapshotId};
 
 use super::check::{Checked, ensure};
 use super::compact::CompactStep;
-use super::{AttemptState, Run, State, is_of_row};
+use super::{AttemptState, Run, StartSnapshot, State, is_of_row};
 use crate::journal::{ImageName, Millis, ResolvedImage};
 
 /// An image whose name must be resolved: cache keys depend on it, several steps use it, or a host lacked it.
@@ -15,8 +15,16 @@ pub(crate) struct RunImage {
     pub(crate) resolved: bool,
     pub(crate) resolved_at: Millis,
     pub(crate) found: Option<ResolvedImage>,
-    /// A host could not get it, so steps go only to hosts that have it.
+    /// Whether some host could not get the image. Steps then go only to hosts that have it.
     pub(crate) scarce: bool,
+}
+
+impl RunImage {
+    /// The image as a snapshot that can be transferred between hosts. `None` unless the image is scarce.
+    pub(crate) fn as_snapshot(&self) -> Option<StartSnapshot<'_>> {
+        let found = self.found.as_ref().filter(|_| self.scarce)?;
+        Some(StartSnapshot { id: SnapshotId::of_image(found.image), home: &found.engine, bytes: 0 })
+    }
 }
 
 impl Run {
@@ -48,7 +56,7 @@ impl Run {
         ImageName { reference, pool: root.spec.pool.clone() }
     }
 
-    /// `None` if each worker may resolve the name by itself.
+    /// What is known about the image that a step starts from. `None` if each worker may resolve the name by itself.
     pub(crate) fn image(&self, step: usize) -> Option<&RunImage> {
         if let Some(row) = self.row_with_image(step) {
             return self.rows.row_of(row)?.image.as_ref();
@@ -65,7 +73,8 @@ impl Run {
         self.root(step).spec.features.build.as_deref()
     }
 
-    /// What stands for a step's image in its cache key. Two builds of the same files differ, so those count instead.
+    /// What stands for a step's image in its cache key. For a built image the build's input files count instead,
+    /// because two builds of the same files differ.
     pub(crate) fn image_in_key(&self, step: usize) -> Option<ImageHash> {
         self.build(step).map(|build| build.hash(&self.tenant)).or_else(|| Some(self.resolved_image(step)?.image))
     }
@@ -106,6 +115,12 @@ impl Run {
         self.has_image_of_row(step) && self.image_name(step) == *name
     }
 
+    /// The first step of a step's row, if that row names this image.
+    pub(crate) fn row_that_names(&self, step: usize, name: &ImageName) -> Option<ExecutionId> {
+        let row = self.row_with_image(step).filter(|_| self.is_named_by_row(step, name))?;
+        Some(self.steps[row].execution)
+    }
+
     /// What the run, or the step's row, knows about one of a step's images.
     pub(crate) fn image_named(&self, step: usize, name: &ImageName) -> Option<&RunImage> {
         if self.is_named_by_row(step, name) { self.image(step) } else { self.images.get(name) }
@@ -118,8 +133,71 @@ impl Run {
             || refused.is_some_and(|refused| self.pulled_image(step).is_some_and(|own| own.reference == refused))
     }
 
-    /// What a step's other images are in this run; `None` until all are resolved. One that no host has is left out: a stage of a
-    /// Dockerfile that is not built may name it.
+    /// The service images and build bases whose pinned content an attempt's host could not get.
+    pub(crate) fn lacked_other_images(&self, step: usize, attempt: &AttemptState) -> Vec<ImageName> {
+        let Some(result) = attempt.result().filter(|_| attempt.had_differing_image()) else { return Vec::new() };
+        let is_pinned = |name: &ImageName| self.images.get(name).is_some_and(|image| image.found.is_some());
+        let pinned = self.other_images(step).filter(is_pinned);
+        pinned.filter(|name| !result.other_images.contains_key(&name.reference)).collect()
+    }
+
+    /// The images that an ended attempt's host could not get are scarce from now on.
+    pub(super) fn note_lacked_images(&mut self, step: usize, attempt: Attempt) {
+        let Some(ended) = self.steps[step].attempt(attempt) else { return };
+        let others = self.lacked_other_images(step, ended);
+        if self.lacked_own_image(step, ended) {
+            self.must_resolve(step).scarce = true;
+        }
+        for name in others {
+            self.images.entry(name).and_modify(|image| image.scarce = true);
+        }
+    }
+
+    /// The images of a step that must be transferred like snapshots. The step's own image comes first.
+    pub(crate) fn scarce_images(&self, step: usize) -> impl Iterator<Item = (ImageName, StartSnapshot<'_>)> {
+        let starts_from_image = self.parent(step).is_none() && self.kept_files(step).is_none();
+        let own = starts_from_image.then(|| self.start_snapshot(step)).flatten();
+        let with_snapshot = move |name| self.image_named(step, &name)?.as_snapshot().map(|image| (name, image));
+        let others = self.other_images(step).filter_map(with_snapshot);
+        own.map(|image| (self.image_name(step), image)).into_iter().chain(others)
+    }
+
+    /// The images of a step that the run tried to resolve but did not find.
+    pub(crate) fn unresolved_images(&self, step: usize) -> impl Iterator<Item = ImageName> {
+        self.pulled_images(step).filter(move |name| self.found_none(name) && !self.is_named_by_row(step, name))
+    }
+
+    /// Whether the run tried to resolve an image but did not find it.
+    pub(crate) fn found_none(&self, name: &ImageName) -> bool {
+        self.images.get(name).is_some_and(|image| image.resolved && image.found.is_none())
+    }
+
+    /// Whether an image name may be resolved to different content for a step, once its pinned content is unreachable.
+    pub(crate) fn may_give_up(&self, step: usize, name: &ImageName) -> bool {
+        if self.is_named_by_row(step, name) {
+            return self.planned(step).spec.features.pull.is_none();
+        }
+        // An attempt must first try to pull the pinned digest. So each new resolution costs an attempt, and a step
+        // cannot loop forever.
+        let has_tried = |attempt: &AttemptState| {
+            attempt.dispatched_at >= self.images[name].resolved_at
+                && (attempt.missed_its_image() || attempt.had_differing_image())
+        };
+        self.steps[step].attempts.iter().any(has_tried) && !self.may_have_used(name)
+    }
+
+    /// Whether an attempt may have run on an image, may still do so, or has taken a result that was made on it.
+    fn may_have_used(&self, name: &ImageName) -> bool {
+        let names_it = |step| self.pulled_images(step).any(|image| image == *name);
+        // P32: the attempts of closed rows are forgotten.
+        let with_closed_rows =
+            self.rows.sets.values().filter(|set| set.checkpoint.cursor.begun > set.open || self.retries > 0);
+        let begun = self.steps.iter().filter(|(_, step)| !step.attempts.iter().all(AttemptState::ended_before_start));
+        with_closed_rows.flat_map(|set| set.members.iter().copied()).chain(begun.map(|(index, _)| index)).any(names_it)
+    }
+
+    /// The contents of a step's service images and build bases in this run, or `None` until all are resolved. An image
+    /// that no host has is omitted, because it may be named only by a Dockerfile stage that is not built.
     pub(crate) fn other_contents(&self, step: usize) -> Option<ImageContents> {
         let mut contents = ImageContents::new();
         for name in self.other_images(step) {
@@ -129,7 +207,8 @@ impl Run {
         Some(contents)
     }
 
-    /// Whether a result of a step was made with the other images that its key says, also by the ancestors in that key.
+    /// Whether a step's result was made with the service images and build bases in its cache key. Also checks the
+    /// ancestors that the key covers.
     pub(crate) fn had_other_images(&self, step: usize, result: &AttemptResult) -> bool {
         let had = |ancestor: usize| {
             let result = self.steps[ancestor].attempts.last().and_then(|attempt| attempt.result());
@@ -140,7 +219,8 @@ impl Run {
             || (self.other_contents(step).as_ref() == Some(&result.other_images) && self.in_key(step).skip(1).all(had))
     }
 
-    /// A step, and its ancestors below the nearest cached one. For that one, its execution stands in a key.
+    /// The steps that a cache key covers: the step, and its ancestors up to but excluding the nearest cached one. The
+    /// key represents that cached ancestor by its execution.
     fn in_key(&self, step: usize) -> impl Iterator<Item = usize> {
         let uncached_parent = |step: &usize| self.parent(*step).filter(|parent| self.planned(*parent).cached.is_none());
         std::iter::successors(Some(step), uncached_parent)
@@ -171,8 +251,9 @@ impl State {
             }
             None => run.images.entry(name.clone()).or_default(),
         };
-        ensure(!image.resolved || (image.found.is_some() && found.is_none()), "the image is resolved")?;
-        (image.resolved, image.found) = (true, found.cloned());
+        ensure(!image.resolved || image.found.is_some() != found.is_some(), "the image is resolved")?;
+        image.resolved = true;
+        image.found = found.cloned();
         image.resolved_at = at;
         Ok(())
     }

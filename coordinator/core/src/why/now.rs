@@ -5,7 +5,8 @@ use super::timeline::Timeline;
 use super::words::{self, counted, list, time};
 use crate::view::{LiveStep, Reach, StepPhase, WaitsFor};
 
-/// Sentences about the present; none once the step is settled. Without the live core, only what the journal says.
+/// Sentences about what the step is doing now. Empty once the step is settled. Without the live core, they use only the
+/// journal.
 pub(super) fn now(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
     if let (StepPhase::Running, Some(origin)) = (timeline.phase(), timeline.follows) {
         return vec![format!("it waits for the result of {} of run {}", origin.step, origin.run)];
@@ -112,7 +113,9 @@ fn no_worker(pool: &str) -> String {
 
 /// P20: the files of its parent exist, but no live worker can use them.
 fn out_of_reach(timeline: &Timeline<'_>, Reach { engine, worker, alive }: &Reach) -> String {
-    let (parent, pool, worker) = (timeline.parent_name(), timeline.pool(), words::worker(worker));
+    let parent = timeline.parent_name();
+    let pool = timeline.pool();
+    let worker = words::worker(worker);
     let files = format!("the files of {parent} are on Engine {engine}");
     if *alive {
         format!("{files}; no worker of pool {pool} uses that Engine, and none can rebuild them")
@@ -126,7 +129,9 @@ fn out_of_reach(timeline: &Timeline<'_>, Reach { engine, worker, alive }: &Reach
 
 fn queued(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
     let Some(attempt) = &timeline.attempt else { return Vec::new() };
-    let (number, queue, pool) = (attempt.number, words::queue(attempt.queue), timeline.pool());
+    let number = attempt.number;
+    let queue = words::queue(attempt.queue);
+    let pool = timeline.pool();
     let Some(present) = present else {
         return vec![format!("attempt {number} is on {queue}, and no worker has claimed it")];
     };
@@ -182,7 +187,7 @@ fn at_worker(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String>
     now
 }
 
-/// What a step does that another one waits for.
+/// Describes what a dependency of the step is doing.
 fn does(progress: &Progress<'_>) -> String {
     match (progress.phase, progress.outcome) {
         (StepPhase::Settled, Some(outcome)) => words::ended(outcome),

@@ -13,7 +13,8 @@ impl Timeline<'_> {
     pub(super) fn settled(&mut self, at: Millis, execution: ExecutionId, outcome: &Outcome) {
         if let Some((of, _)) = self.progress.rebuild(execution) {
             if self.is_own_or_parent(of) {
-                let (rebuild, of) = (self.name_of(execution), self.name_of(of));
+                let rebuild = self.name_of(execution);
+                let of = self.name_of(of);
                 let text = if outcome.is_passed() {
                     format!("{rebuild} passed: the files of {of} are there again")
                 } else {
@@ -66,7 +67,7 @@ impl Timeline<'_> {
         }
     }
 
-    /// Why the user's rule did not retry it (again).
+    /// Why the user's rule did not retry the step (again).
     fn why_not_retried(&self, failure: &Outcome) -> String {
         let rule = &self.step.retry;
         if self.cancelled {

@@ -9,7 +9,7 @@ use crate::journal::{Entry, Millis};
 
 impl<'a> Timeline<'a> {
     pub(super) fn follow_shared(&mut self, at: Millis, entry: &'a Entry) {
-        // Transfers for its siblings explain nothing about a step that a worker has, or that is over.
+        // Transfers for siblings are irrelevant to a step that a worker already has, or that has ended.
         let waits = self.attempt.is_none() && self.outcome().is_none();
         match (entry, &self.step.parent) {
             (Entry::Transferred { execution: Some(of), worker, transfer, .. }, _)
@@ -35,7 +35,8 @@ impl<'a> Timeline<'a> {
                 self.add(at, About::Files, text);
             }
             (Entry::Followed { execution, attempt, origin, .. }, _) if *execution == self.execution => {
-                (self.follows, self.backoff_until) = (Some(origin), None);
+                self.follows = Some(origin);
+                self.backoff_until = None;
                 let age = time(at.saturating_sub(origin.at_ms));
                 let text = format!(
                     "{} of run {} is an equal step, dispatched {age} before: this one gets its log",
@@ -52,7 +53,8 @@ impl<'a> Timeline<'a> {
                 let text = "its command goes on, because equal steps wait for its result".to_owned();
                 self.add_of(*attempt, at, About::Cancelled, text);
             }
-            // Every other entry ends here. They are named, so that the compiler asks what `why` says of a new one.
+            // All other entries are listed explicitly, so that the compiler forces a decision about what `why` says for
+            // a new kind of entry.
             (
                 Entry::Submitted { .. }
                 | Entry::CancelAsked { .. }

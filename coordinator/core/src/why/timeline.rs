@@ -21,9 +21,9 @@ pub(super) struct Timeline<'a> {
     pub(super) entries: Vec<TimelineEntry>,
     pub(super) execution: ExecutionId,
     pub(super) step: &'a PlannedStep,
-    /// Not that of `step`, if it is an instance of a computed matrix.
+    /// The step's name. It differs from the name in `step` for an instance of a computed matrix.
     name: StepName,
-    /// The step whose files it continues with.
+    /// The step whose files this step continues with.
     parent: Option<ExecutionId>,
     pub(super) progress: RunProgress<'a>,
     /// The current attempt.
@@ -31,14 +31,14 @@ pub(super) struct Timeline<'a> {
     pub(super) backoff_until: Option<Millis>,
     pub(super) retries: Retries,
     pub(super) cancelled: bool,
-    /// It waits for an approval.
+    /// The step waits for an approval.
     pub(super) is_asking: bool,
-    /// The user has cancelled its run.
+    /// The user has cancelled the step's run.
     run_cancelled: bool,
-    /// The equal step that its current attempt follows.
+    /// The equal step that the step's current attempt follows.
     pub(super) follows: Option<&'a Origin>,
     no_cache: bool,
-    /// It stands for rows.
+    /// Whether the step has rows.
     pub(super) has_rows: bool,
 }
 
@@ -63,7 +63,7 @@ pub(super) struct Retries {
 }
 
 impl<'a> Timeline<'a> {
-    /// `None` if the run has no such step.
+    /// Reads a step's timeline from the journal. `None` if the run has no such step.
     pub(super) fn of(
         run: RunId,
         name: &StepName,
@@ -85,7 +85,7 @@ impl<'a> Timeline<'a> {
             Some(execution) => ExecutionId::of_step(run, &step.name) == execution,
             None => step.name == written,
         })?;
-        let mut timeline = Self::begin(run, pipeline, (step, row), name, *at);
+        let mut timeline = Self::begin(run, pipeline, step, row, name, *at);
         entries[1..].iter().for_each(|(at, entry)| timeline.follow(*at, entry));
         Some(timeline)
     }
@@ -93,7 +93,8 @@ impl<'a> Timeline<'a> {
     fn begin(
         run: RunId,
         pipeline: &Pipeline,
-        (step, row): (&'a PlannedStep, Option<&'a OpenedRow>),
+        step: &'a PlannedStep,
+        row: Option<&'a OpenedRow>,
         name: &StepName,
         at: Millis,
     ) -> Self {
@@ -139,12 +140,12 @@ impl<'a> Timeline<'a> {
         self.progress.of(self.execution).outcome.cloned()
     }
 
-    /// The steps that it waits for and that are not settled.
+    /// The steps that the step waits for and that are not settled.
     pub(super) fn missing_steps(&self) -> Vec<(&'a StepName, Progress<'a>)> {
         self.progress.missing().collect()
     }
 
-    /// The name of the unfinished rebuild of its parent's files.
+    /// The name of the unfinished rebuild of the step's parent's files.
     pub(super) fn rebuild_of_parent(&self) -> Option<String> {
         let rebuild = self.progress.rebuilds_of(self.parent?).find(|rebuild| !self.progress.is_settled(*rebuild))?;
         Some(self.name_of(rebuild))
@@ -164,7 +165,7 @@ impl<'a> Timeline<'a> {
         &self.step.spec.pool
     }
 
-    /// The name of the step whose files it continues with; empty if it starts from an image.
+    /// The name of the step whose files this step continues with; empty if it starts from an image.
     pub(super) fn parent_name(&self) -> &'a str {
         match &self.step.parent {
             Parent::Step(parent) => parent.as_str(),
@@ -181,7 +182,8 @@ impl<'a> Timeline<'a> {
         self.entries.push(TimelineEntry { at_ms, about, attempt, charge: None, cause: None, text });
     }
 
-    /// `build`, or `build~1` for a rebuild. Knows the step itself, the steps it waits for, and their rebuilds.
+    /// The name of an execution, such as `build`, or `build~1` for a rebuild. Knows the step itself, the steps it waits
+    /// for, and their rebuilds.
     pub(super) fn name_of(&self, execution: ExecutionId) -> String {
         if let Some((of, number)) = self.progress.rebuild(execution) {
             return format!("{}~{number}", self.name_of(of));
@@ -254,7 +256,8 @@ impl<'a> Timeline<'a> {
     }
 
     fn evaluated(&mut self, at: Millis, execution: ExecutionId, evaluation: &'a Evaluation) {
-        let (run, names) = (self.run, evaluation.instances().iter().map(|instance| &instance.name));
+        let run = self.run;
+        let names = evaluation.instances().iter().map(|instance| &instance.name);
         if execution == self.execution && matches!(evaluation.runs, Runs::Instances(_)) {
             let instances = if names.len() == 0 { "no instances".to_owned() } else { list(names.clone()) };
             self.add(at, About::Waits, format!("its matrix was computed: it stands for {instances}"));
@@ -266,7 +269,8 @@ impl<'a> Timeline<'a> {
 
     fn accepted(&mut self, at: Millis, attempt: Attempt, worker: &'a WorkerId) {
         let Some(current) = &mut self.attempt else { return };
-        (current.owner, current.accepted_at) = (Some(worker), Some(at));
+        current.owner = Some(worker);
+        current.accepted_at = Some(at);
         let waited = time(at.saturating_sub(current.dispatched_at));
         let text = format!("{} claimed attempt {attempt} after {waited} in the queue", words::worker(worker));
         self.add_of(attempt, at, About::Claimed, text);
@@ -302,18 +306,22 @@ impl<'a> Timeline<'a> {
     }
 
     fn reopened(&mut self, at: Millis, only: &[NotPassed], steps: &[ExecutionId]) {
-        (self.cancelled, self.run_cancelled) = (false, false);
+        self.cancelled = false;
+        self.run_cancelled = false;
         if !steps.contains(&self.execution) {
             return;
         }
-        (self.retries, self.attempt, self.backoff_until, self.is_asking) = (Retries::default(), None, None, false);
+        self.retries = Retries::default();
+        self.attempt = None;
+        self.backoff_until = None;
+        self.is_asking = false;
         let word = |missed: &NotPassed| match missed {
             NotPassed::Failed => "failed",
             NotPassed::Infra => "infra",
             NotPassed::NotRun => "missing",
         };
         let which = match only {
-            // The second is how a plain retry is journalled in a run with failed rows.
+            // The second pattern is how a plain retry is journalled in a run with failed rows.
             [] | [NotPassed::Infra, NotPassed::NotRun] => "it".to_owned(),
             only => format!("the {} steps and those that need them", list(only.iter().map(word))),
         };
@@ -430,7 +438,7 @@ impl<'a> Timeline<'a> {
 /// Whether a step or one of its ancestors has `for_each`.
 fn has_rows(pipeline: &Pipeline, step: &PlannedStep) -> bool {
     let mut wanted = &step.name;
-    // A parent stands before its children.
+    // A parent is listed before its children.
     for step in pipeline.steps.iter().rev() {
         match &step.parent {
             _ if step.name != *wanted => {}

@@ -4,7 +4,7 @@ use longshore_protocol::{Outcome, WorkerId};
 
 use crate::journal::{JobQueue, Millis};
 
-/// `0.4 s`, `12 s`, `3 min 05 s`, `1 h 02 min`.
+/// Formats a duration, for example as `0.4 s`, `12 s`, `3 min 05 s`, `1 h 02 min`.
 pub(super) fn time(ms: Millis) -> String {
     let secs = (ms + 500) / 1_000;
     match secs {
@@ -15,9 +15,10 @@ pub(super) fn time(ms: Millis) -> String {
     }
 }
 
-/// `a`, `a and b`, `a, b and c`. Of more than eight, the first eight and how many more.
+/// Formats a list as `a`, `a and b`, `a, b and c`. A longer list shows the first eight items and the number of
+/// remaining ones.
 pub(super) fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
-    /// These fill a line of a terminal.
+    /// This many names fill a line of a terminal.
     const NAMED: usize = 8;
     let mut names: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     let more = names.len().saturating_sub(NAMED);
@@ -29,7 +30,8 @@ pub(super) fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     if names.is_empty() { last } else { format!("{} and {last}", names.join(", ")) }
 }
 
-/// `worker NAME`. The worker of `longshore run` has a random id that nobody knows, so it gets other words.
+/// Names a worker as `worker NAME`. The worker of `longshore run` has a random id that nobody knows, so it gets other
+/// words.
 pub(super) fn worker(id: &WorkerId) -> String {
     let text = id.as_str();
     let embedded = text.len() == 50 && text.starts_with('e') && text.as_bytes()[17] == b'-';
@@ -58,7 +60,7 @@ pub(super) fn ended(outcome: &Outcome) -> String {
     }
 }
 
-/// `1 slot`, `2 slots`.
+/// Formats a count, for example as `1 slot`, `2 slots`.
 pub(super) fn counted(n: u32, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use longshore_core::Decision;
 use longshore_core::journal::{Entry, JobQueue};
 use longshore_protocol::control::Control;
-use longshore_protocol::event::Event;
 use longshore_protocol::job::{Base, Job};
 use longshore_protocol::{Outcome, RunId};
 
@@ -62,6 +61,12 @@ impl Fleet {
         }
     }
 
+    /// A host has found the image that it was asked for.
+    fn resolve(&mut self, host: &'static str, reference: &str) {
+        let decision = self.core.resolve_name(host, self.run, reference, Some(image()));
+        self.follow(&decision);
+    }
+
     /// Ends one job of each of these hosts in turn, until they have none.
     fn work(&mut self, turns: &[&'static str]) {
         while turns.iter().any(|host| !self.hosts[host].jobs.is_empty()) {
@@ -98,7 +103,8 @@ fn the_repeats_of_a_row_stay_on_one_host() {
 fn the_row_of_a_slow_host_is_overtaken_only_so_often() {
     let mut fleet = Fleet::new("for_each: {range: 40}");
     fleet.work(&["a"]);
-    let (ran, of_b) = (&fleet.hosts["a"].ran, fleet.hosts["b"].told.first().unwrap());
+    let ran = &fleet.hosts["a"].ran;
+    let of_b = fleet.hosts["b"].told.first().unwrap();
     assert_eq!(ran.len(), 39);
     assert!(ran.iter().position(|(image, _)| image == of_b).is_some_and(|place| (10..24).contains(&place)), "{ran:?}");
 }
@@ -122,18 +128,7 @@ fn cached_rows_are_resolved_by_all_hosts_and_few_at_a_time() {
     assert!(told[0].len() + told[1].len() == 8 && told.iter().all(|told| !told.is_empty()), "{told:?}");
     for (host, told) in HOSTS.into_iter().zip(told) {
         for reference in told {
-            let decision = fleet.core.event(
-                host,
-                Event::Resolved {
-                    run: fleet.run,
-                    reference,
-                    image: Some(image()),
-                    digest: None,
-                    id: None,
-                    rate_limited: false,
-                },
-            );
-            fleet.follow(&decision);
+            fleet.resolve(host, &reference);
         }
     }
     assert!(fleet.hosts.values().all(|host| host.jobs.len() == 1));
@@ -148,18 +143,7 @@ fn the_image_of_a_row_leaves_journal_and_state_with_the_row() {
         let open: Vec<_> = told.filter(|question| answered.insert(question.clone())).collect();
         assert!(!open.is_empty(), "rows wait for nothing");
         for (host, reference) in open {
-            let decision = fleet.core.event(
-                host,
-                Event::Resolved {
-                    run: fleet.run,
-                    reference,
-                    image: Some(image()),
-                    digest: None,
-                    id: None,
-                    rate_limited: false,
-                },
-            );
-            fleet.follow(&decision);
+            fleet.resolve(host, &reference);
         }
         fleet.work(&HOSTS);
     }

@@ -9,11 +9,11 @@ use crate::reader::Reader;
 use crate::syntax::scalars::Either;
 use crate::syntax::tree::Node;
 
-/// Reports by their format.
+/// The step's test reports, by format.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawReports {
-    /// Files in JUnit's XML: a pattern as under `outputs`, or a list of those.
+    /// JUnit XML files: one pattern or a list of patterns, written as under `outputs`.
     junit: Either<String, Vec<String>>,
 }
 
@@ -27,6 +27,6 @@ pub(crate) fn read(
     match written.map(|reports| &reports.junit) {
         None => Some(Vec::new()),
         Some(Either::Short(one)) => Some(vec![reader.checked(one, place, values, outputs::written_output)?]),
-        Some(Either::Long(list)) => outputs::read(reader, ("junit", list), place, values),
+        Some(Either::Long(list)) => outputs::read(reader, "junit", list, place, values),
     }
 }

@@ -1,4 +1,4 @@
-//! The instances of every step: those of its own matrix, joined with those of its parent.
+//! Computes the instances of every step by combining its own matrix with its parent's instances.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use crate::limits::STEPS_MAX;
 use crate::normalize::comparable;
 use crate::syntax::tree::Node;
 
-/// In the order of the file. `None` if there are too many.
+/// Returns the instances of each step in file order, or `None` if there are too many.
 pub(super) fn expand(
     steps: &[RawStep],
     root: &Node,
@@ -21,16 +21,18 @@ pub(super) fn expand(
     let by_name: HashMap<_, _> = steps.iter().enumerate().map(|(at, step)| (comparable(&step.name), at)).collect();
     let parent_of = |at: usize| by_name.get(&comparable(steps[at].from.as_deref()?)).copied();
     let mut all: Vec<Option<Expansion>> = steps.iter().map(|_| None).collect();
-    let (mut count, mut seen) = (0, vec![false; steps.len()]);
+    let mut count = 0;
+    let mut seen = vec![false; steps.len()];
     for first in 0..steps.len() {
-        // Parents first. A cycle ends at a step that was seen, and gets its error later.
+        // Expand parents first. In a cycle, the walk stops at a step that was already seen. The cycle is reported
+        // later.
         let chain = std::iter::successors(Some(first), |at| parent_of(*at));
         let chain: Vec<usize> = chain.take_while(|at| !std::mem::replace(&mut seen[*at], true)).collect();
         for at in chain.into_iter().rev() {
             let parent = parent_of(at).and_then(|parent| all[parent].as_ref());
             let cases = parent.map(|parent| parent.cases.clone()).unwrap_or_default();
             let parent = Pairing::new(parent.map(|parent| parent.instances.as_slice()).unwrap_or_default());
-            let own = reader.expand(&steps[at], &nodes[at], (&parent, cases), diagnostics);
+            let own = reader.expand(&steps[at], &nodes[at], &parent, cases, diagnostics);
             count += own.instances.len();
             if count > STEPS_MAX {
                 let error = Diagnostic::new(format!("the matrices expand to more than {STEPS_MAX} steps"));

@@ -1,4 +1,5 @@
-//! Gives each [feature](crate::features) its keys of a step. A step's list replaces that of `defaults`.
+//! Passes a step's keys to the [features](crate::features) that read them. A list in the step replaces the list in
+//! `defaults`.
 
 use longshore_protocol::features::{Features, Shape};
 
@@ -10,9 +11,11 @@ use crate::reader::Reader as _;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// Without the build, the network, and whether its values are read. `shape` is that of its `resources`.
+    /// Resolves a step's features, except its build, its network, and whether its values are read. `shape` comes from
+    /// the step's `resources`.
     pub(super) fn features(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Features> {
-        let (defaults, named) = (&self.raw.defaults, self.builds);
+        let defaults = &self.raw.defaults;
+        let named = self.builds;
         let [of_secrets, of_services, of_caches] =
             ["secrets", "services", "caches"].map(|key| self.own_or_default(node, key));
         let (disk, of) = match &step.resources.disk {
@@ -20,7 +23,7 @@ impl Resolver<'_> {
             None => (defaults.resources.disk.as_ref(), self.root.get("defaults")),
         };
         let disk_bytes = self.size(disk, of.and_then(|of| of.get("resources")?.get("disk")), values, shape::disk);
-        let outputs = outputs::read(self, ("outputs", &step.outputs), node.get("outputs"), values);
+        let outputs = outputs::read(self, "outputs", &step.outputs, node.get("outputs"), values);
         let junit = reports::read(self, step.reports.as_ref(), node.get("reports"), values);
         let secrets = secrets::read(self, either(step.secrets.as_ref(), defaults.secrets.as_ref()), of_secrets, values);
         let services = either(step.services.as_ref(), defaults.services.as_ref());

@@ -20,11 +20,11 @@ use crate::syntax::tree::{Entry, Node, Value};
 /// The instances of a step.
 #[derive(Debug, Default)]
 pub(super) struct Expansion {
-    /// None after an error. Only the parent's values if there is no matrix, or if that is computed.
+    /// Empty after an error. If the step has no matrix, or a computed one, the instances hold only the parent's values.
     pub(super) instances: Vec<Values>,
-    /// A matrix that waits for a step's list, and what its expressions use.
+    /// A matrix with a list that another step computes, and the known values that its expressions use.
     pub(super) computed: Option<(ComputedMatrix, Known)>,
-    /// Its own and its parent's.
+    /// The named cases of the step and of its parent.
     pub(super) cases: Cases,
 }
 
@@ -40,7 +40,8 @@ impl MatrixReader<'_> {
         &mut self,
         step: &RawStep,
         node: &Node,
-        (parent, mut cases): (&Pairing<'_>, Cases),
+        parent: &Pairing<'_>,
+        mut cases: Cases,
         diagnostics: &mut Diagnostics,
     ) -> Expansion {
         let inherited = || parent.inherit(vec![Values::new()]);
@@ -75,12 +76,14 @@ impl MatrixReader<'_> {
     }
 
     fn read(&mut self, step: &RawStep, place: &Node, parent: &Pairing<'_>) -> (ComputedMatrix, Known) {
-        let (mut read, mut known) = (ComputedMatrix::default(), Known::new());
+        let mut read = ComputedMatrix::default();
+        let mut known = Known::new();
         if place.entries().is_empty() {
             let error = Diagnostic::new("the matrix is empty").at(place.head(), "no names");
             self.errors.push(error.hint("write for example `cc: [gcc, clang]`"));
         }
-        // In 0.1.0 these were names like any other, and with a list of values they still are.
+        // In 0.1.0, `include` and `exclude` were ordinary matrix keys. They still are if they hold a list of plain
+        // values.
         let adjusts = |entry: &&Entry| {
             let has_mapping = entry.node.items().iter().any(|item| matches!(item.value, Value::Map(_)));
             has_mapping && matches!(&*entry.key, "include" | "exclude")
@@ -93,7 +96,7 @@ impl MatrixReader<'_> {
         }
         for entry in axes {
             self.errors.extend(check_name("matrix", "matrix", entry));
-            // Otherwise it has the wrong shape, and there is an error already.
+            // A key that is missing here failed the schema check, which has already reported an error.
             if step.matrix.iter().any(|matrix| matrix.contains_key(&entry.key)) {
                 let axis = self.axis(entry, &mut known);
                 if matches!(axis, Axis::Computed(_)) && parent.has_name(&entry.key) {
@@ -111,7 +114,8 @@ impl MatrixReader<'_> {
     }
 
     fn axis(&mut self, entry: &Entry, known: &mut Known) -> Axis {
-        let (key, node) = (&entry.key, &entry.node);
+        let key = &entry.key;
+        let node = &entry.node;
         let values: Vec<(String, &Node)> = match (&node.value, only_expression(node.text())) {
             (Value::List(items), _) => items.iter().filter_map(|item| Some((self.scalar(item)?, item))).collect(),
             (Value::Map(cases), _) => cases.iter().map(|case| (case.key.clone(), &case.node)).collect(),
@@ -148,9 +152,10 @@ impl MatrixReader<'_> {
         Axis::Values(seen.into_keys().collect())
     }
 
-    /// Adds the values of a name's cases, if it has any.
+    /// Adds the values of a matrix key's cases, if it has any.
     fn cases(&mut self, entry: &Entry, matrix: &ComputedMatrix, parent: &Pairing<'_>, all: &mut Cases) {
-        let (key, cases) = (&entry.key, entry.node.entries());
+        let key = &entry.key;
+        let cases = entry.node.entries();
         if cases.is_empty() {
             return;
         }
@@ -188,7 +193,8 @@ impl MatrixReader<'_> {
         all.insert(key, cases.iter().map(|case| (case.key.clone(), values_of(&case.node))).collect());
     }
 
-    /// Cases are matched by their names, so an entry with only a value of theirs would replace it in all of them.
+    /// Rejects an `include` entry that gives a value of a case without naming the case. Cases are matched by name, so
+    /// such an entry would overwrite that value in every case.
     fn check_includes(&mut self, matrix: &Node, cases: &Cases) {
         for entry in matrix.get("include").into_iter().flat_map(Node::items) {
             for value in entry.entries() {
@@ -203,7 +209,8 @@ impl MatrixReader<'_> {
 
     /// The entries of `include` or `exclude`.
     fn adjustments(&mut self, list: &Entry, axes: &IndexMap<String, Axis>, parent: &Pairing<'_>) -> Vec<Values> {
-        let (key, items) = (&list.key, list.node.items());
+        let key = &list.key;
+        let items = list.node.items();
         if items.len() > ADJUSTMENTS_MAX {
             let message = format!("`{key}` has {} entries, the limit is {ADJUSTMENTS_MAX}", items.len());
             self.errors.push(Diagnostic::new(message).at(list.key_span.clone(), "too many"));
@@ -215,7 +222,8 @@ impl MatrixReader<'_> {
         for entry in items.iter().flat_map(Node::entries) {
             self.errors.extend(check_name("matrix", "matrix", entry));
             self.check_value(entry.node.text(), &entry.node);
-            let (name, value) = (&entry.key, entry.node.text());
+            let name = &entry.key;
+            let value = entry.node.text();
             let unknown = match axes.get(name) {
                 _ if key == "include" => continue,
                 Some(Axis::Values(values)) if values.iter().any(|own| own == value) => continue,

@@ -21,10 +21,11 @@ use crate::row_value::uses_row;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// The instances that a link means. With `own` values that choose one, only that. If some have the same rows as
-    /// the current instance, only those.
+    /// The instances that a link refers to. If the matrix values in `own` select one instance, only that instance is
+    /// returned. If some instances have the same rows as the current instance, only those are returned.
     pub(super) fn linked(&self, link: &Link, own: Option<&Values>) -> Vec<StepName> {
-        let (at, all) = (link.target.step(), &self.expansions[link.target.step()].instances);
+        let at = link.target.step();
+        let all = &self.expansions[link.target.step()].instances;
         let instances = match link.target {
             Target::Instance(_, one) => &all[one..=one],
             Target::Step(_) => {
@@ -40,7 +41,7 @@ impl Resolver<'_> {
         names
     }
 
-    /// A condition that is not decided yet goes to the deferred parts.
+    /// Resolves `when`. A condition that cannot be decided yet is added to the step's deferred parts.
     pub(super) fn when(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<When> {
         let code = match Condition::of(step) {
             Condition::Word(when) => return Some(when),
@@ -63,7 +64,7 @@ impl Resolver<'_> {
             self.diagnostics.add(Misplaced::InCondition.error(code).at(place, self.text));
             return None;
         }
-        // It is decided before a matrix is computed.
+        // The condition is evaluated before the matrix is computed, so it cannot use computed values.
         let matrix = Matrix { values, cases: self.cases, computed: &[] };
         let spelled = self.templates.spelled(code, matrix);
         let holds = self.templates.evaluate(&spelled, code, matrix, &mut self.deferred.known, true, truth_of);
@@ -82,7 +83,8 @@ impl Resolver<'_> {
         links: &Links,
         values: &Values,
     ) -> Option<Vec<PlannedInput>> {
-        let (mut inputs, mut valid) = (Vec::new(), true);
+        let mut inputs = Vec::new();
+        let mut valid = true;
         let places = self.list("inputs", node.get("inputs"))?;
         for ((input, link), place) in step.inputs.iter().zip(&links.inputs).zip(places) {
             let path = self.optional(input.path.as_ref(), place.get("path"), values, outputs::check_input_path);
@@ -95,7 +97,7 @@ impl Resolver<'_> {
             };
             let path = outputs::as_stored(&path.unwrap_or_default());
             let is_fan_in = self.is_whole_matrix(link, values);
-            // The core adds the directories of a computed matrix.
+            // For a computed matrix, the core adds the per-instance directories later.
             let is_computed = self.expansions[link.target.step()].computed.is_some();
             for from in self.linked(link, Some(values)) {
                 let target =
@@ -106,7 +108,7 @@ impl Resolver<'_> {
         valid.then_some(inputs)
     }
 
-    /// Whether a link means every instance of a matrix, even if that has only one.
+    /// Whether a link refers to every instance of a matrix, even if the matrix has only one.
     fn is_whole_matrix(&self, link: &Link, own: &Values) -> bool {
         let Target::Step(at) = link.target else { return false };
         let has_matrix = self.expansions[at].instances.iter().any(|values| !values.is_empty());

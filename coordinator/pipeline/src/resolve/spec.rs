@@ -23,7 +23,7 @@ use crate::syntax::tree::Node;
 /// An hour: long enough for most builds, short enough to notice a hung step on the same day.
 const TIMEOUT_DEFAULT_MS: u64 = 3600 * 1000;
 
-/// As long as `docker stop` waits.
+/// The grace period is the same as that of `docker stop`.
 const GRACE_MS: u64 = 10 * 1000;
 
 impl Resolver<'_> {
@@ -42,7 +42,7 @@ impl Resolver<'_> {
         let timeout = step.timeout.as_ref().or(defaults.timeout.as_ref());
         let mut own_limits = Limits::new(Some(TIMEOUT_DEFAULT_MS));
         let timeout =
-            timeout.map_or(Some(()), |it| own_limits.read(self, (Limit::Timeout, &it.text), place("timeout"), values));
+            timeout.map_or(Some(()), |it| own_limits.read(self, Limit::Timeout, &it.text, place("timeout"), values));
         let pool = match step.pool.as_ref().or(defaults.pool.as_ref()) {
             Some(pool) => self.render(pool, place("pool"), values).and_then(|pool| {
                 self.check(pool.parse::<PoolName>().map_err(|error| error.to_string()), place("pool"))
@@ -93,7 +93,7 @@ impl Resolver<'_> {
                 let words: Vec<_> = words.collect::<Option<_>>()?;
                 (Command::Argv(words.iter().map(ToString::to_string).collect()), words, place)
             }
-            // The image's own command.
+            // An empty command means that the image's own command runs.
             (None, None) if step.entrypoint == Some(true) => return Some(Command::Argv(Vec::new())),
             (None, None) => {
                 let message = format!("step `{}` has no `run` and no `command`", step.name);
@@ -135,7 +135,8 @@ impl Resolver<'_> {
         valid.then_some(env)
     }
 
-    /// Those of `defaults` are for steps that start from an image: the others have the files already.
+    /// Resolves a step's sources. The sources in `defaults` apply only to steps that start from an image, because other
+    /// steps inherit those files.
     pub(super) fn sources(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<SourceDir>> {
         let (written, place) = match (&step.sources, &step.from) {
             (None, None) => (&self.raw.defaults.sources, self.own_or_default(node, "sources")),

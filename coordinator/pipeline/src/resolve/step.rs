@@ -19,10 +19,11 @@ use crate::reader::Reader as _;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// The instances of a step. Stops at the first one with an error, because the others would have the same.
-    /// `has_readers`: another step uses its values.
+    /// The instances of a step. Stops at the first one with an error, because the others would have the same error.
+    /// `has_readers` says whether another step uses this step's values.
     pub(super) fn step(&mut self, at: usize, node: &Node, links: &Links, has_readers: bool) -> Vec<PlannedStep> {
-        let (raw, expansion) = (self.raw, &self.expansions[at]);
+        let raw = self.raw;
+        let expansion = &self.expansions[at];
         self.cases = &expansion.cases;
         self.check_choices(&raw.steps[at], node);
         let names = expansion
@@ -51,7 +52,7 @@ impl Resolver<'_> {
     fn instance(&mut self, at: usize, node: &Node, links: &Links, values: &Values) -> Option<PlannedStep> {
         let step = &self.raw.steps[at];
         let name = matrix::instance_name(&step.name, values);
-        // The name without values was checked before.
+        // The name without its matrix values was checked before.
         if !values.is_empty() && limits::name(&step.name).is_ok() {
             self.check(limits::instance_name(&name), node.get("matrix").or(node.get("from")));
         }
@@ -67,12 +68,17 @@ impl Resolver<'_> {
         let when = self.when(step, node, values);
         let retry = self.retry(step, node);
         let queue_timeout_ms = self.queue_timeout(step, node, values);
-        let (approval, allow_failure) = (self.approval(step, node, values), self.allow_failure(step, node, values));
+        let approval = self.approval(step, node, values);
+        let allow_failure = self.allow_failure(step, node, values);
         let concurrency = self.concurrency(step, node, values);
         let cache = self.cache(step, node, values);
         let for_each = self.for_each(step, node, links, values);
         let deferred = self.take_deferred(at, links, values)?;
-        let (mut spec, sources, (cache_key, cache), (parent, build), when) = (spec?, sources?, cache?, parent?, when?);
+        let mut spec = spec?;
+        let sources = sources?;
+        let (cache_key, cache) = cache?;
+        let (parent, build) = parent?;
+        let when = when?;
         self.check(limits::total(&spec), node.get("name"))?;
         spec.features.build = build;
         let follows_failures = !when.is_passed() || !deferred.may_fail.is_empty();
@@ -126,7 +132,7 @@ impl Resolver<'_> {
         values: &Values,
     ) -> Option<(Parent, Option<Box<Build>>)> {
         if step.from.is_some() {
-            // If the name was not found, there is an error already.
+            // If the name was not found, an error has already been reported.
             return Some((Parent::Step(self.parent_step(links.parent.as_ref()?, step, values)?), None));
         }
         let Some(image) = step.image.as_ref().or(self.raw.defaults.image.as_ref()) else {
@@ -140,7 +146,8 @@ impl Resolver<'_> {
 
     fn parent_step(&mut self, link: &Link, step: &RawStep, values: &Values) -> Option<StepName> {
         let at = link.target.step();
-        let (parent, expansion) = (&self.raw.steps[at], &self.expansions[at]);
+        let parent = &self.raw.steps[at];
+        let expansion = &self.expansions[at];
         if expansion.computed.is_some() {
             let error = Diagnostic::new(format!(
                 "`{}` cannot continue from `{}`: its matrix is computed",
@@ -150,7 +157,7 @@ impl Resolver<'_> {
             self.diagnostics.add(error.at(link.span.clone(), "no files of its own").hint(hint));
             return None;
         }
-        // If the parent's matrix is invalid, it has no instances, and there is an error already.
+        // If the parent's matrix is invalid, it has no instances, and an error has already been reported.
         let first = expansion.instances.first()?;
         let instance = match link.target {
             Target::Instance(_, instance) => Some(instance),
@@ -163,7 +170,7 @@ impl Resolver<'_> {
         Some(StepName::from(matrix::instance_name(&parent.name, &expansion.instances[instance?])))
     }
 
-    /// The instances that it waits for, each once and without the parent.
+    /// The step instances that this step waits for, without duplicates and without the parent.
     fn needs(&self, links: &Links, parent: Option<&Parent>, values: &Values) -> Vec<StepName> {
         let mut seen = HashSet::new();
         let needs = links.needs.iter().flat_map(|link| self.linked(link, None));
@@ -176,7 +183,8 @@ impl Resolver<'_> {
 /// The error if `from` names a matrix step, and none of its instances agrees with the step's own values.
 fn no_such_parent(link: &Link, step: &RawStep, parent: &RawStep, example: &Values, values: &Values) -> Diagnostic {
     let values: Vec<_> = example.keys().filter_map(|key| Some(format!("{key}={}", values.get(key)?))).collect();
-    let (name, values) = (&parent.name, values.join(", "));
+    let name = &parent.name;
+    let values = values.join(", ");
     let message = format!("`{}` cannot continue from `{name}`, which has no instance with {values}", step.name);
     let example = matrix::instance_name(name, example);
     let hint = format!("give the step a matrix with the same names and values, or name one instance: `{example}`");

@@ -22,7 +22,7 @@ const LIMITED_BY_DEFAULT_SINCE: u32 = 4;
 /// disk.
 #[derive(Default)]
 pub(super) struct Declared {
-    /// By name. Bounded by the number of queues that a process uses.
+    /// The queues by name. The map is bounded by the number of queues that a process uses.
     queues: Mutex<BTreeMap<String, Queue>>,
 }
 
@@ -31,7 +31,8 @@ impl Declared {
     /// names those.
     pub(super) async fn declare(&self, session: &Session, queues: &[Queue]) -> Result<(), BrokerError> {
         let mut channel = session.channel().await.map_err(|error| lost(&error))?;
-        let (mut differ, mut first) = (Vec::new(), None);
+        let mut differ = Vec::new();
+        let mut first = None;
         for queue in queues {
             match declare_one(session, &mut channel, queue).await? {
                 None => drop(self.queues.lock().insert(queue.name.clone(), queue.clone())),
@@ -61,7 +62,7 @@ impl Declared {
         Ok(())
     }
 
-    /// Stops declaring a queue again.
+    /// Removes a queue from the set that is declared again after a reconnect.
     pub(super) fn forget(&self, queue: &str) {
         self.queues.lock().remove(queue);
     }
@@ -75,7 +76,8 @@ impl Declared {
 /// existing queue differs, in the broker's words. The channel is open afterwards.
 async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) -> Result<Option<String>, BrokerError> {
     let name = address::name(&queue.name)?;
-    let (exchange, key) = (address::name(&queue.exchange)?, address::name(&queue.routing_key)?);
+    let exchange = address::name(&queue.exchange)?;
+    let key = address::name(&queue.routing_key)?;
     // The type is always explicit. Without it, RabbitMQ uses the virtual host's default, which may have changed since
     // the queue was created. Where that was `quorum`, earlier versions of Longshore created a quorum queue for the
     // heartbeats.
@@ -91,12 +93,14 @@ async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) ->
             let durable = QueueDeclareOptions { durable: true, ..Default::default() };
             let arguments = arguments(queue, queue_type, session.server.major());
             channel.queue_declare(name.clone(), durable, arguments).await?;
-            let (name, exchange, key) = (name.clone(), exchange.clone(), key.clone());
+            let name = name.clone();
+            let exchange = exchange.clone();
+            let key = key.clone();
             channel.queue_bind(name, exchange, key, QueueBindOptions::default(), FieldTable::default()).await
         };
         match session.answer(declaring).await {
             Ok(()) => return Ok(None),
-            // Keeps the last answer: an earlier one may say only that the type differs.
+            // Keeps the last error: an earlier one may say only that the type differs.
             Err(error) if reply_code(&error) == Some(PRECONDITION_FAILED) => difference = Some(error.to_string()),
             Err(error) => return Err(session.explain(&error, &queue.exchange)),
         }
@@ -106,8 +110,8 @@ async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) ->
     Ok(difference)
 }
 
-/// The error for queues that exist with other settings, with the command that deletes them. `difference` is the first
-/// one's.
+/// The error for queues that exist with other settings, with the command that deletes them. `difference` says how the
+/// first of the queues differs.
 fn refusal(session: &Session, differ: &[&Queue], difference: &str) -> BrokerError {
     let names: Vec<&str> = differ.iter().map(|queue| queue.name.as_str()).collect();
     let (others, them) = if names.len() > 1 {
@@ -115,7 +119,7 @@ fn refusal(session: &Session, differ: &[&Queue], difference: &str) -> BrokerErro
     } else {
         (String::new(), "it")
     };
-    // Of a queue's settings, only the lease comes from the command line.
+    // The lease is the only queue setting that comes from the command line.
     let is_lease = differ.iter().any(|queue| matches!(queue.kind, QueueKind::Expiring { .. }));
     let lease = if is_lease { "start the whole fleet with the same lease, or " } else { "" };
     let delete = session.account.delete(&names);

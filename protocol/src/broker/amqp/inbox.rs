@@ -10,13 +10,13 @@ use crate::broker::Delivery;
 /// Deliveries that the caller has not taken yet. Bounded by the prefetch: the broker sends no more.
 #[derive(Default)]
 pub(super) struct Inbox {
-    state: Mutex<State>,
+    state: Mutex<InboxState>,
     /// At most one task waits, because `next` borrows the consumer mutably.
     changed: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct InboxState {
     deliveries: VecDeque<Delivery>,
     closed: bool,
 }
@@ -34,7 +34,7 @@ impl Inbox {
                     return None;
                 }
             }
-            // A notification that came since the check is stored.
+            // No wake-up is lost: `Notify` stores a notification that has arrived since the check above.
             self.changed.notified().await;
         }
     }

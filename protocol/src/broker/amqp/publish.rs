@@ -20,7 +20,8 @@ const BATCHES_MAX: usize = 32;
 /// The delivery mode with which RabbitMQ writes a message to disk before it confirms it.
 const PERSISTENT: u8 = 2;
 
-/// How many messages lapin gets before the first of them is written. It copies their bodies.
+/// How many messages are handed to lapin before waiting for them to be written. The number is limited, because lapin
+/// copies their bodies.
 const TOGETHER: usize = 32;
 
 pub(super) struct Publisher {
@@ -38,14 +39,18 @@ impl Publisher {
 
     pub(super) async fn publish(&self, messages: &[Outgoing]) -> Result<(), PublishError> {
         let Some(first) = messages.first() else { return Ok(()) };
-        let ready = messages.iter().enumerate().map(Ready::new).collect::<Result<Vec<_>, _>>()?;
+        let ready = messages
+            .iter()
+            .enumerate()
+            .map(|(index, message)| Ready::new(index, message))
+            .collect::<Result<Vec<_>, _>>()?;
         let _permit = self.permits.acquire().await.map_err(|_| BrokerError::Closed)?;
         let (session, channel) = loop {
             let session = self.link.session().await?;
             match self.channel(&session).await {
                 Ok(channel) => break (session, channel),
                 // No message was sent, so the next connection can be used. Pauses, because the link's keeper may not
-                // have noticed the end of this one yet.
+                // have noticed yet that this connection has ended.
                 Err(error) => session.pause_or_fail(&error, &first.to.exchange).await?,
             }
         };
@@ -86,7 +91,7 @@ struct Ready<'a> {
 }
 
 impl<'a> Ready<'a> {
-    fn new((index, message): (usize, &'a Outgoing)) -> Result<Self, BrokerError> {
+    fn new(index: usize, message: &'a Outgoing) -> Result<Self, BrokerError> {
         let mut headers = FieldTable::default();
         for (key, text) in &message.headers {
             headers.insert(address::name(key)?, AMQPValue::LongString(LongString::from(text.as_str())));
@@ -107,7 +112,8 @@ impl<'a> Ready<'a> {
 
     async fn send(&self, channel: &Channel) -> lapin::Result<PublisherConfirm> {
         let mandatory = BasicPublishOptions { mandatory: true, ..Default::default() };
-        let (exchange, key) = (self.exchange.clone(), self.routing_key.clone());
+        let exchange = self.exchange.clone();
+        let key = self.routing_key.clone();
         channel.basic_publish(exchange, key, mandatory, &self.message.body, self.properties.clone()).await
     }
 }
@@ -145,13 +151,13 @@ async fn send(session: &Session, channel: &Channel, batch: &[Ready<'_>]) -> Resu
     }
 }
 
-/// Hands all messages to lapin, in order, before it waits until they are written. One after the other, each would cost
-/// a write of its own and two hops to the connection's thread.
+/// Hands all messages to lapin, in order, before it waits until they are written. If they were sent one at a time, each
+/// message would cost a write of its own and two hops to the connection's thread.
 async fn send_together(channel: &Channel, batch: &[Ready<'_>]) -> Vec<lapin::Result<PublisherConfirm>> {
     let mut sending = Vec::with_capacity(batch.len());
     for ready in batch {
         let mut message = Box::pin(maybe_done(ready.send(channel)));
-        // The first poll hands it over.
+        // The first poll hands the message over.
         let _ = poll!(&mut message);
         sending.push(message);
     }

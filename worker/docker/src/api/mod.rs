@@ -11,13 +11,15 @@ mod version;
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bollard::errors::Error as ClientError;
-use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect, SystemInfo};
-use bollard::query_parameters::ListContainersOptionsBuilder;
+use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect, SystemInfo, Volume};
+use bollard::query_parameters::{
+    ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveVolumeOptions, TagImageOptionsBuilder,
+};
 use longshore_engine::EngineError;
 use longshore_protocol::WorkerId;
 use tokio::sync::OnceCell;
@@ -27,12 +29,22 @@ pub(crate) use self::endpoint::{Endpoint, Environment};
 pub(crate) use self::settings::{ProxyEnvironment, Settings, config_dir};
 pub(crate) use self::version::Client;
 
-/// Connecting, and one question: a user waits for this at a prompt.
+/// The timeout for connecting and making one request. It is short because a user is waiting at a prompt.
 const CONNECT: Duration = Duration::from_secs(10);
 
-/// A question about one thing, which the Engine answers from memory in milliseconds. A host that swaps, or that starts a
-/// hundred containers, took seconds, but never this long.
+/// The timeout for a query about one object, which the Engine answers from memory in milliseconds. A host that was
+/// swapping, or starting a hundred containers, took seconds, but never this long.
 pub(crate) const QUESTION: Duration = Duration::from_secs(30);
+
+/// The timeout for deleting files. It allows for a slow `rm -r` of many small files on the Engine's disk.
+pub(crate) const REMOVE_FILES: Duration = Duration::from_mins(10);
+
+/// An Engine's data directory on this host.
+pub(crate) struct DataRoot {
+    pub(crate) path: PathBuf,
+    /// Whether the layers are in this directory. The containerd store keeps them elsewhere. Volumes are always here.
+    pub(crate) has_layers: bool,
+}
 
 /// A connection to an Engine. Clones share it.
 #[derive(Clone)]
@@ -44,8 +56,8 @@ pub(crate) struct Api {
     life: CancellationToken,
     /// The worker that uses this connection, once it has begun.
     worker: Arc<OnceLock<WorkerId>>,
-    /// The answer of [`Api::layers_root`].
-    layers_root: Arc<OnceCell<Option<PathBuf>>>,
+    /// The cached result of [`Api::data_root`].
+    data_root: Arc<OnceCell<Option<DataRoot>>>,
 }
 
 impl Api {
@@ -65,7 +77,7 @@ impl Api {
             address: address.into(),
             life,
             worker: Arc::default(),
-            layers_root: Arc::default(),
+            data_root: Arc::default(),
         })
     }
 
@@ -79,24 +91,27 @@ impl Api {
         local.iter().any(|start| self.address.starts_with(start))
     }
 
-    /// The Engine's data directory, if the Engine runs on this host and keeps its layers there. A local socket does not
-    /// prove the first: it may lead into a virtual machine.
-    pub(crate) async fn layers_root(&self) -> Result<Option<&Path>, EngineError> {
+    /// The Engine's data directory, if the Engine runs on this host. A local socket does not prove that: it may lead
+    /// into a virtual machine.
+    pub(crate) async fn data_root(&self) -> Result<Option<&DataRoot>, EngineError> {
         let ask = || async {
             let info = self.limited("info", QUESTION, self.client.info()).await?;
             let is_here = self.is_local() && info.name.as_deref() == rustix::system::uname().nodename().to_str().ok();
-            let has_layers = is_here && !uses_containerd_store(&info);
-            Ok::<_, EngineError>(info.docker_root_dir.filter(|_| has_layers).map(PathBuf::from))
+            let has_layers = !uses_containerd_store(&info);
+            Ok::<_, EngineError>(
+                info.docker_root_dir.filter(|_| is_here).map(|path| DataRoot { path: path.into(), has_layers }),
+            )
         };
-        Ok(self.layers_root.get_or_try_init(ask).await?.as_deref())
+        Ok(self.data_root.get_or_try_init(ask).await?.as_ref())
     }
 
-    /// Only the first call counts.
+    /// Sets the worker's id. Only the first call has an effect.
     pub(crate) fn set_worker(&self, worker: &WorkerId) {
         self.worker.get_or_init(|| worker.clone());
     }
 
-    /// The worker's id, for the names of temporary containers and images. Its next incarnation finds them by it.
+    /// The worker's id, for the names of temporary containers and images. After a restart, the worker finds them by
+    /// this id.
     pub(crate) fn worker(&self) -> &str {
         self.worker.get().map_or("nobody", WorkerId::as_str)
     }
@@ -105,7 +120,7 @@ impl Api {
         &self.life
     }
 
-    /// Makes one call, within its own time limit. The client knows only one limit for all calls, which is far away.
+    /// Makes one API call with its own timeout. The HTTP client has only a single, very long timeout for all calls.
     pub(crate) async fn limited<T>(
         &self,
         operation: &'static str,
@@ -119,12 +134,12 @@ impl Api {
         }
     }
 
-    /// What the client says about a call.
+    /// Converts the HTTP client's error for a call.
     pub(crate) fn error(&self, operation: &'static str, error: ClientError) -> EngineError {
         errors::from_client(&self.address, operation, error)
     }
 
-    /// The connection broke off.
+    /// The error for a connection that was lost.
     pub(crate) fn lost(&self, reason: impl Into<String>) -> EngineError {
         EngineError::Unreachable { address: self.address.to_string(), reason: reason.into() }
     }
@@ -144,8 +159,33 @@ impl Api {
         }
     }
 
-    /// Containers, running or not, that fit one of the Engine's filters (its name and its value). The Engine takes a name
-    /// for a pattern that may match anywhere, so the caller checks the names.
+    /// Gives an image one more name, `repository:tag`.
+    pub(crate) async fn tag_image(&self, image: &str, name: &str) -> Result<(), EngineError> {
+        let invalid = || errors::refused("tag", 400, format!("the name {name} has no tag"));
+        let (repository, tag) = name.rsplit_once(':').ok_or_else(invalid)?;
+        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
+        self.limited("tag", QUESTION, self.client.tag_image(image, Some(options))).await
+    }
+
+    /// The volumes that have this text in their names.
+    pub(crate) async fn list_volumes(&self, text: &str) -> Result<Vec<Volume>, EngineError> {
+        let options = ListVolumesOptionsBuilder::new().filters(&HashMap::from([("name", vec![text])])).build();
+        let call = Box::pin(self.client.list_volumes(Some(options)));
+        Ok(self.limited("list volumes", QUESTION, call).await?.volumes.unwrap_or_default())
+    }
+
+    /// Removes a volume, and also succeeds if it does not exist. Fails with status 409 while a container uses the
+    /// volume.
+    pub(crate) async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+        let call = Box::pin(self.client.remove_volume(name, None::<RemoveVolumeOptions>));
+        match self.limited("remove", REMOVE_FILES, call).await {
+            Err(EngineError::Refused { status: 404, .. }) => Ok(()),
+            answer => answer,
+        }
+    }
+
+    /// Lists the containers, running or not, that match a filter, which is given as a name and a value. The Engine
+    /// treats a container name as a pattern that may match anywhere, so the caller must check the names.
     pub(crate) async fn list_containers(
         &self,
         filter: Option<(&str, &str)>,

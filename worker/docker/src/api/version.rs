@@ -22,7 +22,7 @@ const PODMAN: &str = "Podman Engine";
 pub(crate) struct Client(Docker);
 
 impl Client {
-    /// Names the version that `docker` was created with.
+    /// Wraps `docker`, so that each request names the API version that `docker` was created with.
     pub(super) fn new(docker: Docker) -> Self {
         Self(docker).with_request_modifier(|request| request)
     }
@@ -37,8 +37,8 @@ impl Client {
         Self(self.0.with_request_modifier(move |request| versioned(change(request), version)))
     }
 
-    /// Whether the Engine can hang for good when two containers leave one network at the same moment. Docker 20.10 takes
-    /// two locks in opposite orders there (moby/moby#46661); `none` is a network too.
+    /// Whether the Engine can hang for good when two containers leave one network at the same moment. Docker 20.10
+    /// takes two locks in opposite orders there (moby/moby#46661); `none` is a network too.
     pub(crate) fn may_deadlock_on_parallel_exits(&self) -> bool {
         self.0.client_version() < DOCKER_23
     }

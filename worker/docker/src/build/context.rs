@@ -1,7 +1,8 @@
-//! Makes a packed directory into the tar that the Engine gets.
+//! Converts a packed directory into the tar that is sent to the Engine as the build context.
 //!
-//! Without a gRPC session an Engine takes the Dockerfile only from that tar, where `COPY .` would find it. So beside a
-//! Dockerfile that is none of the project's files, those files get second names, and it copies these.
+//! Without a gRPC session, the Engine reads the Dockerfile only from that tar, where `COPY .` would copy it too. So if
+//! the Dockerfile is not one of the project's files, the project's files are hard-linked into a subdirectory, and the
+//! Dockerfile is rewritten to copy from there.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,42 +13,58 @@ use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::features::Build;
 use tar::{Archive, Builder, EntryType, Header};
 
-/// The directory of the second names.
+use super::trust::Trust;
+
+/// The subdirectory that holds the hard links to the project's files.
 const SECOND: &str = ".longshore-build/context";
 
 /// What the Engine is asked to build.
 pub(super) struct Context {
-    /// At its start.
-    pub(super) tar: File,
-    /// The name of the Dockerfile in it.
-    pub(super) file: String,
-    /// The images that this names.
+    tar: File,
+    build: Build,
+    /// `None` if the Dockerfile is missing, which the Engine reports.
+    dockerfile: Option<Dockerfile>,
+    /// Whether the Engine can use the Dockerfile that the tar already has.
+    is_as_packed: bool,
+    /// The images that the Dockerfile names.
     pub(super) bases: Vec<String>,
 }
 
-/// `parents` has the references of the builds that this one begins with, by their names. Blocks on the disk.
-pub(super) fn prepare(mut tar: File, build: &Build, parents: &BTreeMap<String, String>) -> io::Result<Context> {
-    // The Engine says that it is missing.
-    let Some(saved) = Dockerfile::bytes_in_tar(&tar, &build.file)? else {
-        return Ok(Context { tar, file: build.file.clone(), bases: Vec::new() });
-    };
-    let packed = Dockerfile::decode(&saved);
-    // `BuildKit` reads neither UTF-16 nor lines that end with CR alone.
-    let is_readable = !saved.contains(&0) && (saved.contains(&b'\n') || !saved.contains(&b'\r'));
-    let renamed = packed.with_images(&build.args, parents);
-    let bases = renamed.images(&build.args);
-    if is_readable && renamed == packed && build.file != Dockerfile::ASIDE {
-        return Ok(Context { tar, file: build.file.clone(), bases });
+impl Context {
+    /// `parents` maps the names of the builds that this build uses as bases to their image references. Does blocking
+    /// I/O.
+    pub(super) fn read(tar: File, build: Build, parents: &BTreeMap<String, String>) -> io::Result<Self> {
+        let Some(saved) = Dockerfile::bytes_in_tar(&tar, &build.file)? else {
+            return Ok(Self { tar, build, dockerfile: None, is_as_packed: true, bases: Vec::new() });
+        };
+        let packed = Dockerfile::decode(&saved);
+        // `BuildKit` reads neither UTF-16 nor lines that end with CR alone.
+        let is_readable = !saved.contains(&0) && (saved.contains(&b'\n') || !saved.contains(&b'\r'));
+        let renamed = packed.with_images(&build.args, parents);
+        let bases = renamed.images(&build.args);
+        let is_as_packed = is_readable && renamed == packed && build.file != Dockerfile::ASIDE;
+        Ok(Self { tar, build, dockerfile: Some(renamed), is_as_packed, bases })
     }
-    let moved = renamed.with_top_in(&build.args, SECOND);
-    append(&tar, &moved, moved != renamed)?;
-    tar.rewind()?;
-    Ok(Context { tar, file: Dockerfile::ASIDE.to_owned(), bases })
+
+    /// Returns the tar, rewound to its start, and the name of the Dockerfile in it. Does blocking I/O.
+    pub(super) fn finish(self, trust: Option<&Trust>) -> io::Result<(File, String)> {
+        let Self { mut tar, build, dockerfile, is_as_packed, .. } = self;
+        let Some(dockerfile) = dockerfile else { return Ok((tar, build.file)) };
+        let rewritten = trust.map_or_else(|| dockerfile.clone(), |trust| trust.rewrite(&dockerfile, &build.args));
+        if is_as_packed && rewritten == dockerfile {
+            return Ok((tar, build.file));
+        }
+        let moved = rewritten.with_top_in(&build.args, SECOND);
+        append(&tar, &moved, moved != rewritten)?;
+        tar.rewind()?;
+        Ok((tar, Dockerfile::ASIDE.to_owned()))
+    }
 }
 
-/// Of two entries with one name, the later one counts.
+/// Appends the Dockerfile to the tar. If two entries have the same name, the later one wins.
 fn append(mut tar: &File, dockerfile: &Dockerfile, with_second_names: bool) -> io::Result<()> {
-    let (mut end, mut entries) = (0, Vec::new());
+    let mut end = 0;
+    let mut entries = Vec::new();
     for entry in Archive::new(tar).entries_with_seek()? {
         let entry = entry?;
         end = (entry.raw_file_position() + entry.size()).next_multiple_of(512);

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 /// The most bytes in one piece of output, as [`Running::output`](longshore_engine::Running) promises.
 const PIECE_BYTES_MAX: usize = 64 * 1024;
 
-/// The Engine closes the output before it reports the exit, so the rest is in its memory. If nothing comes for so long,
-/// not even the end, the connection is dead. This is shorter than most steps' timeouts, which would count as the user's
-/// failure.
+/// The Engine closes the output before it reports the exit, so the rest is in its memory. If nothing comes for this
+/// long, not even the end, the connection is dead. This is shorter than most steps' timeouts, which would count as the
+/// user's failure.
 const REST: Duration = Duration::from_secs(20);
 
 /// After a command's end the Engine reads its pipes for two more seconds, and throws away what it could not pass on by
@@ -41,7 +41,7 @@ pub(super) enum OutputEnd {
     Complete,
     /// The stream broke, or may have lost its end. Then the exit code does not count.
     Broken(String),
-    /// Nobody reads it any more.
+    /// Nobody reads the output any more.
     Unwanted,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct OutputCopy {
     frames: AttachedFrames,
     /// Pieces that the reader has not read yet. They are kept here because a run may be cancelled at any await.
     held: VecDeque<Piece>,
-    /// How many bytes were read from the Engine, in buckets of a tenth of its patience.
+    /// How many bytes were read from the Engine, in buckets of a tenth of [`ENGINE_PATIENCE`].
     read: VecDeque<(Instant, usize)>,
 }
 
@@ -115,7 +115,8 @@ impl OutputCopy {
         }
     }
 
-    /// Hands over what is held. It waits while the reader is behind; in the end the command blocks on its pipe.
+    /// Sends the buffered pieces to the reader. Waits while the reader is behind, so that the command eventually blocks
+    /// on its pipe.
     async fn hand_over(&mut self, output: &mpsc::Sender<Piece>) -> Option<OutputEnd> {
         while !self.held.is_empty() {
             match output.reserve().await {

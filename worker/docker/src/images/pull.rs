@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder};
+use bollard::models::ImageInspect;
+use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptions, RemoveImageOptionsBuilder};
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use futures_util::stream::StreamExt;
 use longshore_engine::call_limits::CallLimit;
@@ -16,13 +17,14 @@ use longshore_protocol::features::Build;
 use longshore_protocol::process::blocking;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::open_pulls::OpenPulls;
 use super::reference::{Reference, is_image_id};
+use super::verify::{Verification, verify};
 use super::{authorities, credentials, hash, layered};
-use crate::api::{Api, Client, QUESTION, uses_containerd_store};
+use crate::api::{Api, Client, QUESTION, REMOVE_FILES, uses_containerd_store};
+use crate::notes::{Note, Topic};
 
-/// A pull without any progress for so long is stuck. How long all of it takes depends on the image and the network, but
-/// the Engine reports progress several times a second.
+/// A pull without any progress for this long is stuck. How long all of it takes depends on the image and the network,
+/// but the Engine reports progress several times a second.
 const PULL_SILENCE: Duration = Duration::from_mins(5);
 
 /// All who ask for an image while it is pulled get the same answer, also if it is an error.
@@ -43,8 +45,8 @@ pub(crate) struct Images {
     config_dir: Arc<Path>,
     /// The pulls that have not ended, by full reference.
     pulls: Arc<Mutex<HashMap<(Reference, IfPresent), Pull>>>,
-    pub(crate) open_pulls: Arc<OpenPulls>,
-    /// What was pulled, until the worker takes note of it. It does so at least once an hour.
+    pub(crate) verification: Arc<Verification>,
+    /// The pulled images that the worker has not collected yet. The worker collects them at least once an hour.
     pulled: Arc<Mutex<Vec<HostCache>>>,
     /// Limits the pulls that run at once. The wait for it does not count towards a pull's time limit.
     limit: Arc<CallLimit>,
@@ -57,7 +59,7 @@ impl Images {
             api,
             config_dir: config_dir.into(),
             pulls: Arc::default(),
-            open_pulls: Arc::default(),
+            verification: Arc::default(),
             pulled: Arc::default(),
             limit,
         }
@@ -68,7 +70,7 @@ impl Images {
         std::mem::take(&mut self.pulled.lock())
     }
 
-    /// Pulls an image unless it is here.
+    /// Pulls an image unless the Engine already has it.
     pub(crate) async fn ensure(&self, text: &str) -> Result<Image, EngineError> {
         let no_image = |reason: String| EngineError::NoImage { reference: text.to_owned(), reason };
         if is_image_id(text) {
@@ -76,7 +78,7 @@ impl Images {
             return here.ok_or_else(|| no_image("no image of this id is here, and ids cannot be pulled".into()));
         }
         let reference = Reference::parse(text).map_err(no_image)?;
-        if let Some(image) = self.look_up(&reference).await? {
+        if let Some(image) = self.inspect_verified(&reference).await?.and_then(hash::describe) {
             return Ok(image);
         }
         if is_built(&reference) {
@@ -85,7 +87,8 @@ impl Images {
         self.join_pull(text, reference, IfPresent::Keep).await
     }
 
-    /// Pulls a tag even if it is here. An id, a digest and a built image have nothing newer.
+    /// Pulls a tag even if the Engine already has it. Ids, digests and built images are not refreshed, because they
+    /// cannot change.
     pub(crate) async fn refresh(&self, text: &str) -> Result<Image, EngineError> {
         match Reference::parse(text) {
             Ok(reference) if reference.is_tag() && !is_image_id(text) && !is_built(&reference) => {
@@ -95,22 +98,36 @@ impl Images {
         }
     }
 
-    /// Describes an image if it is here.
+    /// Describes an image if the Engine has it.
     pub(crate) async fn find(&self, text: &str) -> Result<Option<Layered>, EngineError> {
         let reference = Reference::parse(text);
-        let name = match &reference {
-            _ if is_image_id(text) => text.to_owned(),
-            Ok(reference) => reference.to_string(),
+        let found = match &reference {
+            _ if is_image_id(text) => self.api.inspect_image(text).await?,
+            Ok(reference) => self.inspect_verified(reference).await?,
             Err(_) => return Ok(None),
         };
-        Ok(self.api.inspect_image(&name).await?.and_then(|found| layered::describe(found, reference.as_ref().ok())))
+        Ok(found.and_then(|found| layered::describe(found, reference.as_ref().ok())))
     }
 
-    /// What a pull from this host would use.
+    /// The login and the certificate authorities that a pull from this registry host would use.
     pub(crate) async fn registry_access(&self, host: &str) -> RegistryAccess {
         let login = credentials::find(&self.config_dir, host).await.map(credentials::Credentials::into_login);
-        let (dir, host) = (Arc::clone(&self.config_dir), host.to_owned());
+        let dir = Arc::clone(&self.config_dir);
+        let host = host.to_owned();
         RegistryAccess { login, authorities: blocking(move || authorities::read(&dir, &host)).await }
+    }
+
+    /// Inspects an image, and waits if it is still being verified. A pull tags its image before the verification.
+    async fn inspect_verified(&self, reference: &Reference) -> Result<Option<ImageInspect>, EngineError> {
+        loop {
+            let found = self.api.inspect_image(&reference.to_string()).await?;
+            if found.is_none() || !self.verification.is_on() {
+                return Ok(found);
+            }
+            let pull = self.pulls().iter().find(|((pulled, _), _)| pulled == reference).map(|(_, pull)| pull.clone());
+            let Some(pull) = pull else { return Ok(found) };
+            drop(pull.await);
+        }
     }
 
     async fn look_up(&self, reference: &Reference) -> Result<Option<Image>, EngineError> {
@@ -121,12 +138,12 @@ impl Images {
     async fn join_pull(&self, text: &str, reference: Reference, if_present: IfPresent) -> Result<Image, EngineError> {
         let key = (reference.clone(), if_present);
         let begin = || {
-            // A task of its own: it goes on when the step that asked first is cancelled.
+            // The pull runs in its own task, so that it continues if the step that asked first is cancelled.
             let task = tokio::spawn(self.clone().pull_and_forget(reference, if_present));
             async move { task.await.unwrap_or_else(|error| Err(panicked(&error))) }.boxed().shared()
         };
         let pull = self.pulls().entry(key).or_insert_with(begin).clone();
-        // Each caller may have written the reference differently, and gets its own words back.
+        // Each caller may have written the reference differently, so the error quotes the caller's own spelling.
         pull.await.map_err(|mut error| {
             if let EngineError::NoImage { reference, .. } | EngineError::RateLimited { reference, .. } = &mut error {
                 text.clone_into(reference);
@@ -148,13 +165,15 @@ impl Images {
             Some(image) if if_present == IfPresent::Keep => return Ok(image),
             before => before,
         };
-        let open = self.open_pulls.open(&reference.to_string(), before.as_ref().map_or("", |it| &it.id.0)).await?;
+        let scratch = self.verification.needed(&self.api).await?;
+        let id_before = before.as_ref().map(|image| image.id.0.clone());
+        let note = Note::open(&self.api, Topic::Pull { reference: reference.to_string(), id_before }).await?;
         let pulled = match &before {
             Some(before) => self.pull_over(reference, before).await,
             None => self.pull(reference).await,
         };
         if let Err(error) = pulled {
-            open.close().await;
+            note.close_after(&self.api, &error).await;
             return Err(error);
         }
         let image = self.look_up(reference).await?.ok_or_else(|| EngineError::Refused {
@@ -162,26 +181,31 @@ impl Images {
             status: 500,
             reason: format!("{reference} was pulled and is not here: was it removed in the same moment?"),
         })?;
-        // An image that somebody else has pulled does not become this worker's to evict.
+        // This worker must not evict an image that somebody else has pulled.
         if before.is_none_or(|before| before.hash != image.hash) {
+            if let Some(scratch) = scratch
+                && let Err(error) = Box::pin(verify(&self.api, &image.id.0, &scratch)).await
+            {
+                discard(&self.api, &reference.to_string()).await?;
+                note.close(&self.api).await;
+                return Err(error);
+            }
             super::sync::sync_image(&self.api, &image.id.0).await?;
             self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
         }
-        open.close().await;
+        note.close(&self.api).await;
         Ok(image)
     }
 
-    /// Pulls a tag that is here. If it has moved, the earlier content stays as a snapshot, so that the runs that use it
-    /// find it (P24) and a full disk evicts it (P27).
+    /// Pulls a tag that the Engine already has. If the tag has moved, the earlier content stays as a snapshot, so that
+    /// the runs that use it find it (P24) and a full disk evicts it (P27).
     async fn pull_over(&self, reference: &Reference, before: &Image) -> Result<(), EngineError> {
         let SnapshotId(snapshot) = SnapshotId::of_image(before.hash);
         if self.api.inspect_image(&snapshot).await?.is_some() {
             return self.pull(reference).await;
         }
-        // The name comes first, because the containerd store deletes an image that loses its last name in a pull.
-        let (repository, tag) = snapshot.rsplit_once(':').expect("a snapshot's name has a tag");
-        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
-        self.api.limited("tag", QUESTION, self.api.client().tag_image(&before.id.0, Some(options))).await?;
+        // Tag the old image first, because the containerd store deletes an image that loses its last name in a pull.
+        self.api.tag_image(&before.id.0, &snapshot).await?;
         let pulled = self.pull(reference).await;
         if self.look_up(reference).await?.is_some_and(|now| now.id == before.id) {
             let untag = self.api.client().remove_image(&snapshot, None::<RemoveImageOptions>, None);
@@ -192,8 +216,8 @@ impl Images {
         pulled
     }
 
-    /// Whether an image that is here came from its registry. The containerd store gives built and loaded images a digest
-    /// too, so there the registry must know that digest.
+    /// Whether an image that is here came from its registry. The containerd store gives built and loaded images a
+    /// digest too, so there the registry must know that digest.
     pub(crate) async fn is_from_registry(&self, text: &str) -> Result<bool, EngineError> {
         let digest = self.find(text).await?.and_then(|found| found.digest);
         let (Some(digest), Ok(reference)) = (digest, Reference::parse(text)) else { return Ok(false) };
@@ -225,7 +249,7 @@ impl Images {
         (client, true)
     }
 
-    /// Pulls one tag or digest. Errors also come inside an answer that began with 200.
+    /// Pulls one tag or digest. Errors also come inside a response that began with status 200.
     async fn pull(&self, reference: &Reference) -> Result<(), EngineError> {
         let (client, authenticated) = self.client_for(reference).await;
         tracing::info!(image = %reference, authenticated, "pulling");
@@ -246,6 +270,15 @@ impl Images {
     }
 }
 
+/// Removes a pulled image that may be damaged. If a container uses the image, the image only loses its name.
+pub(crate) async fn discard(api: &Api, reference: &str) -> Result<(), EngineError> {
+    let options = RemoveImageOptionsBuilder::new().force(true).build();
+    match api.limited("remove", REMOVE_FILES, api.client().remove_image(reference, Some(options), None)).await {
+        Err(EngineError::Refused { status: 404, .. }) => Ok(()),
+        answer => answer.map(drop),
+    }
+}
+
 fn is_built(reference: &Reference) -> bool {
     reference.name().strip_prefix("docker.io/") == Some(Build::REPOSITORY)
 }
@@ -254,8 +287,8 @@ fn panicked(error: &tokio::task::JoinError) -> EngineError {
     EngineError::Refused { operation: "pull", status: 500, reason: format!("the pull ended early: {error}") }
 }
 
-/// Tells a missing or forbidden image from a registry in trouble. The Engine passes on the registry's words, with
-/// statuses of its own.
+/// Distinguishes a missing or forbidden image from a failing registry. The Engine forwards the registry's message, but
+/// with its own status codes.
 fn classify(error: EngineError, reference: &Reference) -> EngineError {
     let EngineError::Refused { operation, status, reason } = error else { return error };
     let said = reason.to_ascii_lowercase();

@@ -11,9 +11,8 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::overlay::Overlay;
-use super::saved;
 use crate::api::{Api, QUESTION, errors, uses_containerd_store};
-use crate::images::Images;
+use crate::images::{Images, saved};
 
 /// The layout changes only when the Engine restarts with other settings.
 const LAYOUT_FOR: Duration = Duration::from_mins(1);
@@ -57,7 +56,8 @@ impl Storage {
 
     /// The directory of one of these layers that was deleted behind the Engine's back, as far as this process sees.
     pub(crate) async fn lost(&self, layers: &[Digest]) -> Result<Option<PathBuf>, EngineError> {
-        let (overlay, chain) = (self.layout(Route::Quick).await?.overlay, Digest::chain(layers));
+        let overlay = self.layout(Route::Quick).await?.overlay;
+        let chain = Digest::chain(layers);
         Ok(blocking(move || overlay?.lost(&chain)).await)
     }
 
@@ -69,13 +69,14 @@ impl Storage {
         route: Route,
     ) -> Result<Present, EngineError> {
         if let Some(files) = self.lost(layers).await? {
-            // A load would succeed, and build on the layer's record.
+            // A load would succeed, because the Engine still has the lost layer's record, and would produce a broken
+            // image.
             return Err(EngineError::LayerLost { layer: files.display().to_string() });
         }
         let Layout { overlay, needs_whole, .. } = self.layout(route).await?;
         if let Some(overlay) = overlay {
             let chain = Digest::chain(layers);
-            // With none, the directory may be unreadable, or another Engine's.
+            // If no layer is found, the directory may be unreadable, or may belong to another Engine.
             if let count @ 1.. = blocking(move || chain.iter().take_while(|id| overlay.has(id)).count()).await {
                 return Ok(Present { count, ..Present::default() });
             }
@@ -116,7 +117,8 @@ impl Storage {
         Ok(known.insert((Instant::now(), self.layout_of(&info))).1.clone())
     }
 
-    /// Takes the layout from an answer that somebody else got. Asking again would delay a worker's start by some 25 ms.
+    /// Takes the layout from an `info` response that another module received. Asking again would delay a worker's start
+    /// by some 25 ms.
     pub(crate) fn note(&self, info: &SystemInfo) {
         // Whoever has the lock knows the layout, or is asking for it.
         if let Ok(mut known) = self.layout.try_lock() {

@@ -1,20 +1,19 @@
 //! A snapshot gets its name only when its files are on the disk. Until then it is a *draft*, named
 //! `longshore-draft:<worker>.<random>`. So a power cut can damage only an image that no step will ever look for.
 
-use bollard::query_parameters::TagImageOptionsBuilder;
 use longshore_engine::EngineError;
 use longshore_protocol::{SnapshotId, WorkerId};
 use uuid::Uuid;
 
 use super::listing;
 use super::remove::Snapshots;
-use crate::api::{QUESTION, errors};
+use crate::api::errors;
 use crate::images::sync_image;
 
 const DRAFTS: &str = "longshore-draft";
 
-/// The temporary name for an image that is being committed or loaded. If this is dropped before it is published, a later
-/// [`Snapshots::remove_unused`] removes the image.
+/// The temporary name for an image that is being committed or loaded. If this is dropped before it is published, a
+/// later [`Snapshots::remove_unused`] removes the image.
 pub(crate) struct Draft<'a> {
     snapshots: &'a Snapshots,
     name: String,
@@ -29,8 +28,8 @@ impl Snapshots {
         Draft { snapshots: self, name, is_removed: false }
     }
 
-    /// Removes the drafts that these workers have abandoned. The Engine would reuse a damaged layer of one for a snapshot
-    /// with the same content.
+    /// Removes the drafts that these workers have abandoned. The Engine would reuse a damaged layer of one for a
+    /// snapshot with the same content.
     pub(crate) async fn remove_drafts(&self, of_worker: impl Fn(&WorkerId) -> bool) -> Result<(), EngineError> {
         for name in self.abandoned_drafts(of_worker).await? {
             self.remove_image(&name).await?;
@@ -57,11 +56,11 @@ impl Draft<'_> {
         (DRAFTS, &self.name[DRAFTS.len() + 1..])
     }
 
-    /// Syncs the image and gives it the snapshot's name. An older image of that name is removed.
+    /// Syncs the image and gives it the snapshot's name. An older image with that name is removed.
     pub(crate) async fn publish(self, snapshot: &SnapshotId) -> Result<(), EngineError> {
         let snapshots = self.snapshots;
         let named = Box::pin(self.sync_and_name(snapshot)).await;
-        // The Engine syncs its list of names for this, which makes the new name durable too.
+        // Removing the draft's name makes the Engine sync its list of names, so the new name becomes durable too.
         self.remove().await;
         if let Some(replaced) = named?
             && let Err(error) = Box::pin(snapshots.remove_if_unnamed(&replaced)).await
@@ -74,13 +73,10 @@ impl Draft<'_> {
     /// Returns the id of the image that had the name before.
     async fn sync_and_name(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
         let api = &self.snapshots.api;
-        let invalid = || errors::refused("tag", 400, format!("{snapshot} is not the name of a snapshot"));
-        let (repository, tag) = snapshot.as_str().rsplit_once(':').ok_or_else(invalid)?;
         sync_image(api, &self.name).await?;
         let _name = self.snapshots.names.lock(vec![snapshot.clone()]).await;
         let replaced = self.snapshots.image_id(snapshot).await?;
-        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
-        match api.limited("tag", QUESTION, api.client().tag_image(&self.name, Some(options))).await {
+        match api.tag_image(&self.name, snapshot.as_str()).await {
             // Somebody has pruned the image. With this status the caller makes it again.
             Err(EngineError::Refused { status: 404, reason, .. }) => Err(errors::refused("tag", 500, reason)),
             tagged => tagged.map(|()| replaced),

@@ -1,8 +1,9 @@
 //! Makes a snapshot with one layer: the container's whole tree, instead of one more layer on those of its image.
 //!
-//! overlay2 stops at 125 layers, so a chain of commits is flattened before that: `export → sieve → import`, one stream in
-//! constant memory, which uses no disk but the Engine's. Then a container of the imported image, which never starts, is
-//! committed: a commit can set all of an image's configuration, and an import cannot (`docs/internals/decisions/snapshots.md`).
+//! overlay2 stops at 125 layers, so a chain of commits is flattened before that: `export → sieve → import`, one stream
+//! in constant memory, which uses no disk but the Engine's. Then a container of the imported image, which never starts,
+//! is committed: a commit can set all of an image's configuration, and an import cannot
+//! (`docs/internals/decisions/snapshots.md`).
 
 use std::io;
 use std::path::PathBuf;
@@ -31,7 +32,7 @@ use crate::containers::{self, layer_of, names_of};
 /// snapshot needs some.
 const LAYERS_MAX: usize = 100;
 
-/// An import needs so much more than the files: an eighth, for directories and the Engine's list of them.
+/// An import needs an eighth more space than the files themselves, for directories and the Engine's file list.
 const OVERHEAD_DIVISOR: u64 = 8;
 
 /// Whether a commit on this image would have too many layers.
@@ -47,7 +48,8 @@ impl Snapshots {
         &self,
         container: &ContainerName,
         image: &ImageInspect,
-        (repository, tag): (&str, &str),
+        repository: &str,
+        tag: &str,
         free: Option<u64>,
     ) -> Result<(String, Option<u64>), EngineError> {
         let names = Names::of(container);
@@ -61,7 +63,7 @@ impl Snapshots {
             names.create(&self.api).await?;
             let own = self.api.inspect(&names.container).await?.config.unwrap_or_default();
             let image = image.config.clone().unwrap_or_default();
-            Ok((config::commit(&self.api, &names.container, &own, image, (repository, tag), limit).await?, bytes))
+            Ok((config::commit(&self.api, &names.container, &own, image, repository, tag, limit).await?, bytes))
         };
         let made = made.await;
         if let Err(error) = self.remove_names(&names).await {
@@ -95,7 +97,8 @@ impl Snapshots {
     }
 }
 
-/// What exists while a container is flattened. The names contain the worker's, which finds them after a crash.
+/// The names of the temporary objects that exist while a container is flattened. They contain the worker's id, so that
+/// the worker finds them after a crash.
 struct Names {
     container: String,
     repository: String,
@@ -166,7 +169,7 @@ async fn free_bytes(layer: Option<PathBuf>) -> Option<u64> {
     Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// A listing has it as a number, an inspection only as text.
+/// Returns the container's creation time. A listing has the time as a number, but an inspection only as text.
 async fn created(api: &Api, id: &str) -> Result<u64, EngineError> {
     let found = api.list_containers(Some(("id", id))).await?;
     let created = found.into_iter().next().and_then(|container| container.created);
@@ -191,7 +194,7 @@ async fn import(
         Ok(())
     };
     let imported = api.limited("flatten", limit, importing).await;
-    // If the export broke off, that is the reason, and the Engine's complaint about the tar's end is not.
+    // If the export failed, report that error instead of the Engine's complaint about a truncated tar.
     let broken = broken.lock().take();
     broken.map_or(imported, Err)
 }
@@ -203,8 +206,8 @@ fn platform(image: &ImageInspect) -> String {
     parts.join("/")
 }
 
-/// The container's tree as a tar, without the files that the Engine puts into every container. An error ends the stream,
-/// and is put into `broken`.
+/// The container's tree as a tar, without the files that the Engine puts into every container. An error ends the
+/// stream, and is put into `broken`.
 fn export(
     api: &Api,
     container: &ContainerName,

@@ -30,7 +30,7 @@ pub(super) const OOM_SCORE_ADJ: i64 = -999;
 
 impl Supervisors {
     /// Creates a container with the image and host configuration of `body`, and waits for its supervisor. On an error
-    /// there is none of that name, unless it was there before ([`EngineError::Refused`] with 409).
+    /// no container with that name is left, unless one existed before ([`EngineError::Refused`] with 409).
     pub(crate) async fn create(
         &self,
         name: &str,
@@ -39,7 +39,7 @@ impl Supervisors {
         resources: Resources,
     ) -> Result<(), EngineError> {
         let image = ImageDefaults::of(image).without_caches(body.host_config.as_ref());
-        // Boxed: a body is large, and there are three of them.
+        // The future is boxed because it holds three large request bodies.
         match Box::pin(self.create_once(name, body.clone(), image.clone(), resources)).await {
             // The first container tells whether the kernel has IPv6. A worker that adopts its network namespaces starts
             // none before the first step's.
@@ -59,7 +59,8 @@ impl Supervisors {
         resources: Resources,
     ) -> Result<(), EngineError> {
         let begun = self.begun()?;
-        let (files, of_name) = (Arc::clone(&begun.files), name.to_owned());
+        let files = Arc::clone(&begun.files);
+        let of_name = name.to_owned();
         // The Engine refuses to create a container if the source of a mount is missing.
         blocking(move || files.make_dir(&of_name)).await.map_err(|error| disk(name, &error))?;
         let dir = begun.files.dir(name).display().to_string();
@@ -102,7 +103,8 @@ impl Supervisors {
         connected.link.answer(opened).await?;
         if self.runtime().is_some() {
             Box::pin(runtime::check_writes(&self.api, name, probes)).await?;
-            let (files, of_name) = (Arc::clone(&begun.files), name.to_owned());
+            let files = Arc::clone(&begun.files);
+            let of_name = name.to_owned();
             blocking(move || files.remove_key(&of_name)).await.map_err(|error| disk(name, &error))?;
         }
         Ok(connected)
@@ -135,7 +137,8 @@ impl Supervisors {
             blocking(move || Overlay::of(pid, upper.as_deref()).and_then(|it| it.check_seen().map(|()| it))).await;
         let unseen = |error: &io::Error| tracing::debug!(container = name, %error, "cannot see a container's layers");
         let overlay = overlay.inspect_err(unseen).ok().map(Arc::new);
-        let (image, resources) = (Arc::default(), Resources::default());
+        let image = Arc::default();
+        let resources = Resources::default();
         Ok(Supervised {
             link,
             pid,
@@ -162,7 +165,8 @@ impl Begun {
         container: &str,
         listen: fn(&Files, &str) -> io::Result<StdUnixListener>,
     ) -> Result<UnixListener, EngineError> {
-        let (files, name) = (Arc::clone(&self.files), container.to_owned());
+        let files = Arc::clone(&self.files);
+        let name = container.to_owned();
         let listener = blocking(move || listen(&files, &name)).await;
         listener.and_then(UnixListener::from_std).map_err(|error| disk(container, &error))
     }
@@ -177,10 +181,11 @@ fn add_supervisor(
     orphan: Duration,
 ) {
     let mut argv = ["supervisor", "sock"].map(|file| format!("{MOUNTED_AT}/{file}")).to_vec();
-    // P17: it also counts if the worker is killed before the supervisor has connected.
+    // P17: the orphan timeout is an argument, so that it applies even if the worker is killed before the supervisor has
+    // connected.
     argv.push(orphan.as_millis().to_string());
     body.entrypoint = Some(argv);
-    // Set only where the image has another one: snapshots inherit what stands here.
+    // Set the user only if the image has another user, because snapshots inherit this setting.
     body.user = image.user.as_deref().filter(|user| !matches!(*user, "0" | "root")).map(|_| "0".to_owned());
     body.working_dir = image.workdir.as_deref().filter(|dir| *dir != "/").map(|_| "/".to_owned());
     let host = body.host_config.get_or_insert_with(HostConfig::default);

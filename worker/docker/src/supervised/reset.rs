@@ -1,5 +1,5 @@
-//! Resets a container to its parent's files, for the next sibling (`docs/internals/decisions/siblings.md`). Only the start
-//! of the [viewer](super::viewer) calls the Engine.
+//! Resets a container to its parent's files, for the next sibling (`docs/internals/decisions/siblings.md`). Only the
+//! start of the [viewer](super::viewer) calls the Engine.
 
 use std::fs;
 use std::io;
@@ -23,7 +23,8 @@ enum Failure {
 }
 
 impl Supervisors {
-    /// Notes the files of a clean container. Says why, if it cannot be reset to them.
+    /// Records the files of a clean container as its baseline. Returns the reason if the container cannot be reset to
+    /// them.
     pub(crate) async fn set_baseline(
         &self,
         container: &ContainerName,
@@ -64,7 +65,7 @@ impl Supervisors {
         self.viewer.want();
     }
 
-    /// The worker leaves.
+    /// Removes the viewer when the worker stops.
     pub(crate) async fn end_resets(&self) {
         if let Ok(begun) = self.begun() {
             self.viewer.end(&self.api, begun).await;
@@ -75,10 +76,12 @@ impl Supervisors {
         if let Some(runtime) = self.runtime() {
             return Err(Failure::Unfit(ContainerUse::Runtime, format!("it runs under {runtime}")));
         }
-        let (begun, pid, upper) = (self.begun()?, supervised.pid, supervised.layer.clone());
+        let begun = self.begun()?;
+        let pid = supervised.pid;
+        let upper = supervised.layer.clone();
         let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await.map_err(no_layers)?;
         let needs_viewer = begun.duty.uses_viewer && !overlay.is_rootless();
-        // Boxed: it is large, and most workers do without.
+        // The future is boxed because it is large, and most workers need no viewer.
         let viewed = if needs_viewer {
             Some(Box::pin(self.viewer.claim(&self.api, begun, overlay.home())).await.map_err(no_layers)?)
         } else {
@@ -101,13 +104,14 @@ fn no_layers(error: impl Into<Unfit>) -> Failure {
     }
 }
 
-/// After an error, `originals` goes with the container.
+/// After an error, the file `originals` is deleted together with the container.
 async fn reset(supervised: &Supervised, originals: &Path) -> Result<Reset, Failure> {
     let no_baseline = || Failure::Unfit(ContainerUse::NoLayers, "it has no baseline".to_owned());
     let notes = supervised.baseline.as_ref().ok_or_else(no_baseline)?;
     let mut difference = clean_and_compare(supervised, notes, Undo::default(), originals.to_owned()).await?;
     if !difference.undo.is_empty() {
-        // This proves the undo, whichever release the supervisor is of, and notes the files that it has written.
+        // A second comparison verifies the undo, whatever the supervisor's version, and records the files that the undo
+        // wrote.
         difference = clean_and_compare(supervised, notes, difference.undo, originals.to_owned()).await?;
     }
     if difference.undo.is_empty() {
@@ -118,8 +122,8 @@ async fn reset(supervised: &Supervised, originals: &Path) -> Result<Reset, Failu
     }
 }
 
-/// Returns what is left to undo, and leaves its contents at `originals`. The clean comes first: then no process can change
-/// what is being compared.
+/// Returns what is left to undo, and leaves its contents at `originals`. The clean comes first: then no process can
+/// change what is being compared.
 async fn clean_and_compare(
     supervised: &Supervised,
     notes: &Arc<Mutex<Notes>>,
@@ -128,7 +132,8 @@ async fn clean_and_compare(
 ) -> Result<Difference, Failure> {
     let had_originals = undo.content_bytes() > 0;
     let root = clean(supervised, undo).await?;
-    let (pid, notes) = (supervised.pid, Arc::clone(notes));
+    let pid = supervised.pid;
+    let notes = Arc::clone(notes);
     blocking(move || {
         if had_originals {
             fs::remove_file(&originals)?;

@@ -25,42 +25,43 @@ use crate::api::Api;
 use crate::containers;
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 
-/// To read files of any owner, and the overlay's `trusted.` attributes.
+/// The viewer needs these capabilities to read files of any owner, and the overlay's `trusted.` attributes.
 const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
 
-/// It connects within a millisecond; on a host that swaps, in seconds. A step waits for this.
+/// The viewer connects within a millisecond, or within seconds on a host that is swapping. A step is waiting meanwhile.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// A comparison reads some MiB at most. A viewer that is silent for so long is frozen.
+/// A comparison reads some MiB at most. A viewer that is silent for this long is frozen.
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// An Engine that refuses a viewer is likely to do so again, and each try delays a step.
 const RETRY: Duration = Duration::from_mins(1);
 
-/// Without its socket it ends at once, and the Engine removes it. Otherwise it is killed after this.
+/// The viewer exits as soon as its socket closes, and the Engine removes it. Otherwise it is killed after this time.
 const END: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Viewer {
-    /// A start takes as long as a step's container, so none is made for a run in which no sibling follows another.
+    /// Starting the viewer takes as long as starting a step's container, so it is not started for a run in which no
+    /// sibling follows another.
     is_wanted: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<ViewerState>,
 }
 
 #[derive(Default)]
-enum State {
+enum ViewerState {
     #[default]
     Unstarted,
     Running(Running),
     /// Its last start failed at this time, or was given up.
     Failed(Instant),
-    /// The worker has left.
+    /// The worker has stopped.
     Ended,
 }
 
 struct Running {
     listener: UnixListener,
-    /// Its process id on the host.
+    /// The viewer's process id on the host.
     pid: i32,
 }
 
@@ -76,20 +77,22 @@ impl Viewer {
         }
         let mut state = self.state.lock().await;
         match &*state {
-            State::Running(running) => match running.claim().await {
+            ViewerState::Running(running) => match running.claim().await {
                 Ok(viewed) => return Ok(viewed),
-                // With the Engine's restart, for example.
+                // The viewer has ended, for example because the Engine restarted.
                 Err(error) => tracing::debug!(%error, "the viewer of the layers has ended"),
             },
-            State::Unstarted => {}
-            State::Failed(at) if at.elapsed() > RETRY => {}
-            State::Failed(_) | State::Ended => return Err(io::Error::other("there is no viewer of the layers")),
+            ViewerState::Unstarted => {}
+            ViewerState::Failed(at) if at.elapsed() > RETRY => {}
+            ViewerState::Failed(_) | ViewerState::Ended => {
+                return Err(io::Error::other("there is no viewer of the layers"));
+            }
         }
-        *state = State::Failed(Instant::now());
+        *state = ViewerState::Failed(Instant::now());
         let started = async {
             let running = start(api, begun, layers).await.map_err(io::Error::other)?;
             let viewed = running.claim().await?;
-            *state = State::Running(running);
+            *state = ViewerState::Running(running);
             Ok(viewed)
         };
         started.await.inspect_err(|error: &io::Error| {
@@ -97,12 +100,12 @@ impl Viewer {
         })
     }
 
-    /// Removes it, and starts none from now on.
+    /// Removes the viewer, and starts none from now on.
     pub(super) async fn end(&self, api: &Api, begun: &Begun) {
         let name = name(begun);
         let mut state = self.state.lock().await;
-        // This closes its socket.
-        if matches!(std::mem::replace(&mut *state, State::Ended), State::Unstarted | State::Ended) {
+        // Replacing the state closes the viewer's socket.
+        if matches!(std::mem::replace(&mut *state, ViewerState::Ended), ViewerState::Unstarted | ViewerState::Ended) {
             return;
         }
         // Docker 20.10 fails to kill a container that is just ending.
@@ -123,7 +126,8 @@ impl Running {
         let accept = async {
             loop {
                 let (stream, _) = self.listener.accept().await?;
-                // Every user may connect, and what a viewer says is written into containers.
+                // Check the peer, because every user may connect, and the data from a viewer is written into
+                // containers.
                 if stream.peer_cred()?.pid() == Some(self.pid) {
                     return stream.into_std();
                 }
@@ -143,7 +147,7 @@ fn name(begun: &Begun) -> String {
 
 async fn start(api: &Api, begun: &Begun, layers: &Path) -> Result<Running, EngineError> {
     let name = name(begun);
-    // An earlier one may not be gone yet, or was never started.
+    // An earlier viewer may not be gone yet, or was never started.
     containers::remove(api, &name).await?;
     ensure_empty_image(api).await?;
     let listener = begun.listen(&name, Files::install_viewer).await?;
@@ -160,7 +164,7 @@ fn body(own: &Path, layers: &Path) -> ContainerCreateBody {
         source: Some(source.display().to_string()),
         target: Some(target.display().to_string()),
         read_only: Some(true),
-        // The roots of running containers are mounted below the layers. It must not keep them busy.
+        // The roots of running containers are mounted below the layers. The viewer must not keep them busy.
         bind_options: Some(MountBindOptions { non_recursive: Some(true), ..Default::default() }),
         ..Default::default()
     };
@@ -172,7 +176,7 @@ fn body(own: &Path, layers: &Path) -> ContainerCreateBody {
             cap_add: Some(CAPABILITIES.map(str::to_owned).to_vec()),
             network_mode: Some("none".to_owned()),
             readonly_rootfs: Some(true),
-            auto_remove: Some(true), // also after a worker that was killed
+            auto_remove: Some(true), // removes the viewer even if the worker is killed
             ..containers::host_config(&Resources::default())
         }),
         ..Default::default()

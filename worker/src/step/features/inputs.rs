@@ -13,8 +13,8 @@ use crate::files::select::{Selected, select};
 use crate::state::context::Context;
 use crate::step::task::End;
 
-/// Streams them from the blob store. After an error some of their files may be there. Returns a line for the log for
-/// each source of which a cache hides something.
+/// Streams the sources and inputs from the blob store. After an error, some of the files may have been written. Returns
+/// a log line for each source that is partly hidden by a cache.
 pub(crate) async fn inject_all<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
@@ -38,7 +38,8 @@ async fn inject_input<E: Engine>(
     let source = Source::whole((files.blob.clone(), files.bytes), target);
     let broken = |reason: String| EngineError::Input { reason: format!("the outputs of `{from}`: {reason}") };
     let call = || async {
-        let ((whole, to_select), (part, to_inject)) = (duplex(CHUNK_BYTES), duplex(CHUNK_BYTES));
+        let (whole, to_select) = duplex(CHUNK_BYTES);
+        let (part, to_inject) = duplex(CHUNK_BYTES);
         let copied = async { context.blobs.copy(&source, whole).await.map_err(|error| broken(error.to_string())) };
         let selected = async {
             let selected = select(BufReader::with_capacity(CHUNK_BYTES, to_select), part, path, now_ms() / 1000).await;

@@ -1,4 +1,4 @@
-//! The containers beside a step: their images, their start, their logs and their end.
+//! Manages a step's service containers: gets their images, starts them, collects their logs and removes them.
 
 use std::time::Duration;
 
@@ -10,19 +10,20 @@ use longshore_protocol::features::Service;
 use longshore_protocol::observed::{LimitHit, LimitKind};
 use tokio::time::{Instant, sleep};
 
-use super::builds;
+use super::{builds, pins};
 use crate::state::context::Context;
 use crate::state::images::RunImages;
+use crate::step::image::check_resolved;
 use crate::step::task::{End, Task, unless_stopped};
 
-/// The pause between two probes doubles up to the maximum: each costs the Engine a process.
+/// The pause between two probes doubles up to the maximum, because the Engine starts a process for each probe.
 const PROBE_PAUSE_FIRST: Duration = Duration::from_millis(25);
 const PROBE_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// How much of the end of a service's log is kept. It passes through memory.
 const LOG_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// How much of the log of a service that failed is repeated in the step's.
+/// How many lines of a failed service's log are copied into the step's log.
 const LAST_LINES: usize = 20;
 const LAST_BYTES_MAX: usize = 16 * 1024;
 
@@ -41,6 +42,7 @@ pub(super) struct Found {
 
 /// Pulls or builds the images. Call before the step's container is created.
 pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+    pins::find_all(context, task).await?;
     let services = task.job.spec.features.services.clone();
     for build in services.iter().filter_map(|service| service.build.as_deref()) {
         builds::ensure(context, task, build).await?;
@@ -50,17 +52,20 @@ pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task
         let pulled = images.get(&service.image).await;
         pulled.map(|found| (service.image.clone(), found.image.hash)).map_err(|error| not_started(service, error))
     };
-    let pulls: Vec<_> = services.iter().filter(|service| service.build.is_none()).map(pull).collect();
+    let is_left = |service: &&Service| service.build.is_none() && !images.rules.pinned.contains_key(&service.image);
+    let pulls: Vec<_> = services.iter().filter(is_left).map(pull).collect();
     let pulled = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, try_join_all(pulls)).await??;
     task.other_images.extend(pulled);
-    Ok(())
+    task.other_images.keys().try_for_each(|name| check_resolved(&images.rules, name))
 }
 
-/// Starts all services, and waits until they are ready. The log of one that is not goes into the step's.
+/// Starts all services, and waits until they are ready. If a service does not become ready, its log is copied into the
+/// step's log.
 pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    let (began, services) = (Instant::now(), task.job.spec.features.services.clone());
+    let began = Instant::now();
+    let services = task.job.spec.features.services.clone();
     let ready = async {
-        // Never dropped half-way: the Engine could create a service after its step was removed.
+        // Never cancel these futures, or the Engine could create a service after its step was removed.
         let started = join_all(services.iter().map(|service| start_one(context, task, service))).await;
         started.into_iter().collect::<Result<(), End>>()?;
         let waits =
@@ -93,7 +98,7 @@ async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Servi
         Some(build) => build.reference_on(&task.job.tenant, &task.other_images),
         None if task.job.images.pinned.contains_key(&service.image) => {
             let found = RunImages::of_job(context, &task.job).get(&service.image).await;
-            found.map_err(|error| not_started(service, error))?.reference
+            found.map_err(End::unprepared)?.reference
         }
         None => service.image.clone(),
     };
@@ -107,7 +112,7 @@ async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Servi
 
 fn not_started(service: &Service, error: EngineError) -> End {
     match error {
-        // A run with `--no-cache` is building it again.
+        // A run with `--no-cache` is building the image again.
         EngineError::NoImage { .. } if service.build.is_some() => End::unprepared(error),
         EngineError::NoImage { .. } | EngineError::CannotStart { .. } => {
             End::error(format!("the service `{}`: {error}", service.name))
@@ -128,7 +133,9 @@ async fn wait_until_ready<E: Engine>(
 ) -> Result<(), NotReady> {
     let Service { name, probe: Some(probe), ready_timeout_ms, .. } = service else { return Ok(()) };
     let failed = |what| Err(NotReady::Service { name: name.clone(), what });
-    let (began, limit, mut pause) = (Instant::now(), Duration::from_millis(*ready_timeout_ms), PROBE_PAUSE_FIRST);
+    let began = Instant::now();
+    let limit = Duration::from_millis(*ready_timeout_ms);
+    let mut pause = PROBE_PAUSE_FIRST;
     loop {
         let probed = context.retrying("probe_service", || context.engine.probe_service(step, name, probe)).await;
         let Probed::NotReady(answer) = probed.map_err(NotReady::Engine)? else { return Ok(()) };
@@ -190,7 +197,7 @@ fn describe(ServiceExit { code, oom_killed }: ServiceExit, service: &Service) ->
 async fn read_log<E: Engine>(context: &Context<E>, task: &Task, name: &str) -> Result<Log, EngineError> {
     let read = || context.engine.service_log(task.workspace.container(), name, LOG_BYTES_MAX);
     let bytes = context.retrying("service_log", read).await?;
-    // A log that was cut may begin with the rest of a secret, which no mask finds.
+    // A truncated log may begin with the tail of a secret, which masking would not recognise.
     let whole_lines = match memchr::memchr(b'\n', &bytes) {
         _ if bytes.len() < LOG_BYTES_MAX => &bytes[..],
         Some(at) => &bytes[at + 1..],
@@ -202,7 +209,7 @@ async fn read_log<E: Engine>(context: &Context<E>, task: &Task, name: &str) -> R
 async fn note_unread(task: &mut Task, name: &str, log: Result<Log, EngineError>) -> Option<Log> {
     match log {
         Ok(log) => Some(log),
-        // It was never started.
+        // The service was never started.
         Err(EngineError::Gone { .. }) => None,
         Err(error) => {
             task.note(&format!("the log of the service `{name}` cannot be read: {error}")).await;
@@ -218,7 +225,8 @@ async fn note_last_lines(task: &mut Task, log: &Log) {
     }
 }
 
-/// P11: removes the services before the step's end is reported. If that fails, they go with the step's container.
+/// P11: removes the services before the step's end is reported. If that fails, they are removed with the step's
+/// container.
 pub(super) async fn remove<E: Engine>(context: &Context<E>, container: &ContainerName) {
     if let Err(error) = context.retrying("remove_services", || context.engine.remove_services(container)).await {
         tracing::warn!(%container, %error, "cannot remove the services of a step yet");

@@ -1,6 +1,6 @@
-//! The command in a container: how much of its output has come, and how it ended.
+//! The command in a container: how much of its output has arrived, and how it ended.
 //!
-//! There is no I/O here. After a reconnect pieces may come again; they go out in order, and once.
+//! There is no I/O here. After a reconnect pieces may come again; each is delivered exactly once, in order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,22 +21,22 @@ use super::handle::Answer;
 /// and recognised by its offsets.
 const ACK_BYTES: u64 = 64 * 1024;
 
-/// A command, from the request to start it until its exit was handed on.
+/// A command, from the request to start it until its exit was delivered.
 pub(super) struct Command {
     pub(super) id: Arc<str>,
     /// Set until the command is known to have started.
     pub(super) starting: Option<Starting>,
-    /// How much output has come.
+    /// How much output has arrived.
     seen: Offsets,
-    /// Output that was not handed on yet.
+    /// Output that was not delivered yet.
     queue: VecDeque<Piece>,
-    /// How it ended, once all of its output has come. It is handed on after the output.
+    /// How the command ended, set once all of its output has arrived. The exit is delivered after the output.
     ended: Option<wire::Exit>,
-    /// How the supervisor says that it ended. Some output may still be missing.
+    /// The exit that the supervisor has reported. Some output may still be missing.
     reported: Option<wire::Exit>,
     output: mpsc::Sender<Piece>,
     exit: Answer<Exit>,
-    /// `None`: the spool is gone.
+    /// How much output is in the spool. `None` if the spool is gone.
     spooled: Option<watch::Receiver<Offsets>>,
     /// How much was acknowledged to the supervisor.
     acked: Offsets,
@@ -60,7 +60,7 @@ impl std::fmt::Display for MissingOutput {
 }
 
 impl Command {
-    /// Whether it still runs, as far as the supervisor has reported.
+    /// Whether the command is still running, as far as the supervisor has reported.
     pub(super) fn runs(&self) -> bool {
         self.ended.is_none() && self.reported.is_none()
     }
@@ -80,7 +80,7 @@ impl Command {
             output,
             exit,
             spooled: Some(spooled_rx),
-            // Not `have`: the supervisor may have missed the last acknowledgement.
+            // Start at zero instead of `have`: the supervisor may have missed the last acknowledgement.
             acked: Offsets::default(),
         };
         (command, Running { output: output_rx, exit: exit_rx, spooled })
@@ -93,14 +93,15 @@ impl Command {
             wire::Stream::Stderr => (Stream::Stderr, &mut self.seen.stderr),
         };
         let Some(known) = seen.checked_sub(output.offset) else {
-            let (from, to) = (*seen, output.offset);
+            let from = *seen;
+            let to = output.offset;
             return Err(MissingOutput(format!("bytes {from} to {to} of its {} are missing", stream.word())));
         };
         let mut bytes = Bytes::from(output.bytes);
         let known = usize::try_from(known).unwrap_or(usize::MAX).min(bytes.len());
         bytes = bytes.split_off(known);
         if bytes.is_empty() {
-            return Ok(()); // sent again, and here already
+            return Ok(()); // a duplicate of output that has already arrived
         }
         *seen += bytes.len() as u64;
         if !self.discards() {
@@ -110,7 +111,7 @@ impl Command {
         Ok(())
     }
 
-    /// The command has ended. After a reconnect this is known before the rest of the output has come.
+    /// The command has ended. After a reconnect this is known before the rest of the output has arrived.
     pub(super) fn will_end(&mut self, exit: wire::Exit) {
         self.reported = Some(exit);
         self.check_end();
@@ -147,18 +148,18 @@ impl Command {
     pub(super) fn wants_more(&self, stopping: bool) -> bool {
         if self.output.is_closed() {
             // If nobody waits for the exit either, the output stays with the supervisor, for whoever adopts the command
-            // later. The command goes on until that is full.
+            // later. The command keeps running until the supervisor's buffer is full.
             return stopping || !self.exit.is_closed();
         }
         stopping || self.queue.is_empty()
     }
 
-    /// Whether output can be handed on or thrown away.
+    /// Whether output can be delivered or thrown away.
     pub(super) fn has_queued(&self) -> bool {
         !self.queue.is_empty() && (!self.output.is_closed() || self.discards())
     }
 
-    /// Hands on as much output as the reader has room for, and waits until there is room. It may be dropped at its
+    /// Delivers as much output as the reader has room for, and waits until there is room. It may be dropped at its
     /// await.
     pub(super) async fn hand_on(&mut self) {
         match self.output.reserve().await {
@@ -175,7 +176,7 @@ impl Command {
         }
     }
 
-    /// P16: how much the supervisor need not keep any more, if that is worth a message.
+    /// P16: returns the offsets to acknowledge, if they have advanced enough to be worth a message.
     pub(super) fn ack(&mut self, stopping: bool) -> Option<Offsets> {
         let spooled = self.spooled.as_mut().map(|spooled| *spooled.borrow_and_update());
         let drop_all = self.output.is_closed() && (stopping || self.discards());
@@ -203,12 +204,12 @@ impl Command {
         std::future::pending::<()>().await;
     }
 
-    /// Whether the exit can be handed on, because all of the output was.
+    /// Whether all output has been delivered, so that the exit can be delivered too.
     pub(super) fn is_over(&self) -> bool {
         self.ended.is_some() && (self.queue.is_empty() || self.output.is_closed())
     }
 
-    /// Hands on the exit, or an error. The caller may be gone.
+    /// Delivers the exit, or an error. The caller may be gone.
     pub(super) fn finish(self, error: Option<EngineError>) {
         let Self { id, starting, ended, output, exit, .. } = self;
         drop(output);
@@ -331,7 +332,7 @@ mod tests {
         command.take(output(100_000, &much)).unwrap();
         assert!(!command.wants_more(false) && !command.has_queued());
         assert_eq!(command.ack(false), None);
-        // Until somebody stops it.
+        // Reading resumes when the command is being stopped.
         assert!(command.wants_more(true));
         assert_eq!(command.ack(true).map(|upto| upto.stdout), Some(200_000));
     }

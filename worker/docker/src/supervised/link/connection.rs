@@ -7,10 +7,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-/// One read: one frame of output with its head.
+/// The size of the read buffer, which holds one output frame with its header.
 const READ_BYTES: usize = wire::OUTPUT_BYTES_MAX + 512;
 
-/// Above this, no more requests are taken. It is enough that the chunks of a tar keep the socket busy.
+/// While more bytes than this are queued, no more requests are accepted. It is enough that the chunks of a tar keep the
+/// socket busy.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
 
 /// The two halves are separate, so that one is read while the other is written.
@@ -29,7 +30,7 @@ struct Incoming {
 
 struct Outgoing {
     socket: OwnedWriteHalf,
-    /// Frames to be written. `written` bytes of them are.
+    /// The frames to send. The first `written` bytes have already been sent.
     waiting: Vec<u8>,
     written: usize,
 }
@@ -72,7 +73,7 @@ impl Connection {
     }
 
     /// Reads (if `wants_more`) or writes, whichever is possible first. After an error, such as a frame that cannot be
-    /// decoded, the connection is over. It may be dropped at its await.
+    /// decoded, the connection is over. This method is cancel-safe.
     pub(super) async fn exchange(&mut self, wants_more: bool) -> io::Result<Exchanged> {
         tokio::select! {
             received = self.incoming.receive(), if wants_more => received.map(Exchanged::Received),
@@ -92,7 +93,7 @@ impl Incoming {
 }
 
 impl Outgoing {
-    /// Writes some of the queue. Waits for ever if it is empty.
+    /// Writes some of the queue. Waits forever if it is empty.
     async fn send(&mut self) -> io::Result<()> {
         if self.waiting.is_empty() {
             return std::future::pending().await;
