@@ -25,7 +25,7 @@
 //! of their metrics; [`http`], which builds their HTTP clients; [`encoding`], how they read text files; and their
 //! [`version`].
 //!
-//! The rules `P1` … `P31` are numbered in `docs/internals/protocol.md`, the promises 1 to 8 in `docs/internals/architecture.md`.
+//! The rules `P1` … `P36` are numbered in `docs/internals/protocol.md`, the promises 1 to 8 in `docs/internals/architecture.md`.
 
 pub mod broker;
 pub mod cache;

@@ -52,7 +52,8 @@ impl Celery {
             // No bytecode caches in the source directory.
             ("PYTHONDONTWRITEBYTECODE", "1".to_owned()),
         ];
-        let (processes, prefetch) = (processes.to_string(), prefetch.to_string());
+        let processes = processes.to_string();
+        let prefetch = prefetch.to_string();
         let began = Instant::now();
         let mut child = Command::new(testbed.venv.join("bin/celery"))
             .args(["-A", "celery_tasks", "worker", "--pool", "prefork", "--loglevel", "info"])

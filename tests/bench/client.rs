@@ -96,8 +96,10 @@ pub(crate) fn prepare(pipeline: &str) -> Result<Request> {
 impl Request {
     /// Submits the run.
     pub(crate) async fn send(self, fleet: &Fleet) -> Result<RunId> {
-        let (run, answer) = (self.run, self.post(&http()?, fleet).await?);
-        let (status, text) = (answer.status(), answer.text().await?);
+        let run = self.run;
+        let answer = self.post(&http()?, fleet).await?;
+        let status = answer.status();
+        let text = answer.text().await?;
         if status.is_success() { Ok(run) } else { Err(Failure::new(format!("submit: {status}: {text}"))) }
     }
 
@@ -164,7 +166,8 @@ impl Events {
 
 /// Waits until a run is settled and its logs are closed. Returns how long each took.
 async fn watch(http: &Client, fleet: &Fleet, run: RunId, submitted: Instant) -> Result<(Duration, Duration)> {
-    let (mut events, mut settled) = (Events::open(http, fleet, run).await?, None);
+    let mut events = Events::open(http, fleet, run).await?;
+    let mut settled = None;
     while let Some(event) = events.next().await? {
         let over = match event {
             RunEvent::View { view } => view.summary.outcome.is_some(),

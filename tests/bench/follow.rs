@@ -67,7 +67,8 @@ async fn results(events: &mut Events) -> Result<BTreeMap<String, f64>> {
 
 /// The step of each line `STEP | TIME`, when it was printed, and when it arrived.
 async fn lines(mut logs: reqwest::Response) -> Result<Vec<(String, f64, f64)>> {
-    let (mut lines, mut unread) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut unread = Vec::new();
     while let Some(chunk) = logs.chunk().await? {
         let now = now_ms();
         unread.extend_from_slice(&chunk);

@@ -90,7 +90,8 @@ async fn run(rows: &Rows, runs: usize) -> Result<Vec<String>> {
         Rows::Rest => (Name::ALL, Some(Kept::resume(&dir, &conditions(&machine, runs).await?)?)),
         Rows::Named(names) => (names.as_slice(), None),
     };
-    let (mut entries, mut problems) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut problems = Vec::new();
     for (number, row) in (1..).zip(rows) {
         eprintln!("[{number}/{}] {} (Longshore | baseline)", rows.len(), row.as_str());
         match kept_or_measured(*row, kept.as_ref(), &testbed, runs).await {

@@ -120,7 +120,8 @@ async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Measurement
         row.ours().await.map_err(|failure| failure.during("warming up"))?;
         row.baseline().await.map_err(|failure| failure.during("warming up the baseline"))?;
         for run in 1..=runs {
-            let (values, baselines) = (row.ours().await?, row.baseline().await?);
+            let values = row.ours().await?;
+            let baselines = row.baseline().await?;
             eprintln!("  run {run}/{runs}:{}", measured.add(R::FIGURES, &values, &baselines)?);
         }
     }

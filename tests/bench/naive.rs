@@ -84,7 +84,8 @@ impl Naive {
     /// Runs a chain of commands, each on the files of the one before: create, start, wait, logs, commit, remove.
     /// Returns the log of each.
     pub(crate) async fn chain(&self, image: &str, commands: &[Vec<&str>]) -> Result<Vec<String>> {
-        let (mut image, mut logs) = (image.to_owned(), Vec::new());
+        let mut image = image.to_owned();
+        let mut logs = Vec::new();
         for command in commands {
             let name = self.start(&image, command).await?;
             self.wait(&name).await?;

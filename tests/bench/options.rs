@@ -40,7 +40,8 @@ impl Rows {
 
 impl Options {
     pub(crate) fn parse(args: impl IntoIterator<Item = String>) -> Result<Self, String> {
-        let (mut rows, mut runs) = (Rows::All, RUNS_MIN);
+        let mut rows = Rows::All;
+        let mut runs = RUNS_MIN;
         let mut args = args.into_iter();
         while let Some(arg) = args.next() {
             let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));

@@ -46,7 +46,8 @@ impl Probe {
     pub(crate) async fn join(fleet: &Fleet, lease: Duration, start: u64) -> Result<Self> {
         let broker = AmqpBroker::new(fleet.amqp(), "probe")?;
         let topology = Topology::new(fleet.prefix(), lease);
-        let (worker, pool): (WorkerId, PoolName) = ("probe".parse()?, "probe".parse()?);
+        let worker: WorkerId = "probe".parse()?;
+        let pool: PoolName = "probe".parse()?;
         broker.declare(&topology.of_worker(&worker, &pool)).await?;
         let control = broker.consume(&topology.control(&worker), 16).await?;
         let mut jobs = broker.consume(&topology.pool_jobs(Shard(0), &pool), 1).await?;
@@ -85,7 +86,8 @@ impl Probe {
 
     /// Sends heartbeats until this time. Returns how long each answer took, in ms.
     pub(crate) async fn measure(&mut self, until: Instant) -> Result<Vec<f64>> {
-        let (epoch, mut rounds) = (Instant::now(), Vec::new());
+        let epoch = Instant::now();
+        let mut rounds = Vec::new();
         let mut ticks = tokio::time::interval(EVERY);
         while Instant::now() < until {
             ticks.tick().await;
@@ -110,7 +112,9 @@ impl Probe {
 
     async fn report(&mut self, event: Event) -> Result<()> {
         self.numbered += 1;
-        let (worker, incarnation, number) = (self.worker.clone(), self.incarnation, self.numbered);
+        let worker = self.worker.clone();
+        let incarnation = self.incarnation;
+        let number = self.numbered;
         let body = wire::encode(&EventMessage { worker, incarnation, number, event });
         Ok(self.broker.publish(vec![Outgoing::new(self.topology.events(Shard(0)).address(), body)]).await?)
     }

@@ -65,7 +65,8 @@ impl Profile {
     /// Writes the file. `breakdown` is the row's own account of its time.
     pub(crate) async fn end(self, breakdown: &str) -> Result<PathBuf> {
         let wall = self.began.elapsed().as_secs_f64();
-        let (after, busy) = (proc::cpu_seconds(), proc::busy_seconds() - self.busy);
+        let after = proc::cpu_seconds();
+        let busy = proc::busy_seconds() - self.busy;
         let mut text = format!("{}: one run of Longshore, {wall:.2} s with preparation and cleanup\n", self.name);
         if !breakdown.is_empty() {
             let _ = write!(text, "\ntime by step\n{breakdown}\n");
@@ -110,7 +111,9 @@ fn commands(before: &Times, after: &Times, busy: f64) -> String {
 /// Aligns a line of perf's table, and drops its empty columns of branch counters.
 fn aligned(line: &str) -> String {
     let mut words = line.split_whitespace();
-    let (share, command, object) = (words.next(), words.next(), words.next());
+    let share = words.next();
+    let command = words.next();
+    let object = words.next();
     let symbol: Vec<&str> = words.filter(|word| *word != "-").collect();
     let [share, command, object] = [share, command, object].map(Option::unwrap_or_default);
     format!("{share:>7}  {command:<18} {object:<24} {}", symbol.join(" "))

@@ -105,7 +105,8 @@ fn beat(time: Duration, every_ms: u64) -> io::Result<()> {
 
 /// A line like those of a build, 70 to 130 bytes long. A third of it is random.
 fn line(n: usize, state: &mut u64) -> Vec<u8> {
-    let (source, object) = (random(state), random(state));
+    let source = random(state);
+    let object = random(state);
     let mut line = format!("[{n:06}] cc -O2 -Wall -c src/{source:016x}.c -o build/{object:016x}.o");
     line.extend(std::iter::repeat_n(" -Iinclude", n % 7));
     line.push('\n');

@@ -52,7 +52,9 @@ impl Agents {
     /// Two sandboxes, each of which has run a command when this returns. They differ, so no spares are started.
     pub(crate) async fn start(fleet: &Fleet) -> Self {
         let client = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
-        let (api, stop, mut sandboxes) = (Http { client, url: fleet.url("") }, CancellationToken::new(), Vec::new());
+        let api = Http { client, url: fleet.url("") };
+        let stop = CancellationToken::new();
+        let mut sandboxes = Vec::new();
         for internet in [false, true] {
             let mut client = Client::new(api.clone());
             let wanted = json!({ "templateID": IMAGE, "timeout": 3600, "allow_internet_access": internet });
@@ -68,13 +70,17 @@ impl Agents {
     /// Checks that no command ran twice, and kills the sandboxes. Returns what was done, in words.
     pub(crate) async fn finish(self, streams: Streams) -> String {
         self.stop.cancel();
-        let (mut client, mut commands, mut unsent, mut reconnects) = (Client::new(self.api), 0, 0, 0);
+        let mut client = Client::new(self.api);
+        let mut commands = 0;
+        let mut unsent = 0;
+        let mut reconnects = 0;
         for (sandbox, lanes) in self.sandboxes {
             let mut finished = Vec::new();
             for lane in join_all(lanes).await {
                 let lane = lane.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
                 finished.extend(lane.finished);
-                (unsent, reconnects) = (unsent + lane.unsent, reconnects + lane.reconnects);
+                unsent = unsent + lane.unsent;
+                reconnects = reconnects + lane.reconnects;
             }
             commands += finished.len();
             assert_eq!(must(client.check_starts(&sandbox, &finished)).await, 0, "commands ran unseen");
@@ -88,7 +94,8 @@ impl Agents {
 }
 
 async fn run_lane(api: Http, sandbox: Sandbox, first: u64, (lines, ms): (u64, u64), stop: CancellationToken) -> Lane {
-    let (mut client, mut lane) = (Client::new(api), Lane::default());
+    let mut client = Client::new(api);
+    let mut lane = Lane::default();
     for number in (first..).step_by(LANES.len()).take_while(|_| !stop.is_cancelled()) {
         if must(client.work(&sandbox, number, lines, ms)).await {
             lane.finished.push(number);
@@ -110,7 +117,8 @@ impl Transport for Http {
     async fn send(&mut self, Request { method, path, headers, body }: &Request) -> Option<(u16, Vec<u8>)> {
         let request = self.client.request(method.parse().expect("a method"), format!("{}{path}", self.url));
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, value));
-        let (mut answer, mut body) = (request.body(body.clone()).send().await.ok()?, Vec::new());
+        let mut answer = request.body(body.clone()).send().await.ok()?;
+        let mut body = Vec::new();
         while let Ok(Some(piece)) = answer.chunk().await {
             body.extend(piece);
         }

@@ -27,9 +27,12 @@ impl Load {
     /// A step that prints numbered lines all the time and its child, one that prints many lines at once, a chain, a
     /// parent with three children, and a step that fails twice.
     pub(crate) fn pipeline(self) -> String {
-        let (lines, bursts) = (self.secs * 10, self.secs * 2);
+        let lines = self.secs * 10;
+        let bursts = self.secs * 2;
         // The chain and the children run for most of the time, the retries for the first half of it.
-        let (link, leaf, fails) = (f64::from(self.secs) / 7.0, f64::from(self.secs) / 2.0, f64::from(self.secs) / 6.0);
+        let link = f64::from(self.secs) / 7.0;
+        let leaf = f64::from(self.secs) / 2.0;
+        let fails = f64::from(self.secs) / 6.0;
         let (make, show) = if self.files { ("echo root > /made", "cat /made") } else { ("'true'", "echo root") };
         let mut text = format!(
             r#"

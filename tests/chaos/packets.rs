@@ -31,7 +31,8 @@ impl PacketLoss {
     pub(crate) fn of_worker(testbed: &Testbed, engine: u8, direction: Direction) -> Self {
         let network = testbed.engine_network(engine).expect("packets are only dropped by `make test-chaos`");
         let port = testbed.amqp_port();
-        let (to, from) = (["--dport", &port], ["--sport", &port]);
+        let to = ["--dport", &port];
+        let from = ["--sport", &port];
         Self::start(Some(network.namespace), direction, ("OUTPUT", &to), ("INPUT", &from))
     }
 

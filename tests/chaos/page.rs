@@ -35,8 +35,10 @@ fn markdown(entries: &[Entry]) -> String {
     );
     for entry in entries {
         let Counts { steps, settled, retries, lines_lost, containers_left, evidence, .. } = &entry.counts;
-        let (name, fault) = (entry.row.name, entry.row.fault);
-        let (recovery, limit) = (entry.recovery(), entry.limit());
+        let name = entry.row.name;
+        let fault = entry.row.fault;
+        let recovery = entry.recovery();
+        let limit = entry.limit();
         let _ = writeln!(
             text,
             "| `{name}` | {fault} | {steps} | {settled} | {retries} | {lines_lost} | {containers_left} | {recovery} \
@@ -54,7 +56,8 @@ fn machine() -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let kernel = read("/proc/sys/kernel/osrelease");
     let version = |package| run_command("dpkg-query", &["-W", "-f", "${Version}", package]);
-    let (broker, store) = (version("rabbitmq-server"), version("postgresql"));
+    let broker = version("rabbitmq-server");
+    let store = version("postgresql");
     let engine = run_command("dockerd", &["--version"]);
     format!(
         "{cores} cores of {}, Linux {}; RabbitMQ {broker}; Postgres {store}; {}",

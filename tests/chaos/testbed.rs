@@ -50,7 +50,8 @@ impl Testbed {
 
     /// The same beside other tests: with a new virtual host, because listing all of their queues takes a minute.
     pub(crate) fn beside_other_tests() -> Self {
-        let (shared, vhost) = (Self::find(), uuid::Uuid::new_v4().simple().to_string());
+        let shared = Self::find();
+        let vhost = uuid::Uuid::new_v4().simple().to_string();
         shared.rabbitmqctl(&["add_vhost", &vhost]);
         shared.rabbitmqctl(&["set_permissions", "--vhost", &vhost, "guest", ".*", ".*", ".*"]);
         Self { amqp: format!("{}/{vhost}", shared.amqp.trim_end_matches('/')), vhost, ..shared }

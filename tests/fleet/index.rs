@@ -22,7 +22,8 @@ impl Index {
     pub(crate) async fn start_on(host: &str) -> Self {
         let dir = PathBuf::from(std::env::var("LONGSHORE_FLEET_PACKAGES").expect("set by scripts/test-fleet.sh"));
         let listener = TcpListener::bind((host, 0)).await.unwrap_or_else(|e| panic!("{host}: {e}"));
-        let (address, downloads) = (listener.local_addr().expect("it listens").to_string(), Arc::default());
+        let address = listener.local_addr().expect("it listens").to_string();
+        let downloads = Arc::default();
         let counted = Arc::clone(&downloads);
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {

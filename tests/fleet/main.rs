@@ -54,7 +54,8 @@ fn run(rows: &[&Row]) -> ExitCode {
         let text = result.unwrap_or_else(panic_message);
         println!("  {verdict:<6} {:>4} s      {}", began.elapsed().as_secs(), text.lines().next().unwrap_or_default());
     }
-    let (passed, seconds) = (rows.len() - failed.len(), began.elapsed().as_secs());
+    let passed = rows.len() - failed.len();
+    let seconds = began.elapsed().as_secs();
     println!("\n{passed} passed, {} failed, in {seconds} s", failed.len());
     if failed.is_empty() {
         return ExitCode::SUCCESS;

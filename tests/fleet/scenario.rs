@@ -148,7 +148,8 @@ impl Scenario {
         let replayed =
             self.fleet.cli(&["replay", "--state", &self.fleet.coordinator_state().display().to_string()]).await;
         assert!(replayed.matches("same").count() >= self.fleet.runs().len(), "longshore replay: {replayed}");
-        let (amqp, prefix) = (self.fleet.amqp().to_owned(), self.fleet.prefix().to_owned());
+        let amqp = self.fleet.amqp().to_owned();
+        let prefix = self.fleet.prefix().to_owned();
         let workers = self.fleet.worker_views().await;
         self.fleet.check_and_stop().await;
         delete_queues(&amqp, &prefix, &workers).await;

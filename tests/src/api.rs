@@ -56,7 +56,9 @@ impl Fleet {
     /// Runs `longshore submit FILE FLAGS`.
     pub fn submit_by_command(&self, file: &Path, flags: &[&str]) -> (RunId, Process) {
         let run = RunId::new();
-        let (id, url, file) = (run.to_string(), self.url(""), file.display().to_string());
+        let id = run.to_string();
+        let url = self.url("");
+        let file = file.display().to_string();
         let args = [&["submit", "--run-id", &id, "--coordinator", &url, &file], flags].concat();
         self.remember(run);
         let args: Vec<String> = args.into_iter().map(str::to_owned).collect();
@@ -161,7 +163,8 @@ impl Fleet {
 /// The body of the answer, which must be a success.
 pub async fn body_of(request: RequestBuilder) -> String {
     let response = request.send().await.expect("the server answers");
-    let (url, status) = (response.url().clone(), response.status());
+    let url = response.url().clone();
+    let status = response.status();
     let text = response.text().await.expect("a body");
     assert!(status.is_success(), "{url}: {status}: {text}");
     text

@@ -60,7 +60,8 @@ impl Fleet {
 
     /// Adds the rows that have begun to a run's steps. Checks that each row of a settled step has exactly one result.
     async fn with_rows(&self, mut view: RunView) -> RunView {
-        let (run, mut begun) = (view.summary.run, Vec::new());
+        let run = view.summary.run;
+        let mut begun = Vec::new();
         for (step, total) in view.steps.iter().filter_map(|step| Some((step, step.rows.as_ref()?.total?))) {
             let records = self.run(run).results(step.step.as_str()).await;
             let names: BTreeSet<_> = records.iter().filter_map(|record| record["name"].as_str()).collect();
@@ -107,10 +108,12 @@ impl Fleet {
     /// A worker's containers beyond those that it keeps when all runs are settled: its network namespaces, and the
     /// stopped containers of failed steps (P31). Workers remove containers in the background, so this waits for that.
     pub async fn containers_left(&self, name: &str, worker: &WorkerId) -> Vec<String> {
-        let (engine, prefix) = (self.engine_of(name), format!("longshore.{worker}."));
+        let engine = self.engine_of(name);
+        let prefix = format!("longshore.{worker}.");
         let failed = self.containers_of_failed_steps(&prefix).await;
         let left = || {
-            let (mut left, running) = (containers(engine, &prefix), running_containers(engine, &prefix));
+            let mut left = containers(engine, &prefix);
+            let running = running_containers(engine, &prefix);
             left.retain(|name| !belongs_to_worker(name) && (running.contains(name) || !failed.contains(name)));
             left
         };

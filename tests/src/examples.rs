@@ -33,7 +33,8 @@ pub fn human_eval() -> PathBuf {
 
 /// Copies `examples/batch` with its data into a directory, and gives two Engines its image.
 pub fn provide_batch(dir: &Path, [first, second]: [&str; 2]) {
-    let (dir, wheel) = (dir.display().to_string(), human_eval().join("human-eval.whl"));
+    let dir = dir.display().to_string();
+    let wheel = human_eval().join("human-eval.whl");
     run_command("cp", &["-r", &services::root().join("examples/batch").display().to_string(), &dir]);
     run_command(&format!("{dir}/batch/fetch.py"), &[&wheel.display().to_string()]);
     // As after a pull, both hosts have the same image.

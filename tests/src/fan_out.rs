@@ -40,7 +40,8 @@ impl FanOut<'_> {
     /// The pipeline file. The layer has a removed file, links, an owner and a mode beside its bytes.
     pub fn pipeline(&self) -> String {
         let Self { image, bytes, secs, pool, .. } = self;
-        let (keys, numbers) = (self.keys.join("\n    "), (1..=self.children).collect::<Vec<_>>());
+        let keys = self.keys.join("\n    ");
+        let numbers = (1..=self.children).collect::<Vec<_>>();
         let mut text = format!(
             r#"
 name: fan-out

@@ -132,7 +132,8 @@ impl Fleet {
         let worker = &self.workers[name];
         let WorkerSpec { engine, slots, args, namespace, amqp } = &worker.spec;
         let coordinator = format!("http://{}", worker.coordinator.as_ref().unwrap_or(&self.address));
-        let (state, slots) = (worker.state.display().to_string(), slots.to_string());
+        let state = worker.state.display().to_string();
+        let slots = slots.to_string();
         let own = ["worker", "--coordinator", &coordinator, "--docker", engine, "--state", &state];
         let own = [&own[..], &["--slots", &slots, "--metrics", &worker.metrics]].concat();
         let own: Vec<String> = own.into_iter().map(str::to_owned).collect();

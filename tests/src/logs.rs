@@ -26,7 +26,8 @@ impl Fleet {
     /// The first `count` lines of a step's log, or all if there are fewer.
     pub(crate) async fn log_lines(&self, run: RunId, step: &str, count: usize) -> Vec<LogLine> {
         let mut response = self.request_log(run, &[("step", step)], "text/event-stream").await;
-        let (mut lines, mut unread) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut unread = Vec::new();
         while lines.len() < count
             && let Some(chunk) = response.chunk().await.expect("the answer is complete")
         {

@@ -56,7 +56,9 @@ impl CoordinatorPair {
 
     /// The same on this database and the state directory that belongs to it.
     pub async fn restore(database: Database, state: TempDir) -> Self {
-        let (prefix, amqp, address) = (unique_prefix(), services::env("LONGSHORE_TEST_AMQP"), free_address());
+        let prefix = unique_prefix();
+        let amqp = services::env("LONGSHORE_TEST_AMQP");
+        let address = free_address();
         let members = [(); 2].map(|()| Member { address: free_address(), process: None });
         let proxy = LeaderProxy::start(&address, members.iter().map(|member| member.address.clone()).collect()).await;
         let endpoints = Endpoints { prefix, amqp, address, database };
@@ -73,7 +75,8 @@ impl CoordinatorPair {
 
     /// Starts one of them without waiting for it.
     pub fn spawn(&mut self, index: usize) {
-        let (state, lease) = (self.state.path().display().to_string(), LEASE_SECS.to_string());
+        let state = self.state.path().display().to_string();
+        let lease = LEASE_SECS.to_string();
         let Endpoints { prefix, amqp, database, .. } = &self.endpoints;
         let args = [
             ["coordinator", "--listen", &self.members[index].address, "--state", &state],

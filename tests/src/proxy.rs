@@ -44,12 +44,12 @@ pub enum Fault {
 #[derive(Debug)]
 pub struct Proxy {
     address: String,
-    state: watch::Sender<State>,
+    state: watch::Sender<ProxyState>,
     _stops_tasks: DropGuard,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ProxyState {
     /// Each happens once.
     planned: Vec<(Direction, Fault)>,
     holding: bool,
@@ -67,7 +67,8 @@ impl Proxy {
     pub async fn start_on(host: &str, server: &str) -> Self {
         let listener = TcpListener::bind((host, 0)).await.unwrap_or_else(|e| panic!("{host}: {e}"));
         let address = listener.local_addr().expect("it listens").to_string();
-        let (state, stop) = (watch::Sender::default(), CancellationToken::new());
+        let state = watch::Sender::default();
+        let stop = CancellationToken::new();
         tokio::spawn(stop.clone().run_until_cancelled_owned(accept(listener, server.to_owned(), state.clone())));
         Self { address, state, _stops_tasks: stop.drop_guard() }
     }
@@ -105,7 +106,7 @@ impl Proxy {
     }
 }
 
-async fn accept(listener: TcpListener, server: String, state: watch::Sender<State>) {
+async fn accept(listener: TcpListener, server: String, state: watch::Sender<ProxyState>) {
     // The connections end with this task. Their errors are the clients' to report.
     let mut connections = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
@@ -115,7 +116,7 @@ async fn accept(listener: TcpListener, server: String, state: watch::Sender<Stat
 }
 
 /// Serves one request.
-async fn serve(mut client: TcpStream, server: String, state: watch::Sender<State>) -> io::Result<()> {
+async fn serve(mut client: TcpStream, server: String, state: watch::Sender<ProxyState>) -> io::Result<()> {
     let (from_client, mut to_client) = client.split();
     let mut from_client = BufReader::new(from_client);
     let head = read_head(&mut from_client).await?;
@@ -136,7 +137,7 @@ async fn serve(mut client: TcpStream, server: String, state: watch::Sender<State
 }
 
 /// Notes a request. Returns the answer if the server must not see it.
-async fn refusal(head: &str, state: &watch::Sender<State>) -> Option<&'static str> {
+async fn refusal(head: &str, state: &watch::Sender<ProxyState>) -> Option<&'static str> {
     let line = head.lines().next()?;
     state.send_modify(|state| state.requests.push((line.to_owned(), Instant::now())));
     if state.borrow().authorization.as_ref().is_some_and(|required| !head.contains(required)) {
@@ -156,7 +157,7 @@ async fn forward(
     mut body: impl AsyncBufRead + Unpin,
     mut to: WriteHalf<'_>,
     direction: Direction,
-    state: &watch::Sender<State>,
+    state: &watch::Sender<ProxyState>,
 ) -> io::Result<()> {
     to.write_all(head.as_bytes()).await?;
     let is_large = tokio::io::copy_buf(&mut (&mut body).take(MIDDLE_BYTES), &mut to).await? == MIDDLE_BYTES;
@@ -170,7 +171,7 @@ async fn forward(
 
 /// Takes a planned fault. If it holds the request, this waits until the proxy is healed.
 async fn next_fault(
-    state: &watch::Sender<State>,
+    state: &watch::Sender<ProxyState>,
     direction: Direction,
     applies: impl Fn(Fault) -> bool,
 ) -> Option<Fault> {

@@ -144,7 +144,7 @@ impl Watcher<'_> {
         };
         let CheckedOut { root, size, unfetched } =
             &last.insert(Checkout { submodules: on.submodules, history: on.history, files }).files;
-        let archive = Archive::of_checkout(root, &self.service.blobs.scratch(), (size.entries, size.bytes));
+        let archive = Archive::of_checkout(root, &self.service.blobs.scratch(), size.entries, size.bytes);
         Ok(archive.map_err(GitError::from)?.refusing(unfetched.clone()))
     }
 

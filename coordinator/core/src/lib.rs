@@ -33,4 +33,4 @@ pub mod why;
 pub use config::CoreConfig;
 pub use decide::{Core, Decision, Fenced, NotRetried, OutputCheck};
 pub use schedule::WEIGHT_MAX;
-pub use state::{Illegal, State};
+pub use state::{Illegal, JournalState};

@@ -8,7 +8,7 @@ use longshore_protocol::{ExecutionId, RunId};
 
 use super::decide::spec_of;
 use super::journal::{Entry, Millis};
-use super::state::{Run, State, StepFiles};
+use super::state::{JournalState, Run, StepFiles};
 
 /// A step and its ancestors, from the run's entries. The error is for people.
 pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Result<Lineage, String> {
@@ -62,15 +62,15 @@ pub fn kept_files(
     Ok((run.image_name(index).reference, files))
 }
 
-fn replayed(entries: &[(Millis, Entry)]) -> Result<State, String> {
-    let mut state = State::default();
+fn replayed(entries: &[(Millis, Entry)]) -> Result<JournalState, String> {
+    let mut state = JournalState::default();
     for (at, entry) in entries {
         state.apply(entry, *at).map_err(|illegal| illegal.to_string())?;
     }
     Ok(state)
 }
 
-fn find(state: &State, id: RunId, step: ExecutionId) -> Result<(&Run, usize), &'static str> {
+fn find(state: &JournalState, id: RunId, step: ExecutionId) -> Result<(&Run, usize), &'static str> {
     let run = state.runs.get(&id).ok_or("the journal has no such run")?;
     Ok((run, run.find(&step).ok_or("the journal has no such step")?))
 }

@@ -114,10 +114,10 @@ impl Failures {
     pub(crate) async fn of_rows(member: &Member) -> Result<Self, ApiError> {
         let counts = member.counts();
         let mut kinds = Kinds::default();
-        for service in [RowState::Failed, RowState::Infra, RowState::Unscored] {
-            for row in member.read(Rows::ByNumber(Some(service)), None, ROWS_MAX).await? {
+        for state in [RowState::Failed, RowState::Infra, RowState::Unscored] {
+            for row in member.read(Rows::ByNumber(Some(state)), None, ROWS_MAX).await? {
                 // After an infrastructure failure, the row's last line is not the error.
-                let line = row.last_line.clone().filter(|_| service == RowState::Failed);
+                let line = row.last_line.clone().filter(|_| state == RowState::Failed);
                 let lines = line.map(|text| ExcerptLine { n: None, text }).into_iter().collect();
                 let repeat = if member.rows.repeat > 1 { format!(" ({})", row.id.repeat) } else { String::new() };
                 kinds.add(

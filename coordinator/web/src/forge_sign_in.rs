@@ -67,7 +67,7 @@ pub(crate) async fn back(
     }
     let app = find(&service, forge).await?;
     let repositories = service.all_repositories().await?;
-    let person = match app.person((&code, &callback), repositories, service.secrets_key()?).await {
+    let person = match app.person(&code, &callback, repositories, service.secrets_key()?).await {
         Ok(person) if person.rights.is_empty() => {
             return refuse(&service, &next, &format!("{} may read none of the repositories here.", person.login)).await;
         }

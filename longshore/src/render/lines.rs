@@ -30,7 +30,7 @@ impl LinePrinter {
     /// Adds lines to `out`, each after the prefix.
     pub(crate) fn lines(&mut self, lines: &LogLines, prefix: Option<&str>, out: &mut Vec<u8>) {
         if !self.style.is_terminal {
-            return self.text.lines((&lines.step, lines.attempt), &lines.runs, prefix, out);
+            return self.text.lines(&lines.step, lines.attempt, &lines.runs, prefix, out);
         }
         self.partials.remove_ended(lines);
         for line in lines.runs.iter().flat_map(Segment::lines) {

@@ -119,7 +119,8 @@ impl Row for Batch {
     }
 
     async fn ours(&mut self) -> Result<Vec<f64>> {
-        let (patch, touch) = ("patch.yaml", "touch.yaml");
+        let patch = "patch.yaml";
+        let touch = "touch.yaml";
         Ok(vec![self.rows(patch, false).await?, self.rows(patch, true).await?, self.rows(touch, false).await?])
     }
 

@@ -181,7 +181,8 @@ async fn run(testbed: &Testbed, rows: u64) -> Result<(Vec<f64>, f64)> {
 
 /// Waits until at least so many rows have passed. Returns how many had, and when.
 async fn passed(fleet: &Fleet, run: RunId, least: u64) -> Result<(u64, Instant)> {
-    let (http, url) = (client::http()?, fleet.url(&format!("/v1/runs/{run}/steps/s")));
+    let http = client::http()?;
+    let url = fleet.url(&format!("/v1/runs/{run}/steps/s"));
     client::until("rows pass", LOOK_EVERY, PATIENCE, async || {
         let step: StepView = http.get(&url).send().await?.json().await?;
         let passed = step.rows.map_or(0, |rows| rows.counts.of(Verdict::Passed));
@@ -192,12 +193,14 @@ async fn passed(fleet: &Fleet, run: RunId, least: u64) -> Result<(u64, Instant)>
 
 /// Rows per second between two counts.
 async fn rate(fleet: &Fleet, run: RunId, from: u64, to: u64) -> Result<f64> {
-    let ((before, began), (after, ended)) = (passed(fleet, run, from).await?, passed(fleet, run, to).await?);
+    let (before, began) = passed(fleet, run, from).await?;
+    let (after, ended) = passed(fleet, run, to).await?;
     Ok((after - before) as f64 / (ended - began).as_secs_f64())
 }
 
 async fn pages_ms(fleet: &Fleet, run: RunId) -> Result<f64> {
-    let (http, mut times) = (client::http()?, Vec::new());
+    let http = client::http()?;
+    let mut times = Vec::new();
     for _ in 0..LOOKS {
         let began = Instant::now();
         for path in [format!("/runs/{run}"), format!("/runs/{run}/steps/s"), format!("/v1/runs/{run}")] {
@@ -210,7 +213,8 @@ async fn pages_ms(fleet: &Fleet, run: RunId) -> Result<f64> {
 
 async fn count_records(fleet: &Fleet, run: RunId) -> Result<u64> {
     let answer = client::http()?.get(fleet.url(&format!("/v1/runs/{run}/results"))).send().await?;
-    let (mut answer, mut lines) = (answer.error_for_status()?, 0);
+    let mut answer = answer.error_for_status()?;
+    let mut lines = 0;
     while let Some(piece) = answer.chunk().await? {
         lines += piece.split(|byte| *byte == b'\n').count() as u64 - 1;
     }

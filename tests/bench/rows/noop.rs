@@ -86,7 +86,8 @@ impl Row for Noop {
             "name: noop\nsteps:\n  - {{name: s, image: nothing, matrix: {{n: [{}]}}, command: [\"true\"]}}\n",
             numbers.join(", ")
         );
-        let (request, http) = (client::prepare(&pipeline)?, client::http()?);
+        let request = client::prepare(&pipeline)?;
+        let http = client::http()?;
         let began_ms = client::now_ms();
         let run = request.send(&self.fleet).await?;
         let url = self.fleet.url("/v1/runs?limit=1");

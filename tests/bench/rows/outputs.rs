@@ -55,7 +55,8 @@ impl Row for Outputs {
     const FIGURES: &'static [Figure] = &[WHOLE, COPIES];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
-        let (receiver, file) = (testbed.second().await?, testbed.work_dir("outputs")?.join("data"));
+        let receiver = testbed.second().await?;
+        let file = testbed.work_dir("outputs")?.join("data");
         let fleet = testbed.fleet(1).worker_at("two", &receiver.engine, 1).args(&["--pool", "other"]).start().await;
         Ok(Self { sender: testbed.clone(), receiver, fleet, file, last: None })
     }
@@ -76,7 +77,8 @@ impl Row for Outputs {
     }
 
     async fn baseline(&mut self) -> Result<Vec<f64>> {
-        let (naive, file) = (Naive::connect(&self.sender)?, path_str(&self.file)?);
+        let naive = Naive::connect(&self.sender)?;
+        let file = path_str(&self.file)?;
         let first = naive.start(IMAGE, &["sh", "-c", &produce()]).await?;
         naive.wait(&first).await?;
 

@@ -86,7 +86,8 @@ impl Row for Page {
 
     async fn baseline(&mut self) -> Result<Vec<f64>> {
         let live = self.naive.start(IMAGE, &BEAT).await?;
-        let (opened, mut delays) = (now_ms(), Vec::new());
+        let opened = now_ms();
+        let mut delays = Vec::new();
         self.read_until(&["logs", "--follow", &live], |line| {
             delays.extend(line.parse().ok().filter(|printed| *printed > opened).map(|printed: f64| now_ms() - printed));
             delays.len() == 40

@@ -98,7 +98,9 @@ impl Row for Reports {
 
 impl Reports {
     async fn open(&self, run: RunId) -> Result<Vec<f64>> {
-        let (url, http, mut answers) = (self.fleet.url(&format!("/runs/{run}")), client::http()?, Vec::new());
+        let url = self.fleet.url(&format!("/runs/{run}"));
+        let http = client::http()?;
+        let mut answers = Vec::new();
         let page = browse(&self.testbed, ["until", &url, TIMELINE]).await?;
         for _ in 0..ANSWERS {
             let began = Instant::now();

@@ -70,7 +70,8 @@ impl Row for Submits {
 impl Submits {
     async fn submit(&self, at_once: usize) -> Result<Vec<f64>> {
         let requests: Vec<Request> = (0..RUNS).map(|_| client::prepare(PIPELINE)).collect::<Result<_>>()?;
-        let (http, began) = (client::http()?, Instant::now());
+        let http = client::http()?;
+        let began = Instant::now();
         let send = async |request: Request| {
             let run = request.run;
             let answer = request.post(&http, &self.fleet).await?;

@@ -62,7 +62,8 @@ async fn survives_restart(mut scenario: Scenario, began: Instant, end: fn(&Testb
     scenario.testbed.start(broker::NAME);
     let restarted = Instant::now();
     scenario.recovers_with_a_new_run(restarted).await;
-    let (after, uptime) = (scenario.testbed.pid(broker::NAME), broker::uptime_secs(&scenario.testbed));
+    let after = scenario.testbed.pid(broker::NAME);
+    let uptime = broker::uptime_secs(&scenario.testbed);
     scenario.prove(
         was_gone && before != after && uptime < began.elapsed().as_secs_f64(),
         format!("process {before} is now {after}, up for {uptime:.0} s"),
@@ -76,7 +77,8 @@ pub(crate) async fn alarm(testbed: Testbed) -> Counts {
     let run = scenario.start_load(8).await;
     let alarm = Alarm::raise(&scenario.testbed);
     fault_lasts(SHORT_LEASE_SECS + 5).await;
-    let (raised, blocked) = (broker::is_in_alarm(&scenario.testbed), broker::blocked(&scenario.testbed));
+    let raised = broker::is_in_alarm(&scenario.testbed);
+    let blocked = broker::blocked(&scenario.testbed);
     drop(alarm);
     let over = Instant::now();
     scenario.prove(raised && blocked > 0, format!("memory alarm, {blocked} connections blocked"));

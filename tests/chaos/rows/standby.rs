@@ -27,7 +27,8 @@ impl OldLeader {
     async fn is_replaced(&self, scenario: &mut Scenario, since: Instant) -> String {
         scenario.coordinators().successor_of(self.index).await;
         let secs = since.elapsed().as_secs_f64();
-        let (before, after) = (self.epoch, scenario.coordinators().epoch().await);
+        let before = self.epoch;
+        let after = scenario.coordinators().epoch().await;
         assert!(after > before, "another one leads, but epoch {before} is now {after}");
         format!("epoch {before} became {after} after {secs:.1} s")
     }

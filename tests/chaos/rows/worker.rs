@@ -70,7 +70,8 @@ async fn stop(mut scenario: Scenario, secs: u32) -> Counts {
     scenario.fleet.worker(victim).signal("STOP").await;
     fault_lasts(secs).await;
     let view = scenario.worker_view(victim).await;
-    let (silent, lease) = (view.silent_ticks, if view.alive { "held" } else { "ended" });
+    let silent = view.silent_ticks;
+    let lease = if view.alive { "held" } else { "ended" };
     scenario.prove(
         is_stopped(pid) && silent >= secs / 2,
         format!("process {pid} stopped, silent for {silent} ticks, its lease {lease}"),

@@ -87,7 +87,8 @@ impl Scenario {
         for name in WORKERS {
             ids.insert(name, fleet.worker_id(name).await);
         }
-        let (loads, evidence) = (Vec::new(), Vec::new());
+        let loads = Vec::new();
+        let evidence = Vec::new();
         Self {
             testbed,
             fleet,

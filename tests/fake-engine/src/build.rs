@@ -16,7 +16,7 @@ use crate::FakeEngine;
 use crate::files::{Files, Node, lock};
 use crate::image::Image;
 use crate::layers::diff_ids;
-use crate::state::State;
+use crate::state::EngineState;
 
 impl Images for FakeEngine {
     async fn ensure_image(&self, reference: &str) -> Result<longshore_engine::Image, EngineError> {
@@ -37,7 +37,7 @@ impl Images for FakeEngine {
             return Err(no_image("manifest unknown"));
         }
         state.pulls += 1;
-        let image = Image::base(&key, State::root_files(), Vec::new());
+        let image = Image::base(&key, EngineState::root_files(), Vec::new());
         self.pulled.lock().push(HostCache::pulled(&key, image.hash()));
         let id = state.add_image(key, image);
         Ok(state.described(&id))

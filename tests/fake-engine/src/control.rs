@@ -13,7 +13,7 @@ use crate::engine::FakeEngine;
 use crate::faults::Gate;
 use crate::files::{Files, Node};
 use crate::image::Image;
-use crate::state::{Disk, State, gone};
+use crate::state::{Disk, EngineState, gone};
 
 /// Makes the calls of one method wait until this is dropped.
 #[derive(Debug)]
@@ -201,7 +201,7 @@ impl FakeEngine {
     /// Adds an image with these files (path and content) and declared VOLUMEs. It need not be pulled.
     pub fn add_image(&self, reference: &str, files: &[(&str, &str)], volumes: &[&str]) {
         let mut state = self.lock();
-        let mut all = State::root_files();
+        let mut all = EngineState::root_files();
         for (path, content) in files {
             let path = Files::resolve("", path);
             all.make_dirs(path.rsplit_once('/').map_or("", |(parent, _)| parent));

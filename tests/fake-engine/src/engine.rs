@@ -1,4 +1,4 @@
-//! [`Host`], [`Containers`], [`Commands`] and [`Reuse`], on a [`State`].
+//! [`Host`], [`Containers`], [`Commands`] and [`Reuse`], on an [`EngineState`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,7 @@ use crate::container::{Container, Phase};
 use crate::files::lock;
 use crate::process::Process;
 use crate::run::Run;
-use crate::state::{Disk, OnDuty, State, conflict, gone};
+use crate::state::{Disk, EngineState, OnDuty, conflict, gone};
 
 /// More than a step of a test asks for, unless the test is about that.
 const CPUS: u32 = 64;
@@ -30,7 +30,7 @@ const MEMORY_BYTES: u64 = 256 << 30;
 /// See the [crate](crate). Clones are the same Engine, used by the same process.
 #[derive(Clone, Debug)]
 pub struct FakeEngine {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<EngineState>>,
     /// `None` if there was no runtime: then commands run on the runtime that starts them.
     pub(crate) machine: Option<Handle>,
     /// Whether the process that uses this handle was killed.
@@ -48,7 +48,7 @@ impl Default for FakeEngine {
 impl FakeEngine {
     /// An empty Engine with this id.
     pub fn new(id: impl Into<String>) -> Self {
-        let state = State { id: id.into(), ..State::default() };
+        let state = EngineState { id: id.into(), ..EngineState::default() };
         Self {
             state: Arc::new(Mutex::new(state)),
             machine: Handle::try_current().ok(),
@@ -57,12 +57,12 @@ impl FakeEngine {
         }
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, EngineState> {
         self.state.lock()
     }
 
     /// Counts a call, and applies the faults that a test has asked for.
-    pub(crate) async fn enter(&self, operation: &'static str) -> Result<MutexGuard<'_, State>, EngineError> {
+    pub(crate) async fn enter(&self, operation: &'static str) -> Result<MutexGuard<'_, EngineState>, EngineError> {
         #[cfg(feature = "simulated")]
         if let Some(process) = longshore_protocol::process::simulated::current() {
             process.point().await;

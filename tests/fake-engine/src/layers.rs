@@ -1,4 +1,4 @@
-//! [`Snapshots`] and [`Layers`], on a [`State`]. Faults go by the names of their methods.
+//! [`Snapshots`] and [`Layers`], on an [`EngineState`]. Faults go by the names of their methods.
 
 use std::io::Cursor;
 use std::path::Path;
@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::FakeEngine;
 use crate::image::Image;
-use crate::state::State;
+use crate::state::EngineState;
 
 impl Snapshots for FakeEngine {
     async fn commit(&self, name: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
@@ -113,7 +113,7 @@ pub(crate) fn diff_ids(layers: &[Bytes]) -> Vec<Digest> {
 }
 
 /// The lowest of these layers, as far as one image has them.
-fn longest_chain<'a>(state: &'a State, wanted: &[Digest]) -> &'a [Bytes] {
+fn longest_chain<'a>(state: &'a EngineState, wanted: &[Digest]) -> &'a [Bytes] {
     let chains = state.images.values().map(|image| &image.layers[..Digest::shared(&diff_ids(&image.layers), wanted)]);
     chains.max_by_key(|chain| chain.len()).unwrap_or_default()
 }

@@ -5,9 +5,9 @@ use longshore_engine::{CacheMount, ContainerName, EngineError, HostCache, Provid
 
 use crate::container::Container;
 use crate::files::{Files, Node};
-use crate::state::State;
+use crate::state::EngineState;
 
-impl State {
+impl EngineState {
     pub(crate) fn provide(&mut self, name: &ContainerName, provided: &Provided) -> Result<(), EngineError> {
         let container = &self.containers[name];
         if let Some(busy) = provided.caches.iter().find(|wanted| self.is_locked(container, wanted)) {

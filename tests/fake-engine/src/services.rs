@@ -14,7 +14,7 @@ use crate::files::Files;
 use crate::machine::run_to_end;
 use crate::process::Process;
 use crate::run::{EndOnDrop, Run};
-use crate::state::State;
+use crate::state::EngineState;
 
 /// A probe of this port always fails.
 const CLOSED_PORT: u16 = 1;
@@ -56,7 +56,7 @@ impl Beside {
 impl FakeEngine {
     pub(crate) fn run_beside(
         &self,
-        state: &State,
+        state: &EngineState,
         argv: Vec<String>,
         env: Vec<(String, String)>,
         files: &Arc<Mutex<Files>>,
@@ -76,7 +76,7 @@ impl FakeEngine {
     }
 }
 
-impl State {
+impl EngineState {
     fn service(&self, step: &ContainerName, service: &str) -> Result<&RunningService, EngineError> {
         let found = self.containers.get(step).and_then(|container| container.services.get(service));
         found.ok_or_else(|| EngineError::Gone { name: step.service(service) })

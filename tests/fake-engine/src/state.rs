@@ -17,7 +17,7 @@ use crate::files::{Files, Node};
 use crate::image::Image;
 
 #[derive(Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct EngineState {
     pub(crate) id: String,
     /// A counter of everything that is made: ids, and the order of snapshots.
     pub(crate) made: u64,
@@ -71,7 +71,7 @@ pub(crate) struct OnDuty {
     pub(crate) incarnation: u64,
 }
 
-impl State {
+impl EngineState {
     pub(crate) fn container(&mut self, name: &ContainerName) -> Result<&mut Container, EngineError> {
         self.containers.get_mut(name).ok_or_else(|| gone(name))
     }

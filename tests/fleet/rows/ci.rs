@@ -62,7 +62,8 @@ impl<'a> Ci<'a> {
         for image in ["python", "postgres", "crane"] {
             make_image(&engines[0], image);
         }
-        let (engine, folder) = (engines[0].clone(), Uuid::new_v4().simple().to_string());
+        let engine = engines[0].clone();
+        let folder = Uuid::new_v4().simple().to_string();
         // As after a pull, all hosts have the same images.
         let dir = tempfile::tempdir().expect("a directory");
         let archive = dir.path().join("images.tar").display().to_string();
@@ -111,7 +112,9 @@ impl<'a> Ci<'a> {
     }
 
     async fn run(&self, datestyle: &str, exit: i32) {
-        let (registry, folder, index) = (self.registry.address(), &self.folder, &self.index.address);
+        let registry = self.registry.address();
+        let folder = &self.folder;
+        let index = &self.index.address;
         let set = [
             format!("--set=registry={registry}"),
             format!("--set=repository={folder}/pg8000"),
@@ -119,7 +122,8 @@ impl<'a> Ci<'a> {
             format!("--set=pip_options=--index-url http://{index}/simple --trusted-host {index}"),
             format!("--set=datestyle={datestyle}"),
         ];
-        let (set, file) = (set.each_ref().map(String::as_str), example("ci"));
+        let set = set.each_ref().map(String::as_str);
+        let file = example("ci");
         let process = match self.fleet {
             Some(fleet) => fleet.submit_by_command(&file, &[&["--watch"], &set[..]].concat()).1,
             None => self.longshore(&[&["run", &file.display().to_string()], &set[..]].concat()),

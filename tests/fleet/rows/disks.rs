@@ -29,7 +29,8 @@ pub(super) async fn sender_to_registry() -> String {
 
 /// `why` must have these words.
 async fn children_of_a_full_host(args: &[&str], words: &[&str]) -> String {
-    let (small, [_, two, three]) = (SmallEngine::start(), engines::shared());
+    let small = SmallEngine::start();
+    let [_, two, three] = engines::shared();
     let fleet = hosts_beside(&[small.address.clone(), two, three], &["default", "default", "gate"], args).prepare();
     let state = SmallDisk::mount(fleet.worker_state("one"), SMALL_DISK);
     let mut scenario = Scenario::start(fleet, &["one", "three"]).await;
@@ -49,7 +50,8 @@ async fn children_of_a_full_host(args: &[&str], words: &[&str]) -> String {
 }
 
 pub(super) async fn receiver() -> String {
-    let (small, [one, ..]) = (SmallEngine::start(), engines::shared());
+    let small = SmallEngine::start();
+    let [one, ..] = engines::shared();
     let mut fleet = hosts_beside(&[one, small.address.clone()], &["default", "other"], &[]).prepare();
     let proxy = proxy_for(&mut fleet, "two").await;
     let scenario = Scenario::start(fleet, &["one", "two"]).await;

@@ -20,7 +20,8 @@ type Watched = (RunId, Process);
 
 pub(super) async fn at_once() -> String {
     let (scenario, leader, follower) = leader_and_follower().await;
-    let (executed, followed) = (leader.0, follower.0);
+    let executed = leader.0;
+    let followed = follower.0;
     scenario.fleet.run(executed).open_gate("prepare").await;
     passes_with_the_log_of(&scenario, leader, executed).await;
     passes_with_the_log_of(&scenario, follower, executed).await;
@@ -100,7 +101,8 @@ steps:
         watch.prints(" 1000").await;
         (run, watch)
     };
-    let (leader, follower) = (submit().await, submit().await);
+    let leader = submit().await;
+    let follower = submit().await;
     assert_eq!(origin(&scenario, follower.0).await, Some(leader.0));
     assert!(processes_of(&[follower.0]).is_empty(), "the follower runs its command too");
     (scenario, leader, follower)
@@ -124,7 +126,8 @@ async fn passes_with_the_log_of(scenario: &Scenario, (run, watch): Watched, exec
 
 /// The run must settle, and its `watch` end, while the command still waits at its gate.
 async fn cancel(scenario: &Scenario, (run, watch): Watched) -> String {
-    let (run, asked) = (scenario.fleet.run(run), Instant::now());
+    let run = scenario.fleet.run(run);
+    let asked = Instant::now();
     run.cancel().await;
     let (code, _) = watch.exits().await;
     let took = asked.elapsed();

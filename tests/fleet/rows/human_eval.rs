@@ -46,7 +46,8 @@ pub(super) async fn scores() -> String {
 
     let run = eval.submit("sampled", 3).await;
     eval.passes(run).await;
-    let (ours, theirs) = (eval.pass_at_1_and_3(run).await, eval.estimate_of_the_package(run).await);
+    let ours = eval.pass_at_1_and_3(run).await;
+    let theirs = eval.estimate_of_the_package(run).await;
     for (estimate, expected) in [(ours, theirs), (theirs, [0.5, 0.75])] {
         assert!(estimate.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-9), "{estimate:?}, not {expected:?}");
     }
@@ -112,7 +113,8 @@ impl Eval {
     }
 
     async fn submit(&self, model: &str, samples: u32) -> RunId {
-        let (fleet, set) = (&self.scenario.fleet, [format!("--set=model={model}"), format!("--set=samples={samples}")]);
+        let fleet = &self.scenario.fleet;
+        let set = [format!("--set=model={model}"), format!("--set=samples={samples}")];
         let (run, submit) = fleet.submit_by_command(&fleet.dir().join("batch/human-eval.yaml"), &[&set[0], &set[1]]);
         let (code, output) = submit.exits().await;
         assert_eq!(code, 0, "longshore submit: {output:?}");
@@ -150,7 +152,8 @@ impl Eval {
     }
 
     async fn estimate_of_the_package(&self, run: RunId) -> [f64; 2] {
-        let (fleet, mut args) = (&self.scenario.fleet, vec!["-c".to_owned(), ESTIMATE.to_owned()]);
+        let fleet = &self.scenario.fleet;
+        let mut args = vec!["-c".to_owned(), ESTIMATE.to_owned()];
         for format in ["jsonl", "csv"] {
             let file = fleet.dir().join(format!("results.{format}"));
             let records = fleet.cli(&["results", &run.to_string(), "test", "--format", format]).await;

@@ -32,7 +32,8 @@ pub(super) async fn fan_out() -> String {
     // An Engine that still had the layer would not download it.
     engines::reset_all();
     let engine = &engines::shared()[0];
-    let (requests, put) = (proxy.requests(), format!("PUT /v2/{REPOSITORY}/manifests/"));
+    let requests = proxy.requests();
+    let put = format!("PUT /v2/{REPOSITORY}/manifests/");
     let tag = requests.iter().find_map(|(line, _)| line.strip_prefix(&put)?.split(' ').next()).expect("a manifest");
     let image = format!("{}/{REPOSITORY}:{tag}", services::env("LONGSHORE_TEST_REGISTRY"));
     docker(engine, &["pull", &image]);

@@ -138,7 +138,8 @@ fn sizes(dirs: &[PathBuf]) -> BTreeMap<PathBuf, u64> {
 
 /// Checks that nothing has grown, and returns the figures.
 fn compare(before: &Usage, after: &Usage) -> String {
-    let (mut figures, mut grown) = (Vec::new(), Vec::new());
+    let mut figures = Vec::new();
+    let mut grown = Vec::new();
     for ((whose, old), (_, new)) in before.files.iter().zip(&after.files) {
         let [from, to] = [old, new].map(|files| files.values().sum::<u64>());
         figures.push(format!("{whose} {from} → {to} KiB"));

@@ -49,7 +49,8 @@ pub(super) async fn fan_out() -> String {
     scenario.fleet.cli(&["gc"]).await;
     until("the bucket is empty", || async { objects().await.is_empty() }).await;
     assert_eq!(scenario.fleet.forget_deleted_runs().await, []);
-    let (bytes, chunks) = (log.len(), chunks.len());
+    let bytes = log.len();
+    let chunks = chunks.len();
     scenario
         .finish(format!("{evidence}; {bytes} bytes of log read back; gc removed {blobs} blobs, {chunks} chunks"))
         .await

@@ -73,7 +73,8 @@ pub(super) async fn nowhere() -> String {
     assert!(matches!(&refused, Some(Outcome::Error { reason }) if reason.contains("secret")), "{refused:?}");
     hunt.everywhere(&mut scenario.fleet).await;
 
-    let (places, mb) = (hunt.places, hunt.bytes / 1_000_000);
+    let places = hunt.places;
+    let mb = hunt.bytes / 1_000_000;
     scenario.finish(format!("in none of {places} searches through {mb} MB; each found its control words")).await
 }
 

@@ -43,7 +43,8 @@ pub(crate) fn rows(bytes: &[u8]) {
 
 /// A JUnit report is left out, or gives a line of JSON for each test that it counts.
 pub(crate) fn report(bytes: &[u8]) {
-    let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    let mut tar = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
     header.set_size(bytes.len() as u64);
     tar.append_data(&mut header, "junit.xml", bytes).unwrap();
     let inherited = longshore_worker::reports::Inherited::default();

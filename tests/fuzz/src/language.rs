@@ -23,7 +23,8 @@ pub(crate) fn pipeline(bytes: &[u8]) {
 pub(crate) fn expression(bytes: &[u8]) {
     let Ok(text) = str::from_utf8(bytes) else { return };
     let (code, row) = text.split_once('\n').unwrap_or((text, r#"{"n": 1, "text": "a b", "list": [1, "2", null]}"#));
-    let (template, first) = (format!("${{{{ {code} }}}}"), json!({ "name": "a", "image": "i", "run": "x" }));
+    let template = format!("${{{{ {code} }}}}");
+    let first = json!({ "name": "a", "image": "i", "run": "x" });
     let steps = [
         json!({ "name": "b", "image": "i", "run": "x", "env": { "A": template }, "for_each": { "range": 2 } }),
         json!({ "name": "b", "image": "i", "run": "x", "when": code, "matrix": { "n": [1, "a"] } }),

@@ -55,7 +55,8 @@ pub(crate) fn mask(bytes: &[u8]) {
 /// at that proxy, names it.
 pub(crate) fn proxy(bytes: &[u8]) {
     let Some((choice, request)) = bytes.split_first() else { return };
-    let (has_proxy, servers) = (choice % 2 == 1, Arc::new(Mutex::new(Vec::new())));
+    let has_proxy = choice % 2 == 1;
+    let servers = Arc::new(Mutex::new(Vec::new()));
     let connect = |target: Target| {
         assert_eq!(normal_host(&target.host).as_ref(), Some(&target.host));
         let servers = Arc::clone(&servers);

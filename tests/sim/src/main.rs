@@ -48,7 +48,9 @@ fn run_one(seed: u64) -> ExitCode {
     for line in &report.trace {
         println!("{line}");
     }
-    let (seconds, hash, violations) = (report.took.as_secs(), report.hash, report.violations.len());
+    let seconds = report.took.as_secs();
+    let hash = report.hash;
+    let violations = report.violations.len();
     println!("{seconds} s simulated, trace {hash:016x}, violations: {violations}");
     exit_code(violations == 0)
 }
@@ -95,7 +97,8 @@ fn measure_scale(workers: u64, steps: u64, rounds: u64) -> ExitCode {
         return ExitCode::FAILURE;
     }
     let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-    let (mut passed, mut coordinator) = (0, Duration::ZERO);
+    let mut passed = 0;
+    let mut coordinator = Duration::ZERO;
     for _ in 0..rounds {
         let measured = measure(count(workers), count(steps), temp_dir().path());
         passed += measured.steps;

@@ -76,7 +76,9 @@ async fn measure_steps(workers: usize, steps: usize, dir: &Path) -> Measured {
     // By then some workers have had several short steps, and others run their first long one.
     until_passed(&world, workers).await;
     process.measure();
-    let (began, used, before) = (Instant::now(), processor_time(), world.counted(LiveChecks::passed));
+    let began = Instant::now();
+    let used = processor_time();
+    let before = world.counted(LiveChecks::passed);
     until_passed(&world, before + steps / 16).await;
     assert_eq!(world.violations(), Vec::<String>::new());
     assert_eq!(world.counted(LiveChecks::joined), workers, "files: a worker with a step has {FILES} open");

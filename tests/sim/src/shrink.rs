@@ -113,14 +113,19 @@ impl Candidates<'_> {
                 if planned.exclusive || planned.grouped {
                     self.add(|plan| {
                         let step = &mut plan.runs[run].steps[step];
-                        (step.exclusive, step.grouped) = (false, false);
+                        step.exclusive = false;
+                        step.grouped = false;
                     });
                 }
                 let StepPlan { cache, always, retries, lines, errors, .. } = planned;
                 if cache.is_some() || *always || *retries > 0 || *lines > 0 || *errors > 0 {
                     self.add(|plan| {
                         let step = &mut plan.runs[run].steps[step];
-                        (step.cache, step.always, step.retries, step.lines, step.errors) = (None, false, 0, 0, 0);
+                        step.cache = None;
+                        step.always = false;
+                        step.retries = 0;
+                        step.lines = 0;
+                        step.errors = 0;
                     });
                 }
             }

@@ -39,7 +39,8 @@ pub fn result(run: RunId, number: u64, verdict: Option<Verdict>) -> ResultRow {
 pub async fn p32_a_closed_row_leaves_the_journal_with_its_result(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    let (run, step) = (RunId::new(), StepName::from("s"));
+    let run = RunId::new();
+    let step = StepName::from("s");
     let mut like_row = step_row(2, run, 0, StepPhase::Waiting);
     like_row.view.step = "fix #12".into();
     let named = like_row.view.clone();

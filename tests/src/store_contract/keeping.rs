@@ -46,7 +46,8 @@ fn records(records: impl IntoIterator<Item = CacheRecord>) -> Batch {
 
 /// P25, with more keys than one statement takes.
 pub async fn p25_a_key_leads_to_its_newest_record(database: &impl TestDatabase) {
-    let (store, run) = (database.open().await, RunId::new());
+    let store = database.open().await;
+    let run = RunId::new();
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     store.save(epoch, &records((0..600).map(|number| record(number, run)))).await.unwrap();
     let newer =
@@ -60,7 +61,8 @@ pub async fn p25_a_key_leads_to_its_newest_record(database: &impl TestDatabase) 
 
 /// P27.
 pub async fn p27_a_pin_stays_until_it_is_removed(database: &impl TestDatabase) {
-    let (store, run) = (database.open().await, RunId::new());
+    let store = database.open().await;
+    let run = RunId::new();
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     for pinned in [true, true, false, false] {
         store.save(epoch, &Batch { pins: [(run, pinned)].into(), ..Batch::default() }).await.unwrap();
@@ -70,7 +72,9 @@ pub async fn p27_a_pin_stays_until_it_is_removed(database: &impl TestDatabase) {
 
 /// P27.
 pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &impl TestDatabase) {
-    let (store, gone, stays) = (database.open().await, RunId::new(), RunId::new());
+    let store = database.open().await;
+    let gone = RunId::new();
+    let stays = RunId::new();
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     for (number, run) in [(10, gone), (20, stays)] {
         let log = claim(run);

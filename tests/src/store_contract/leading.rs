@@ -20,7 +20,8 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// P21.
 pub async fn p21_only_one_store_holds_the_epoch_until_it_is_released(database: &impl TestDatabase) {
-    let (first, second) = (open_warm(database).await, open_warm(database).await);
+    let first = open_warm(database).await;
+    let second = open_warm(database).await;
     let epoch = first.take_epoch("first").await.unwrap().expect("nobody leads");
     assert_eq!(epoch, Epoch(1));
     assert_eq!(second.take_epoch("second").await.unwrap(), None);
@@ -47,7 +48,8 @@ pub async fn p21_one_of_many_concurrent_attempts_takes_the_epoch(database: &impl
 
 /// P21: whatever the callers' clocks say.
 pub async fn p21_an_epoch_that_is_not_renewed_expires_by_the_stores_clock(database: &impl TestDatabase) {
-    let (dead, standby) = (database.open().await, database.open().await);
+    let dead = database.open().await;
+    let standby = database.open().await;
     let epoch = dead.take_epoch("dead").await.unwrap().expect("nobody leads");
     database.advance(LAPSE / 2).await;
     // The answer to the renewal may be late. This clock counts that time too; `advance` moves it as well.
@@ -68,7 +70,8 @@ pub async fn p21_an_epoch_that_is_not_renewed_expires_by_the_stores_clock(databa
 
 /// P21: the old leader was frozen meanwhile, and continues as if nothing had happened. Every kind of write is refused.
 pub async fn p21_a_stale_leader_writes_nothing(database: &impl TestDatabase) {
-    let (stale, active) = (open_warm(database).await, open_warm(database).await);
+    let stale = open_warm(database).await;
+    let active = open_warm(database).await;
     let old = stale.take_epoch("stale").await.unwrap().unwrap();
     stale.save(old, &entries(vec![heard(1, 1)])).await.unwrap();
     stale.release_epoch(old).await.unwrap();
@@ -88,7 +91,8 @@ pub async fn p21_a_stale_leader_writes_nothing(database: &impl TestDatabase) {
 
 /// P21: a successor fences a leader, not the time that passed.
 pub async fn p21_a_stalled_leader_continues_if_nobody_took_over(database: &impl TestDatabase) {
-    let (store, standby) = (database.open().await, open_warm(database).await);
+    let store = database.open().await;
+    let standby = open_warm(database).await;
     let epoch = store.take_epoch("stalled").await.unwrap().unwrap();
     database.advance(LAPSE + LOOK).await;
     store.save(epoch, &entries(vec![heard(1, 1)])).await.unwrap();

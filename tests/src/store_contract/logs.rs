@@ -15,7 +15,8 @@ pub async fn p14_log_rows_of_a_run_are_returned_in_storage_order(database: &impl
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     let run = RunId::new();
-    let (one, two) = (claim(run), claim(run));
+    let one = claim(run);
+    let two = claim(run);
     let again = longshore_protocol::event::AttemptId { attempt: Attempt(2), ..one.clone() };
     let gap = LogGap::Bytes { missing: Offsets { stdout: 7, stderr: 0 } };
     let batch = Batch {
@@ -118,8 +119,8 @@ pub async fn a_log_row_is_found_by_its_line_number(database: &impl TestDatabase)
     };
     store.save(epoch, &batch).await.unwrap();
     let find = async |line| store.row_of_line(one.execution, one.attempt, line).await.unwrap();
-    let (first, second) =
-        (RowPlace { change: 2, first_line: 1, lines: 2 }, RowPlace { change: 3, first_line: 3, lines: 2 });
+    let first = RowPlace { change: 2, first_line: 1, lines: 2 };
+    let second = RowPlace { change: 3, first_line: 3, lines: 2 };
     assert_eq!((find(1).await, find(2).await), (Some(first), Some(first)));
     assert_eq!((find(3).await, find(99).await), (Some(second), Some(second)));
     assert_eq!(store.row_of_line(claim(run).execution, one.attempt, 1).await.unwrap(), None);

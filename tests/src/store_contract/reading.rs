@@ -44,10 +44,12 @@ pub async fn runs_are_listed_newest_first_page_by_page(database: &impl TestDatab
 pub async fn runs_are_found_by_name_state_and_label(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    let (plain, special) = (RunId::new(), RunId::new());
+    let plain = RunId::new();
+    let special = RunId::new();
     let row = |change, outcome| {
         let mut row = run_row(change, special, false);
-        (row.summary.name, row.summary.outcome) = ("nächtlich".to_owned(), outcome);
+        row.summary.name = "nächtlich".to_owned();
+        row.summary.outcome = outcome;
         row.summary.labels = [("branch".to_owned(), "a=b".to_owned())].into();
         row
     };

@@ -32,7 +32,8 @@ pub async fn a_new_writer_continues_the_old_ones_numbers(database: &impl TestDat
     let store = database.open().await;
     assert_eq!(store.counters().await.unwrap(), Counters { seq: 0, change: 0, outbox: 0 });
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    let (run, waiting) = (RunId::new(), longshore_core::view::StepPhase::Waiting);
+    let run = RunId::new();
+    let waiting = longshore_core::view::StepPhase::Waiting;
     let claim = claim(run);
     let at = async |batch: Batch| {
         store.save(epoch, &batch).await.unwrap();
@@ -58,7 +59,8 @@ pub async fn a_new_writer_continues_the_old_ones_numbers(database: &impl TestDat
 pub async fn only_open_runs_are_replayed(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    let (open, done) = (RunId::new(), RunId::new());
+    let open = RunId::new();
+    let done = RunId::new();
     let batch = Batch {
         entries: vec![settled(1, done), settled(2, open), lost(3)],
         runs: vec![run_row(1, open, false), run_row(2, done, true)],
@@ -78,7 +80,8 @@ pub async fn only_open_runs_are_replayed(database: &impl TestDatabase) {
 pub async fn a_finished_run_is_recalled_with_the_worker_entries_of_its_time(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    let (run, other) = (RunId::new(), RunId::new());
+    let run = RunId::new();
+    let other = RunId::new();
     let batch = Batch {
         entries: vec![lost(1), settled(2, other), heard(3, 1), settled(4, run), lost(5)],
         runs: vec![run_row(1, run, true), run_row(2, other, true)],
@@ -112,8 +115,12 @@ pub async fn p9_only_the_newest_heard_entry_of_a_worker_is_kept(database: &impl 
 pub async fn p14_open_logs_are_returned_with_their_stored_length(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    let (open, done) = (RunId::new(), RunId::new());
-    let (silent, half, closed, over) = (claim(open), claim(open), claim(open), claim(done));
+    let open = RunId::new();
+    let done = RunId::new();
+    let silent = claim(open);
+    let half = claim(open);
+    let closed = claim(open);
+    let over = claim(done);
     let batch = Batch {
         runs: vec![run_row(1, open, false), run_row(2, done, true)],
         logs: [&silent, &half, &closed, &over].map(new_log).into(),

@@ -29,7 +29,8 @@ fn result(run: RunId, step: &str, (number, repeat): (u64, u32), key: &str, end: 
 pub async fn results_are_read_page_by_page_in_every_order(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    let (run, step) = (RunId::new(), "solve".into());
+    let run = RunId::new();
+    let step = "solve".into();
     let results = vec![
         result(run, "solve", (1, 1), "b", Some(("passed", 30))),
         result(run, "solve", (1, 2), "b", Some(("failed", 10))),

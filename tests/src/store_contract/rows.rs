@@ -77,7 +77,8 @@ pub fn run_row(change: u64, run: RunId, done: bool) -> RunRow {
 pub fn step_row(change: u64, run: RunId, index: usize, phase: StepPhase) -> StepRow {
     let step = format!("s{index}").as_str().into();
     let execution = ExecutionId::of_step(run, &step);
-    let (attempts, rebuilds) = (vec![], vec![]);
+    let attempts = vec![];
+    let rebuilds = vec![];
     let view = StepView {
         step,
         execution,

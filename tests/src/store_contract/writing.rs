@@ -26,7 +26,8 @@ pub async fn p3_a_batch_is_written_whole_or_not_at_all(database: &impl TestDatab
 
 /// P3: the next process finds every batch whose `save` returned, and nothing else.
 pub async fn p3_a_saved_batch_survives_a_crash(database: &impl TestDatabase) {
-    let (store, standby) = (database.open().await, open_warm(database).await);
+    let store = database.open().await;
+    let standby = open_warm(database).await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     store
         .save(epoch, &Batch { entries: vec![heard(1, 1)], outbox: vec![message(1)], ..Batch::default() })

@@ -55,7 +55,8 @@ async fn a_host_keeps_caches_and_built_images() {
 async fn exactly_the_broken_answers_to_human_eval_fail() {
     let fleet = two_hosts().await;
     provide_batch(fleet.dir(), ["one", "two"].map(|worker| fleet.engine_of(worker)));
-    let (file, flags) = (fleet.dir().join("batch/human-eval.yaml"), ["--set=model=broken", "--limit=9"]);
+    let file = fleet.dir().join("batch/human-eval.yaml");
+    let flags = ["--set=model=broken", "--limit=9"];
     let records = ends(&fleet, &file, &flags, RunOutcome::Passed).await.results("test").await;
     let verdicts: Vec<_> = records.iter().map(|record| &record["verdict"]).collect();
     assert_eq!(verdicts, ["failed", "passed", "passed"].repeat(3));
@@ -142,7 +143,8 @@ async fn secrets(fleet: &Fleet) {
 
 async fn services(fleet: &Fleet) {
     let run = passes(fleet, "services", &[]).await;
-    let (step, service) = (run.log("fetch").await, run.log("requests").await);
+    let step = run.log("fetch").await;
+    let service = run.log("requests").await;
     assert!(step.contains("hello from the service\n") && !step.contains("url:"), "{step}");
     assert!(service.contains("url:/index.html"), "{service}");
 }

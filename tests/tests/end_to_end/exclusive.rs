@@ -65,7 +65,8 @@ impl ProcessWatch {
                 let mut alive = Vec::new();
                 for (fence, began) in processes_of(&run) {
                     let seen = seen.entry(fence).or_insert(Lifetime { from: began, to: now });
-                    (seen.from, seen.to) = (seen.from.min(began), now);
+                    seen.from = seen.from.min(began);
+                    seen.to = now;
                     alive.push(fence);
                 }
                 alive.dedup();
@@ -140,7 +141,8 @@ async fn never_runs_twice_at_once(fault: Fault) {
     fleet.run(run).settles(RunOutcome::Passed).await;
     let seen = watch.finish();
     let [first, second] = [seen[&1], seen[&2]];
-    let (ended, retried) = (first.to - failed, second.from - failed);
+    let ended = first.to - failed;
+    let retried = second.from - failed;
     println!(
         "{fault:?}: lease {LEASE_SECS} s; ended after {ended:.1} s, retried after {retried:.1} s: {:.1} s between",
         retried - ended

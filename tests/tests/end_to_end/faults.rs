@@ -115,7 +115,8 @@ async fn p6_steps_queued_for_a_dead_worker_run_on_its_neighbour() {
     // The lease is so long that the children are dispatched before the dead worker is noticed.
     let fleet = Fleet::new().lease_secs(20).worker_at("one", &services::env("LONGSHORE_TEST_DOCKER_1"), 1);
     let mut fleet = fleet.worker_at("two", &services::env("LONGSHORE_TEST_DOCKER_1"), 1).start().await;
-    let (one, two) = (fleet.worker_id("one").await, fleet.worker_id("two").await);
+    let one = fleet.worker_id("one").await;
+    let two = fleet.worker_id("two").await;
     let run = fleet
         .submit(
             r#"

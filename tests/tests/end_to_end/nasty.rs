@@ -98,7 +98,8 @@ impl Case {
     fn problems(&self, step: &StepView) -> Vec<String> {
         let mut problems = Vec::new();
         if step.outcome.as_ref() != Some(&self.outcome) || step.attempts.len() != 1 {
-            let (found, wanted) = (&step.outcome, &self.outcome);
+            let found = &step.outcome;
+            let wanted = &self.outcome;
             problems.push(format!("{}: {found:?} instead of {wanted}, {:#?}", self.name, step.attempts));
         }
         let attempt = step.attempts.last().expect("it was started");

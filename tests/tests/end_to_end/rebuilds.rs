@@ -34,7 +34,8 @@ steps:
         )
         .await;
     let view = run.settles(RunOutcome::Passed).await;
-    let (build, test) = (step(&view, "build"), step(&view, "test"));
+    let build = step(&view, "build");
+    let test = step(&view, "test");
     assert_eq!((build.attempts.len(), build.rebuilds.len()), (1, 0), "{build:#?}");
     assert_eq!(test.attempts.len(), 3, "{test:#?}");
     let failed = |n: usize| test.attempts[n].outcome == Some(Outcome::Failed { exit: 1 });
@@ -196,7 +197,8 @@ steps:
     run.prints("child", "waits").await;
     kill_container(&fleet, &run, "child").await;
     let view = run.settles(RunOutcome::Infra).await;
-    let (parent, child) = (step(&view, "parent"), step(&view, "child"));
+    let parent = step(&view, "parent");
+    let child = step(&view, "child");
     let Some(Outcome::Infra { stage, reason, .. }) = &child.outcome else { panic!("{child:#?}") };
     assert_eq!((stage.to_string().as_str(), reason.contains("lineage")), ("prepare", true), "{child:#?}");
     // The parent passed; the failed rebuild does not change that.

@@ -24,8 +24,10 @@ async fn a_run_of_the_first_release_is_shown_and_retried() {
 /// Before an upgrade, people have the new program and the old tables.
 #[tokio::test]
 async fn a_backup_of_the_first_release_changes_nothing_and_is_restored() {
-    let ((old, old_state), backup) = (of_the_first_release().await, tempfile::tempdir().unwrap());
-    let (database, state) = (Database::create().await, tempfile::tempdir().unwrap());
+    let (old, old_state) = of_the_first_release().await;
+    let backup = tempfile::tempdir().unwrap();
+    let database = Database::create().await;
+    let state = tempfile::tempdir().unwrap();
     for (verb, database, state) in [("backup", &old, &old_state), ("restore", &database, &state)] {
         let mut command = Command::new(longshore());
         command.arg(verb).arg(backup.path()).args(["--database", database.address(), "--state"]).arg(state.path());

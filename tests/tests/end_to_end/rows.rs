@@ -53,7 +53,8 @@ async fn each_instance_has_all_rows_and_a_child_continues_each() {
     assert_eq!(column(&good, "/values/bytes"), json!([16, 16, 17, 17]));
     assert_eq!(column(&run.results("test[model=bad]").await, "/exit"), json!([0, 0, 0, 7]));
 
-    let (id, row) = (run.id.to_string(), ["--row", "b, 2", "--repeat", "2"]);
+    let id = run.id.to_string();
+    let row = ["--row", "b, 2", "--repeat", "2"];
     let cli = async |args: &[&str]| fleet.cli(&[&args[..1], &[id.as_str()], &row, &args[1..]].concat()).await;
     assert_eq!(cli(&["logs", "answer[model=bad]"]).await, "token ***");
     assert_eq!(fleet.cli(&["logs", &id, "test[model=bad]#2.2"]).await, "wrong answer");
@@ -95,7 +96,8 @@ async fn after_an_edit_of_three_rows_only_those_run() {
     let second = fleet.run(submit(&fleet, &steps, &rows, &[]).await);
     second.settles(RunOutcome::Passed).await;
 
-    let (before, mut ran) = (first.results("solve").await, second.results("solve").await);
+    let before = first.results("solve").await;
+    let mut ran = second.results("solve").await;
     ran.retain(|record| before.iter().all(|old| old["values"] != record["values"]));
     assert_eq!(column(&ran, "/key"), json!(["6", "3", "1"]));
     assert_eq!(second.step("solve").await.rows.unwrap().counts.cached, 4);

@@ -190,7 +190,8 @@ steps:
     docker(fleet.engine_of("one"), &["kill", &run.container("child").await]);
 
     run.settles(RunOutcome::Passed).await;
-    let (parent, child) = (run.step("parent").await, run.step("child").await);
+    let parent = run.step("parent").await;
+    let child = run.step("child").await;
     assert_eq!(run.log("child").await, "parent\n/made\n/only-the-childs\n", "{child:#?}");
     // The parent keeps its one attempt and its log; its files were rebuilt (P20).
     assert_eq!((parent.attempts.len(), parent.rebuilds.len()), (1, 1), "{parent:#?}");

@@ -199,7 +199,7 @@ fn write_part(part: &LogPart, one_step: bool, text: &mut Text, out: &mut Vec<u8>
     let prefix = |step: &StepName| if one_step { None } else { Some(format!("{step} | ")) };
     match part {
         LogPart::Lines(lines) => {
-            text.lines((&lines.step, lines.attempt), &lines.runs()?, prefix(&lines.step).as_deref(), out);
+            text.lines(&lines.step, lines.attempt, &lines.runs()?, prefix(&lines.step).as_deref(), out);
         }
         LogPart::Partial(line) => text.partial(line, prefix(&line.step).as_deref(), out),
         LogPart::Gap { step, text: words, .. } => {

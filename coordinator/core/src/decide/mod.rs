@@ -68,14 +68,14 @@ use super::journal::{
 use super::schedule::{
     Demands, EqualSteps, FairShare, Groups, Lane, Loads, Pulls, Ready, Reservations, RunGroups, Slots,
 };
-use super::state::{AttemptKey, Graph, Illegal, Ownership, State};
+use super::state::{AttemptKey, Graph, Illegal, JournalState, Ownership};
 
 /// The state, and whatever is derived from it and from heartbeats.
 #[derive(Debug)]
 pub struct Core {
     pub(super) config: CoreConfig,
     epoch: Epoch,
-    pub(super) state: State,
+    pub(super) state: JournalState,
     pub(super) fleet: Fleet,
     /// Steps that changed and must be looked at. INVARIANT: empty between two inputs.
     changed: BTreeSet<(RunId, usize)>,
@@ -201,7 +201,7 @@ impl Core {
         Self {
             config,
             epoch: Epoch::default(),
-            state: State::default(),
+            state: JournalState::default(),
             fleet: Fleet::default(),
             changed: BTreeSet::new(),
             timers: BTreeSet::new(),
@@ -374,7 +374,7 @@ impl Core {
     }
 
     /// The state that results from the journal's entries. Tests check that a replay produces the same state.
-    pub fn state(&self) -> &State {
+    pub fn state(&self) -> &JournalState {
         &self.state
     }
 

@@ -7,7 +7,7 @@ use longshore_protocol::{ExecutionId, Outcome, RunId};
 
 use super::{Core, Decision};
 use crate::journal::{Entry, Millis, NotPassed, Verdict};
-use crate::state::{Illegal, Run, State};
+use crate::state::{Illegal, JournalState, Run};
 
 /// Why a run cannot be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl Core {
     /// An entry cannot follow those before it. Nothing changed.
     pub fn recall(&mut self, run: RunId, entries: impl IntoIterator<Item = (Millis, Entry)>) -> Result<(), Illegal> {
         // Replay into a separate state, because in the live state the run's workers may have left or restarted.
-        let mut past = State::default();
+        let mut past = JournalState::default();
         for (at, entry) in entries {
             past.apply(&entry, at)?;
         }

@@ -13,7 +13,7 @@ use super::placement::Placement;
 use super::ready_step::ready_step;
 use super::{Core, Decision};
 use crate::journal::Millis;
-use crate::schedule::{Demand, DemandKey, Lane, Needs, WorkerSlots};
+use crate::schedule::{Demand, DemandKey, Lane, Needs, Requirements, WorkerSlots};
 use crate::state::{RowSet, Run, StartSnapshot, is_of_row};
 
 /// The maximum number of concurrent transfers per worker. An idle host must not fetch every snapshot that has steps
@@ -46,8 +46,13 @@ impl Core {
     pub(super) fn demand_key(&self, id: RunId, index: usize) -> Option<DemandKey> {
         let run = &self.state.runs[&id];
         let snapshots: Vec<_> = run.needed_snapshots(index).map(|it| (it.id, it.home.clone())).collect();
-        (!snapshots.is_empty())
-            .then(|| Arc::new((run.planned(index).spec.pool.clone(), snapshots, self.needs(run, index))))
+        if snapshots.is_empty() {
+            return None;
+        }
+        let parent_files = run.parent(index).and_then(|parent| run.available_files(parent));
+        let parked_on = parent_files.filter(|files| files.snapshot.is_none()).map(|files| files.worker.clone());
+        let pool = run.planned(index).spec.pool.clone();
+        Some(Arc::new(Requirements { pool, snapshots, needs: self.needs(run, index), parked_on }))
     }
 
     /// Looks at the steps of one snapshot that still wait when the queues are full. `false` once nothing is left to do.
@@ -58,7 +63,7 @@ impl Core {
         match (self.place(&self.state.runs[&id], index), self.demands.has_no_host(id, index)) {
             (Placement::Beside(beside), false) if is_current => {
                 let hosts = Hosts { holders: &beside.workers, to: None };
-                for (snapshot, _) in &key.1 {
+                for (snapshot, _) in &key.snapshots {
                     self.order_transfers(&key, snapshot, hosts, now, out);
                 }
                 self.share_steps(&key, &beside.workers, now);
@@ -81,7 +86,7 @@ impl Core {
     fn share_steps(&mut self, key: &DemandKey, holders: &[WorkerId], now: Millis) {
         let open = holders.iter().filter_map(|worker| self.slots.of_worker(worker)).filter(|slots| slots.slots > 0);
         let engines: BTreeSet<EngineId> = open.map(|slots| slots.engine.clone()).collect();
-        let lane_of = |engine: &EngineId| Lane::Engine(key.0.clone(), engine.clone(), Size::NONE);
+        let lane_of = |engine: &EngineId| Lane::Engine(key.pool.clone(), engine.clone(), Size::NONE);
         for engine in &engines {
             let Some(demand) = self.demands.get(key).filter(|demand| !demand.lanes.contains_key(&Some(engine.clone())))
             else {
@@ -94,7 +99,7 @@ impl Core {
                     && self.slots.beside(engine).any(|worker| self.fits(worker, last.as_ref()))
             };
             let count = (steps.len() / 2).max(usize::from(starts_on(engine) && !starts_on(from)));
-            if count == 0 || !self.all_can_run(&key.0, engine, key.2) {
+            if count == 0 || !self.all_can_run(&key.pool, engine, key.needs) {
                 continue;
             }
             for (id, index) in steps.iter().rev().take(count).copied().collect::<Vec<_>>() {
@@ -170,7 +175,7 @@ impl Core {
         unopened: u64,
         now: Millis,
     ) -> Vec<WorkerId> {
-        let (pool, _, needs) = &**key;
+        let Requirements { pool, needs, .. } = &**key;
         let (Some(demand), Some(copies)) = (self.demands.get(key), self.fleet.transfers.get(&start.id)) else {
             return Vec::new();
         };

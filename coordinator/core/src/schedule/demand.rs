@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId};
+use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId, WorkerId};
 
 use super::slots::Needs;
 use crate::journal::Millis;
@@ -12,9 +12,18 @@ use crate::journal::Millis;
 /// steps have waited as long as the move takes.
 const FIRST_STEP_MS: Millis = 1000;
 
-/// The snapshots that a step needs, each with the Engine that had it first. Two runs may have found one image
-/// on different hosts, and all steps of a demand must be able to run in the same places.
-pub(crate) type DemandKey = Arc<(PoolName, Vec<(SnapshotId, EngineId)>, Needs)>;
+pub(crate) type DemandKey = Arc<Requirements>;
+
+/// What the steps of one demand have in common. All of them must be able to run in the same places.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Requirements {
+    pub(crate) pool: PoolName,
+    /// Each snapshot with the Engine that had it first. Two runs may have found one image on different hosts.
+    pub(crate) snapshots: Vec<(SnapshotId, EngineId)>,
+    pub(crate) needs: Needs,
+    /// The worker with the parent's parked container, if the parent has no snapshot.
+    pub(crate) parked_on: Option<WorkerId>,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Demands {

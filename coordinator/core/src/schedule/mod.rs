@@ -18,7 +18,7 @@ mod ready;
 mod run_groups;
 mod slots;
 
-pub(crate) use self::demand::{Demand, DemandKey, Demands};
+pub(crate) use self::demand::{Demand, DemandKey, Demands, Requirements};
 pub(crate) use self::equal::EqualSteps;
 pub use self::fair_share::WEIGHT_MAX;
 pub(crate) use self::fair_share::{FairShare, is_behind};

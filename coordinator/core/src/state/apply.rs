@@ -13,10 +13,10 @@ use super::check::{Checked, Illegal, ensure};
 use super::compact::CompactPipeline;
 use super::rows::Rows;
 use super::steps::{Steps, is_of_row};
-use super::{AttemptKey, AttemptState, Graph, Run, Stage, State, Step, Tally, Worker, recipes};
+use super::{AttemptKey, AttemptState, Graph, JournalState, Run, Stage, Step, Tally, Worker, recipes};
 use crate::journal::{Entry, LogGap, Millis, RunOutcome};
 
-impl State {
+impl JournalState {
     /// Changes the state by one entry, written at `at`. A rejected entry changes nothing.
     pub fn apply(&mut self, entry: &Entry, at: Millis) -> Result<(), Illegal> {
         let checked = match entry {

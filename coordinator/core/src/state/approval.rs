@@ -3,7 +3,7 @@
 use longshore_protocol::{ExecutionId, RunId};
 
 use super::check::{Checked, ensure};
-use super::{Run, Stage, State};
+use super::{JournalState, Run, Stage};
 use crate::journal::Millis;
 
 /// The state of a step's approval. An approval covers all attempts, until the user retries the step.
@@ -14,7 +14,7 @@ pub(crate) enum Approval {
     Given,
 }
 
-impl State {
+impl JournalState {
     pub(super) fn approval_asked(&mut self, run: RunId, execution: ExecutionId) -> Checked {
         let (run, index) = self.of(run, execution)?;
         ensure(run.lacks_approval(index) && !run.awaits_evaluation(index), "the step needs no approval now")?;

@@ -5,10 +5,10 @@ use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId, WorkerId};
 
 use super::check::{Checked, ensure};
-use super::{AttemptKey, AttemptState, Run, Stage, State, Step, is_of_row};
+use super::{AttemptKey, AttemptState, JournalState, Run, Stage, Step, is_of_row};
 use crate::journal::{End, Millis, RetryCause};
 
-impl State {
+impl JournalState {
     pub(super) fn dispatched(
         &mut self,
         run: RunId,

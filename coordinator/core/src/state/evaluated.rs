@@ -7,7 +7,7 @@ use longshore_protocol::{BlobHash, ExecutionId, RunId};
 use serde::Serialize;
 
 use super::check::{Checked, ensure};
-use super::{Run, Stage, State, Step, is_of_row};
+use super::{JournalState, Run, Stage, Step, is_of_row};
 use crate::journal::{Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
 
 /// What evaluation adds to a step's jobs, beyond the step's definition in the pipeline.
@@ -23,7 +23,7 @@ pub(super) fn hash_of(value: &impl Serialize) -> BlobHash {
     BlobHash::of(&serde_json::to_vec(value).expect("a record of texts is JSON"))
 }
 
-impl State {
+impl JournalState {
     pub(super) fn evaluated(&mut self, run: RunId, execution: ExecutionId, what: &Evaluation, at: Millis) -> Checked {
         let (run, index) = self.of(run, execution)?;
         let step = &run.steps[index];

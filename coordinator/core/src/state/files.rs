@@ -6,7 +6,7 @@ use longshore_protocol::{Attempt, EngineId, ExecutionId, Fence, ImageHash, RunId
 
 use super::check::{Checked, ensure};
 use super::steps::{is_of_row, of_rebuild};
-use super::{Run, Stage, State, Step};
+use super::{JournalState, Run, Stage, Step};
 use crate::journal::{JournaledBase, Millis};
 
 /// The files of a step: committed as a snapshot, in a parked container, or both.
@@ -192,7 +192,7 @@ impl Run {
     }
 }
 
-impl State {
+impl JournalState {
     pub(super) fn snapshot_dropped(&mut self, run: RunId, execution: ExecutionId) -> Checked {
         let (run, index) = self.of(run, execution)?;
         ensure(run.has_ephemeral_files(index), "the snapshot outlives the run")?;

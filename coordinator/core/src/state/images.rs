@@ -6,7 +6,7 @@ use longshore_protocol::{Attempt, ExecutionId, ImageHash, RunId, SnapshotId};
 
 use super::check::{Checked, ensure};
 use super::compact::CompactStep;
-use super::{AttemptState, Run, StartSnapshot, State, is_of_row};
+use super::{AttemptState, JournalState, Run, StartSnapshot, is_of_row};
 use crate::journal::{ImageName, Millis, ResolvedImage};
 
 /// An image whose name must be resolved: cache keys depend on it, several steps use it, or a host lacked it.
@@ -234,7 +234,7 @@ impl Run {
     }
 }
 
-impl State {
+impl JournalState {
     pub(super) fn image_resolved(
         &mut self,
         run: RunId,

@@ -1,4 +1,4 @@
-//! The state that results from the journal's entries. Only [`State::apply`] changes it.
+//! The state that results from the journal's entries. Only [`JournalState::apply`] changes it.
 
 mod apply;
 mod approval;
@@ -46,7 +46,7 @@ use super::journal::{End, ImageName, Millis, RunOutcome};
 
 /// Every run in memory, and every worker that ever joined.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct State {
+pub struct JournalState {
     pub(crate) runs: BTreeMap<RunId, Run>,
     pub(crate) workers: BTreeMap<WorkerId, Worker>,
 }
@@ -207,7 +207,7 @@ pub(crate) enum Ownership {
     Stale,
 }
 
-impl State {
+impl JournalState {
     pub(crate) fn key(&self, claim: &AttemptId) -> Option<AttemptKey> {
         let run = self.runs.get(&claim.run)?;
         let step = run.find(&claim.execution)?;

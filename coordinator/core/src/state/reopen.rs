@@ -10,10 +10,10 @@ use longshore_protocol::{ExecutionId, Outcome, RunId};
 use strum::VariantArray as _;
 
 use super::check::{Checked, ensure};
-use super::{Approval, Charged, Run, Stage, State, is_of_row};
+use super::{Approval, Charged, JournalState, Run, Stage, is_of_row};
 use crate::journal::{Millis, NotPassed, Verdict, input_bytes};
 
-impl State {
+impl JournalState {
     pub(super) fn retry_asked(&mut self, run: RunId, only: &[NotPassed], steps: &[ExecutionId], at: Millis) -> Checked {
         let run = self.run(run)?;
         ensure(run.outcome.is_some(), "the run is not settled")?;

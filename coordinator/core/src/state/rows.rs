@@ -15,7 +15,7 @@ use super::compact::CompactStep;
 use super::evaluated::hash_of;
 use super::images::RunImage;
 use super::steps::{in_same_row, is_of_row, member_of, of_opening};
-use super::{Graph, Run, Stage, State, Step};
+use super::{Graph, JournalState, Run, Stage, Step};
 use crate::journal::{Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep, Verdict, short_fields};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -148,7 +148,7 @@ impl RowSet {
     }
 }
 
-impl State {
+impl JournalState {
     /// The set of a head that is ready for its rows.
     fn ready_set(&mut self, run: RunId, head: ExecutionId) -> Result<&mut RowSet, &'static str> {
         let (run, head) = self.of(run, head)?;

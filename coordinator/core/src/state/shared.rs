@@ -9,7 +9,7 @@ use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId};
 use super::attempt_state::Follows;
 use super::check::{Checked, ensure};
 use super::evaluated::hash_of;
-use super::{AttemptState, Run, Stage, State, Step, is_of_row};
+use super::{AttemptState, JournalState, Run, Stage, Step, is_of_row};
 use crate::journal::{CacheKey, End, Millis, Origin, SharedResult};
 
 impl Run {
@@ -124,7 +124,7 @@ impl Step {
     }
 }
 
-impl State {
+impl JournalState {
     pub(super) fn followed(
         &mut self,
         run: RunId,

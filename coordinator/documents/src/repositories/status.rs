@@ -217,7 +217,7 @@ impl Status {
     }
 
     /// Queues the `n`-th status that follows from the journal's entry `seq`.
-    pub fn queue_for_entry(self, repository: &str, (seq, n): (u64, usize), now: Millis) -> DocumentChanges {
+    pub fn queue_for_entry(self, repository: &str, seq: u64, n: usize, now: Millis) -> DocumentChanges {
         self.queue(format!("{repository}/r{seq:016x}{now:016x}{n:04x}"), now)
     }
 

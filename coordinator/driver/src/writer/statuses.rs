@@ -38,7 +38,7 @@ impl Writer {
                 continue;
             }
             for (n, status) in self.statuses(&row.entry, run, steps).into_iter().flatten().enumerate() {
-                documents.extend(status.queue_for_entry(&repository, (row.seq, n), self.now));
+                documents.extend(status.queue_for_entry(&repository, row.seq, n, self.now));
             }
         }
     }

@@ -77,7 +77,7 @@ impl Archive {
     }
 
     /// Wraps the checkout of a commit with this many entries and bytes. The limits of an uploaded archive apply.
-    pub fn of_checkout(root: &Path, scratch: &Path, (entries, bytes): (u64, u64)) -> io::Result<Self> {
+    pub fn of_checkout(root: &Path, scratch: &Path, entries: u64, bytes: u64) -> io::Result<Self> {
         let work = (READS_MAX * (bytes + entries * ENTRY_COST)).max(READ_BYTES_MIN);
         Ok(Self { directory: Directory::within(root, Path::new(""), scratch, work)?, _files: None })
     }

@@ -86,7 +86,8 @@ impl SignInApp {
     /// are checked.
     pub async fn person(
         &self,
-        (code, callback): (&str, &str),
+        code: &str,
+        callback: &str,
         repositories: Vec<Repository>,
         key: &SecretsKey,
     ) -> Result<Person, ForgeError> {

@@ -25,7 +25,8 @@ impl Text {
     /// Writes some lines of one log.
     pub fn lines(
         &mut self,
-        (step, attempt): (&StepName, Attempt),
+        step: &StepName,
+        attempt: Attempt,
         runs: &[Segment],
         prefix: Option<&str>,
         out: &mut Vec<u8>,
@@ -140,7 +141,7 @@ mod tests {
                 text.partial(&line, prefix.as_deref(), &mut out);
             } else {
                 let runs = [run(*stream, words, Ending::Newline)];
-                text.lines((&step, Attempt::FIRST), &runs, prefix.as_deref(), &mut out);
+                text.lines(&step, Attempt::FIRST, &runs, prefix.as_deref(), &mut out);
             }
             text.cut(&mut out);
             all.push_str(std::str::from_utf8(&out).expect("the words are text"));
@@ -154,7 +155,7 @@ mod tests {
         let runs = [of("a\n\nb\n", Ending::Newline), of("half", Ending::Split), of(" of it", Ending::Eof)];
         let text = |prefix| {
             let mut out = Vec::new();
-            Text::default().lines((&"x".into(), Attempt::FIRST), &runs, prefix, &mut out);
+            Text::default().lines(&"x".into(), Attempt::FIRST, &runs, prefix, &mut out);
             String::from_utf8(out).expect("it is text")
         };
         assert_eq!(text(None), "a\n\nb\nhalf of it");

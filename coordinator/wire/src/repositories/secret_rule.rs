@@ -25,7 +25,6 @@ pub struct SecretRule {
 }
 
 impl SecretRule {
-
     /// Checks the number and the syntax of the patterns. The error is a message for the user.
     pub fn check(&self) -> Result<(), String> {
         if !(1..=PATTERNS_MAX).contains(&(self.branches.len() + self.tags.len())) {

@@ -131,8 +131,6 @@ impl Trigger {
         RunId(uuid::Builder::from_unix_timestamp_millis(self.at_ms, random).into_uuid())
     }
 
-
-
     /// Marks the event as done without starting a run.
     #[must_use]
     pub fn dismissed(self, reason: impl Into<String>) -> Self {

@@ -26,7 +26,9 @@ pub(super) struct Noise {
 pub(super) async fn check(fleet: &Fleet, run: RunId, time: Duration) -> Result<Noise> {
     let url = fleet.url(&format!("/v1/runs/{run}/logs?step=other&attempt=1"));
     let mut log = client::http()?.get(url).send().await?.error_for_status()?;
-    let (mut lines, mut printed, mut unread) = (0_u64, None, Vec::new());
+    let mut lines = 0_u64;
+    let mut printed = None;
+    let mut unread = Vec::new();
     while let Some(chunk) = log.chunk().await? {
         unread.extend_from_slice(&chunk);
         let complete = unread.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);

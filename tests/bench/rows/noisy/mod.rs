@@ -101,7 +101,8 @@ impl Row for Noisy {
         let broker_log = PathBuf::from(rabbitmqctl).with_file_name("log").join("rabbitmq.log");
         let slots = u32::try_from(QUIET_STEPS + 1).unwrap_or(u32::MAX);
         let fleet = testbed.start_fleet(slots).await;
-        let (parts, baseline) = (WARM_UP, Vec::new());
+        let parts = WARM_UP;
+        let baseline = Vec::new();
         Ok(Self { fleet, joined: 0, broker_log, parts, baseline, last: None, noise: String::new() })
     }
 

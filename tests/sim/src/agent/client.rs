@@ -122,7 +122,8 @@ impl<T: Transport> Client<T> {
     /// The output of a command that passes. `None` if its start did not arrive.
     async fn run(&mut self, sandbox: &Sandbox, tag: &str, script: &str) -> Result<Option<String>, Trouble> {
         let start = json!({ "process": { "cmd": "/bin/sh", "args": ["-c", script] }, "tag": tag, "stdin": false });
-        let (mut request, mut earlier) = (sandbox.call("Start", &start), Vec::<Heard>::new());
+        let mut request = sandbox.call("Start", &start);
+        let mut earlier = Vec::<Heard>::new();
         loop {
             let heard = self.transport.send(&request).await.map(Heard::of).unwrap_or_default();
             self.reconnects += u64::from(heard.has_started && !earlier.is_empty());
@@ -154,7 +155,8 @@ impl Sandbox {
     }
 
     fn call(&self, name: &str, message: &Value) -> Request {
-        let (message, stream) = (message.to_string(), "application/connect+json".to_owned());
+        let message = message.to_string();
+        let stream = "application/connect+json".to_owned();
         let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
         Request {
             method: "POST",
@@ -174,7 +176,8 @@ impl Heard {
         if status != 200 {
             return Self { error: serde_json::from_slice(&body).unwrap_or_default(), ..Self::default() };
         }
-        let (mut heard, mut rest) = (Self::default(), body.as_slice());
+        let mut heard = Self::default();
+        let mut rest = body.as_slice();
         while let Some(([_, length @ ..], frames)) = rest.split_first_chunk::<5>()
             && let Some((json, frames)) = frames.split_at_checked(u32::from_be_bytes(*length) as usize)
         {
@@ -185,7 +188,8 @@ impl Heard {
             }
             heard.has_started |= event["start"].is_object();
             heard.exit = heard.exit.or(event["end"]["exitCode"].as_u64());
-            (heard.error, rest) = (frame["error"].take(), frames);
+            heard.error = frame["error"].take();
+            rest = frames;
         }
         heard
     }

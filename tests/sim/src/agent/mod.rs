@@ -27,7 +27,8 @@ struct Coordinators {
 /// `nth` is the coordinator that is asked first. Unless the schedule `may_lose` sandboxes, each lives for all its time.
 pub async fn use_sandbox(fleet: Fleet, plan: AgentPlan, nth: usize, may_lose: bool) {
     sleep(Duration::from_millis(plan.begins_ms)).await;
-    let (began, mut client) = (Instant::now(), Client::new(Coordinators { fleet: fleet.clone(), nth }));
+    let began = Instant::now();
+    let mut client = Client::new(Coordinators { fleet: fleet.clone(), nth });
     let mut made = Vec::new();
     let mut result = act(&fleet, &mut client, &plan, &mut made).await;
     // One that is paused would stay.
@@ -51,7 +52,8 @@ async fn act(
     made: &mut Vec<Sandbox>,
 ) -> Result<(), Trouble> {
     let wanted = json!({ "timeout": SANDBOX_SECS, "allow_internet_access": false });
-    let (mut sandbox, mut finished) = (client.create(wanted.clone()).await?, Vec::new());
+    let mut sandbox = client.create(wanted.clone()).await?;
+    let mut finished = Vec::new();
     made.push(sandbox.clone());
     for (number, act) in (1..).zip(&plan.acts) {
         let path = |what: &str| format!("/sandboxes/{}/{what}", sandbox.id);
@@ -104,7 +106,8 @@ impl Coordinators {
         // A task of the coordinator's process, which may be stopped or killed meanwhile.
         let served = process.spawn(async move {
             let Ok(answer) = router.oneshot(request).await;
-            let (status, mut body) = (answer.status().as_u16(), answer.into_body());
+            let status = answer.status().as_u16();
+            let mut body = answer.into_body();
             drop(sent.send((status, Vec::new())));
             while let Some(Ok(frame)) = body.frame().await {
                 drop(sent.send((status, frame.into_data().unwrap_or_default().into())));

@@ -97,7 +97,9 @@ impl SimConsumer {
         }
         consumer.inbox.pop_front();
         let entry = &consumer.unacked[&tag];
-        let (body, headers, redelivered) = (entry.body.to_vec(), entry.headers.clone(), entry.returns > 0);
+        let body = entry.body.to_vec();
+        let headers = entry.headers.clone();
+        let redelivered = entry.returns > 0;
         let acker = SimAcker { channel: Arc::clone(&self.channel), tag, connection: number? };
         Some(Next::Delivery(Delivery::new(Arc::clone(&self.queue), body, headers, redelivered, acker)))
     }

@@ -69,7 +69,8 @@ impl SimBroker {
     /// Sets whether messages to a client (`hears`) and from it (`speaks`) arrive.
     pub fn partition(&self, client: u64, hears: bool, speaks: bool) {
         if let Some(state) = self.lock().clients.get_mut(&client) {
-            (state.hears, state.speaks) = (hears, speaks);
+            state.hears = hears;
+            state.speaks = speaks;
             state.changed.notify_waiters();
         }
         if !hears || !speaks {

@@ -233,7 +233,8 @@ impl Server {
         let body = Arc::new(message.body.clone());
         for name in &names {
             if let Some(queue) = self.queues.get_mut(name) {
-                let (body, headers) = (Arc::clone(&body), message.headers.clone());
+                let body = Arc::clone(&body);
+                let headers = message.headers.clone();
                 queue.ready.push_back(Entry { body, headers, since: Instant::now(), returns: 0 });
             }
             self.deliver(name);

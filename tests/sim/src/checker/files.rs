@@ -88,7 +88,8 @@ impl Checker<'_> {
         self.lineage.keyless.extend((step.cache.is_some() && image.is_none()).then_some(key));
         self.lineage.known_since.insert(key, seq);
         let files = if let JournaledBase::Parent { execution, attempt, snapshot } = base {
-            let (parent, (of, planned)) = ((*execution, *attempt), self.steps[execution]);
+            let parent = (*execution, *attempt);
+            let (of, planned) = self.steps[execution];
             let passed = self.attempts[&parent].result().is_some_and(|result| result.outcome.is_passed());
             if !passed || of.id != run.id || step.from.is_none_or(|at| run.steps[at].name != planned.name) {
                 self.violated(format!("#{seq} {} starts from {parent:?}, which is no pass of its parent", step.name));
@@ -110,7 +111,8 @@ impl Checker<'_> {
     }
 
     fn wrote(&mut self, seq: u64, key: Key) {
-        let ((run, step), facts) = (self.steps[&key.0], &self.attempts[&key]);
+        let (run, step) = self.steps[&key.0];
+        let facts = &self.attempts[&key];
         if self.lineage.keyless.contains(&key) {
             self.lineage.known_since.insert(key, seq);
         } else if let (Some(files), Some(result)) = (&facts.files, facts.result()) {

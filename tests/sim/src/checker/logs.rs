@@ -46,11 +46,13 @@ impl Checker<'_> {
             ExpectedOutput { stdout: without_writers(&expected.stdout), ..expected }
         };
         if !expected.stdout.starts_with(&stored.stdout) {
-            let (stdout, expected) = (&stored.stdout, &expected.stdout);
+            let stdout = &stored.stdout;
+            let expected = &expected.stdout;
             self.violated(format!("{name}: its output is {stdout:?}, which is no beginning of {expected:?}"));
         }
         if !expected.stderr.starts_with(&stored.own_errors) {
-            let (errors, expected) = (&stored.own_errors, &expected.stderr);
+            let errors = &stored.own_errors;
+            let expected = &expected.stderr;
             self.violated(format!("{name}: its errors are {errors:?}, which is no beginning of {expected:?}"));
         }
         if ran.closed == Some(LogGap::None) && facts.closed.is_some_and(|gap| gap != LogGap::None) {
@@ -116,7 +118,8 @@ impl Checker<'_> {
         let ran = matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. }) && !result.cached;
         let complete = stored.stdout == expected.stdout && stored.own_errors == expected.stderr;
         if ran && stated == Offsets::default() && !complete {
-            let (stdout, errors) = (&stored.stdout, &stored.own_errors);
+            let stdout = &stored.stdout;
+            let errors = &stored.own_errors;
             self.violated(format!("{name}: lines are missing without a gap: {stdout:?} and {errors:?} (promise 3)"));
         }
         if self.plan.is_quiet() && stated != Offsets::default() {

@@ -23,7 +23,8 @@ impl Checker<'_> {
 
     /// A row opens once, and once more for each retry of the user. No more are open than the step allows.
     fn check_openings(&self, rows: &RowsPlan) {
-        let (mut opened, mut open) = (BTreeSet::new(), BTreeSet::new());
+        let mut opened = BTreeSet::new();
+        let mut open = BTreeSet::new();
         let all: BTreeMap<_, _> = self.tables.journal.iter().chain(&self.tables.archived).collect();
         for (seq, row) in all {
             match &row.entry {

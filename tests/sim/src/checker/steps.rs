@@ -13,7 +13,8 @@ impl Checker<'_> {
         for run in &self.plan.runs {
             let Some(state) = self.tables.run(run.id) else { continue };
             for view in &state.view.steps {
-                let (shown, settled) = (view.outcome.as_ref(), self.settled.get(&view.execution));
+                let shown = view.outcome.as_ref();
+                let settled = self.settled.get(&view.execution);
                 if shown != settled {
                     self.violated(format!("{} of {} is shown as {shown:?}, settled as {settled:?}", view.step, run.id));
                 }
@@ -39,7 +40,8 @@ impl Checker<'_> {
 
     /// The same for an attempt that has ended. P12: a result is its owner's.
     pub(super) fn check_result(&self, (execution, attempt): Key) {
-        let ((run, step), facts) = (self.steps[&execution], &self.attempts[&(execution, attempt)]);
+        let (run, step) = self.steps[&execution];
+        let facts = &self.attempts[&(execution, attempt)];
         let Some(AttemptResult { outcome, cached, snapshot, .. }) = facts.result() else { return };
         let name = format!("{} of {}, attempt {attempt}", step.name, run.id);
         let fence = facts.owners.last().map(|owner| Fence { execution, attempt, owner: owner.clone() });
@@ -63,7 +65,8 @@ impl Checker<'_> {
 
     /// Whether the plan gives the fleet a reason to fail an attempt, or a whole step.
     fn may_be_infra(&self, run: &RunPlan, step: &StepPlan, cause: Option<InfraCause>, is_attempt: bool) -> bool {
-        let (quiet, built) = (self.plan.is_quiet(), self.plan.image != Image::InRegistry);
+        let quiet = self.plan.is_quiet();
+        let built = self.plan.image != Image::InRegistry;
         let may_not_repeat =
             |step: &StepPlan| step.exclusive || step.fails > 0 || step.runs_ms >= step.timeout_s * 1_000;
         // The one host that has the run's content may be down, or unable to export it.

@@ -36,7 +36,8 @@ impl Fleet {
     pub async fn inject(&self, fault: Fault) {
         let world = &self.0.world;
         world.note("fault", 0, || format!("fault: {fault:?}"));
-        let (broker, database) = (&self.0.broker, &self.0.database);
+        let broker = &self.0.broker;
+        let database = &self.0.database;
         let engine = |which: usize| &self.0.workers[which].engine;
         let struck = match fault {
             Fault::KillCoordinator { which, ms } => self.kill_for(Member::Coordinator(which), ms),

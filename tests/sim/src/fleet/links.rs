@@ -25,7 +25,8 @@ const BUFFER_BYTES: usize = 64 * 1024;
 impl Fleet {
     /// Each try goes to the next coordinator.
     pub(super) fn dial(&self, worker: usize) -> Dial {
-        let (fleet, tries) = (self.clone(), AtomicUsize::new(0));
+        let fleet = self.clone();
+        let tries = AtomicUsize::new(0);
         Dial(Arc::new(move || fleet.clone().link(worker, tries.fetch_add(1, Ordering::Relaxed)).boxed()))
     }
 

@@ -113,9 +113,13 @@ impl Fleet {
             WorkerHost { engine, slots: *slots, machine: Machine::default() }
         });
         let coordinators = (0..plan.coordinators).map(|_| Machine::default());
-        let (workers, coordinators) = (workers.collect(), coordinators.collect());
-        let (healed, killed) = (Mutex::default(), Notify::new());
-        let (image, has_sandboxes, is_quiet) = (plan.image, !plan.agents.is_empty(), plan.is_quiet());
+        let workers = workers.collect();
+        let coordinators = coordinators.collect();
+        let healed = Mutex::default();
+        let killed = Notify::new();
+        let image = plan.image;
+        let has_sandboxes = !plan.agents.is_empty();
+        let is_quiet = plan.is_quiet();
         Self(Arc::new(Inner {
             world,
             broker,
@@ -195,7 +199,8 @@ impl Fleet {
         let client = self.0.broker.client(Some(process.clone()));
         let engine = host.engine.another();
         let shutdown = CancellationToken::new();
-        let (id, handle) = (client.id(), Some(engine.clone()));
+        let id = client.id();
+        let handle = Some(engine.clone());
         let running = Running { process: process.clone(), client: id, shutdown: shutdown.clone(), handle };
         *lock(&host.machine.running) = Some(running);
         let config = self.worker_config(which);

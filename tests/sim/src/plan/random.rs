@@ -148,7 +148,8 @@ impl RunPlan {
         run.tenant = TENANTS[usize::from(rng.permille(100))];
         run.no_cache = rng.permille(100);
         if rng.permille(250) {
-            (run.cancelled_ms, run.retried) = (Some(run.submitted_ms + rng.between(1, 4_000)), rng.permille(300));
+            run.cancelled_ms = Some(run.submitted_ms + rng.between(1, 4_000));
+            run.retried = rng.permille(300);
         }
         run
     }

@@ -41,7 +41,9 @@ impl RowsPlan {
 
     /// Each member hands out the file that `prepare` began as its values. So those show whose files it had.
     pub(super) fn steps(&self, image: Image) -> Vec<serde_json::Value> {
-        let (seconds, fails, show) = (self.runs_ms as f64 / 1_000.0, self.fails, "cat /seen >> $LONGSHORE_OUTPUT");
+        let seconds = self.runs_ms as f64 / 1_000.0;
+        let fails = self.fails;
+        let show = "cat /seen >> $LONGSHORE_OUTPUT";
         let answer = format!(
             "echo row$N=$LONGSHORE_REPEAT >> /seen\n{show}\necho row $N\nsleep {seconds}\n[ \"$N\" != {fails} ] || exit {ROW_EXIT}"
         );

@@ -49,7 +49,9 @@ impl StorageFault {
 
     /// A fault with its start in ms.
     pub(super) fn random(rng: &mut Rng, hosts: u64) -> (u64, Fault) {
-        let (which, at, ms) = (rng.index(hosts), rng.below(8_000), rng.between(100, 25_000));
+        let which = rng.index(hosts);
+        let at = rng.below(8_000);
+        let ms = rng.between(100, 25_000);
         let call = *rng.one_of(&["read_layers", "load"]);
         let (at, fault) = match rng.below(11) {
             0 => (0, Self::TransferError { call, times: rng.between(1, 12) }),

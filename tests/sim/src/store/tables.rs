@@ -230,7 +230,9 @@ impl Tables {
         }
         for end in &batch.log_ends {
             if let Some(log) = self.logs.get_mut(&key(&end.claim)) {
-                (log.stored, log.lines, log.closed) = (end.stored, end.lines, end.closed);
+                log.stored = end.stored;
+                log.lines = end.lines;
+                log.closed = end.closed;
             }
         }
         for chunk in &batch.chunks {
@@ -296,7 +298,8 @@ impl Tables {
             let claim = AttemptId { run: log.run, execution: *execution, attempt: *attempt };
             let chunks = self.chunks.get(&(*execution, *attempt));
             let open_from = chunks.and_then(|chunks| chunks.last_key_value()).map_or(1, |(first, lines)| first + lines);
-            let (mut open_before, mut open_bytes) = (log.stored, 0);
+            let mut open_before = log.stored;
+            let mut open_bytes = 0;
             for data in self.open_rows(&claim, open_from, u64::MAX) {
                 for run in unpack(&data)? {
                     let start = open_before.of_mut(run.stream);

@@ -96,7 +96,8 @@ async fn p21_a_coordinator_leads_again_after_the_database_was_killed_and_restart
                 run: echo on; sleep 15; echo off\n";
     let long = fleet.submit(long).await;
     long.prints("a", "on").await;
-    let (leader, epoch) = (pair.leader().await, pair.epoch().await);
+    let leader = pair.leader().await;
+    let epoch = pair.epoch().await;
 
     server.kill("postgres");
     // It reports that it is not ready at once, but its term ends only with its next write. If the server were back by

@@ -78,7 +78,8 @@ pub(crate) struct Takeover {
 /// Takes the leader of a busy fleet away.
 pub(crate) async fn measure(fault: Fault) -> Takeover {
     let mut scenario = Scenario::start().await;
-    let (old, epoch) = (scenario.pair.leader().await, scenario.pair.epoch().await);
+    let old = scenario.pair.leader().await;
+    let epoch = scenario.pair.epoch().await;
     let (took, handled) = scenario.replace_leader(old, fault).await;
 
     scenario.commands.until_later_than(epoch).await;
@@ -94,7 +95,8 @@ pub(crate) async fn measure(fault: Fault) -> Takeover {
 
     let (_, entries) = scenario.pair.database().entries_under(epoch).await;
     let (sent, fenced) = scenario.old_commands(epoch).await;
-    let (sent, fenced) = (sent - sent_before - 1, fenced - fenced_before); // without the forged one
+    let sent = sent - sent_before - 1;
+    let fenced = fenced - fenced_before; // without the forged one
     scenario.broker.close().await;
     scenario.fleet.check_and_stop().await;
     Takeover { fault, took, handled, entries, sent, fenced, executed: (sent + 1).saturating_sub(fenced) }
@@ -200,7 +202,8 @@ pub(crate) fn table(takeovers: &[Takeover]) -> String {
         .to_owned();
     for Takeover { fault, took, handled, entries, sent, executed, fenced } in takeovers {
         let fault = if *fault == Fault::Kill { "killed" } else { "frozen, then woken" };
-        let (took, handled) = (took.as_secs_f64(), handled.as_secs_f64());
+        let took = took.as_secs_f64();
+        let handled = handled.as_secs_f64();
         let _ = writeln!(text, "| {fault} | {took:.1} | {handled:.1} | {entries} | {sent} | {executed} | {fenced} |");
     }
     text

@@ -42,7 +42,8 @@ async fn random_forks_have_the_same_files_and_output_in_shared_and_in_new_contai
         let mut rng = Rng::new(seed);
         let image = actor::image(sharing.engine_of("one"), *rng.pick(&[Flavour::Plain, Flavour::Volume]));
         let pipeline = pipeline(&image, &mut rng);
-        let (shared, new) = (sharing.submit(&pipeline).await, separate.submit(&pipeline).await);
+        let shared = sharing.submit(&pipeline).await;
+        let new = separate.submit(&pipeline).await;
         let used = containers(&shared.settles(RunOutcome::Passed).await).len();
         assert_eq!(containers(&new.settles(RunOutcome::Passed).await).len(), CHILDREN + 2);
         for step in (0..CHILDREN).map(|n| format!("c{n}")) {

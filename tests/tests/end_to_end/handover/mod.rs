@@ -28,14 +28,16 @@ async fn random_chains_have_the_same_files_and_output_parked_and_restored() {
     let first = Rng::seed();
     let mut differ = Vec::new();
     for seed in (first..).take(if repeated { 1 } else { usize::try_from(chains).expect("few") }) {
-        let (chain, began) = (Chain::new(seed), std::time::Instant::now());
+        let chain = Chain::new(seed);
+        let began = std::time::Instant::now();
         let image = actor::image(fleet.engine_of("one"), chain.flavour);
         let parked = fleet.submit(&chain.pipeline(&image, &json!({}))).await;
         let restored = fleet.submit(&chain.pipeline(&image, &json!({ "snapshot": "always" }))).await;
         let views = (parked.settles(RunOutcome::Passed).await, restored.settles(RunOutcome::Passed).await);
 
         for step in chain.steps() {
-            let (parked, restored) = (parked.log(&step).await, restored.log(&step).await);
+            let parked = parked.log(&step).await;
+            let restored = restored.log(&step).await;
             if let Some(difference) = first_difference(&fleet, &parked, &restored) {
                 differ.push(format!("LONGSHORE_SEED={seed}, step {step}: {difference}\n{chain:#?}"));
                 break;
@@ -238,7 +240,8 @@ fn first_difference(fleet: &Fleet, parked: &str, restored: &str) -> Option<Strin
     let promised = |line: &str| if is_containerd { without_directorys_time(line) } else { line.to_owned() };
     let of_step = |line: &&str| !line.starts_with("longshore: ");
     let lines = |text: &str| text.lines().filter(of_step).map(promised).collect::<Vec<_>>();
-    let (parked, restored) = (lines(parked), lines(restored));
+    let parked = lines(parked);
+    let restored = lines(restored);
     let at = (0..parked.len().max(restored.len())).find(|at| parked.get(*at) != restored.get(*at))?;
     let around = |lines: &[String]| lines[at.min(lines.len())..(at + 4).min(lines.len())].join("\n  ");
     Some(format!("line {at}\nparked:\n  {}\nrestored:\n  {}", around(&parked), around(&restored)))
