@@ -79,8 +79,8 @@ impl Agents {
             for lane in join_all(lanes).await {
                 let lane = lane.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
                 finished.extend(lane.finished);
-                unsent = unsent + lane.unsent;
-                reconnects = reconnects + lane.reconnects;
+                unsent += lane.unsent;
+                reconnects += lane.reconnects;
             }
             commands += finished.len();
             assert_eq!(must(client.check_starts(&sandbox, &finished)).await, 0, "commands ran unseen");

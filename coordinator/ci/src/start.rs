@@ -105,8 +105,8 @@ impl Watcher<'_> {
         let names = ["", "refs/heads/", "refs/tags/"].map(|prefix| format!("{prefix}{}", trigger.reference));
         let Some((name, object)) = names.iter().find_map(|name| refs.get_key_value(name)) else { return Ok(false) };
         let mut changes = DocumentChanges::new();
-        trigger.reference = name.clone();
-        trigger.commit = object.clone();
+        trigger.reference.clone_from(name);
+        trigger.commit.clone_from(object);
         save_trigger(trigger, &self.repository.id, &mut changes);
         Ok(self.service.save(changes).await.map(|()| true)?)
     }

@@ -50,6 +50,7 @@ pub(crate) fn names_this_machine(headers: &HeaderMap) -> bool {
 }
 
 /// Adds security headers to a response. Logs and outputs are user content, which a browser must never execute.
+#[expect(clippy::unused_async, reason = "`map_response` takes an async function")]
 pub async fn protect(mut response: Response) -> Response {
     let headers = [
         (CONTENT_SECURITY_POLICY, POLICY),

@@ -25,7 +25,7 @@ impl Sandboxes {
     /// Serves sandboxes whenever this coordinator leads. Returns when the coordinator is gone.
     pub async fn run(self: Arc<Self>) {
         let Some(leading) = self.service.live.as_ref().map(|live| live.leading.clone()) else { return };
-        while_leading(leading, |term| self.lead(term)).await;
+        while_leading(leading, |term| Box::pin(self.lead(term))).await;
     }
 
     async fn lead(self: &Arc<Self>, term: Term) {

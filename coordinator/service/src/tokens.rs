@@ -31,7 +31,7 @@ impl Service {
     pub async fn add_token(&self, caller: &Caller, request: TokenRequest) -> Result<NewToken, ServiceError> {
         let TokenRequest { name, tenant, scopes, expires_in_ms } = request;
         if self.tokens.is_empty() {
-            return Err(ServiceError::NoTokens.into());
+            return Err(ServiceError::NoTokens);
         }
         let tenant = tenant.unwrap_or_else(|| caller.grant.tenant.clone());
         if !is_text(&name) {

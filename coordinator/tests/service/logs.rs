@@ -141,8 +141,8 @@ async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
                     (Some("lines"), Some(next))
                 );
                 let count = event["gap"]["count"].as_u64().unwrap();
-                next = next + count;
-                lost = lost + count;
+                next += count;
+                lost += count;
             }
             _ => {}
         }

@@ -114,7 +114,7 @@ fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
 fn content(encoded: &[u8], tag: u8) -> Option<&[u8]> {
     let mut rest = encoded.strip_prefix(&[tag])?;
     match number(&mut rest, 1)? {
-        short @ ..0x80 => rest.get(..short),
+        short @ ..=0x7f => rest.get(..short),
         long @ 0x81..=0x84 => field(&mut rest, long - 0x80),
         _ => None,
     }

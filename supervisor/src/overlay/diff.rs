@@ -185,8 +185,8 @@ impl Diff {
         let of_image = || image::look_up(path, &above.layers, prefix);
         match (baseline.entries.get(path), now.unwrap_or(Entry::Whiteout)) {
             (Some(Entry::File(before)), Entry::File(now)) if *before == now => {
-                self.kept = self.kept + 1;
-                self.idle = self.idle + 1;
+                self.kept += 1;
+                self.idle += 1;
             }
             // Another inode may mean that the directory was moved away, and a cache's mount with it.
             (Some(Entry::Directory(before)), Entry::Directory(now))

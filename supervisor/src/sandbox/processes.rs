@@ -132,8 +132,8 @@ impl Processes {
         let mut bytes = 0;
         for at in (0..self.all.len()).rev() {
             let Process { ended: Some(_), start, history, .. } = &self.all[at] else { continue };
-            count = count + 1;
-            bytes = bytes + history.cost();
+            count += 1;
+            bytes += history.cost();
             if (count > ENDED_MAX || bytes > ENDED_BYTES_MAX) && slowest(start.key).is_none() {
                 self.forgotten.push_back(self.all.remove(at).start.key);
             }

@@ -226,7 +226,7 @@ fn a_worker_that_does_not_read_its_answers_is_not_read_either() {
         rest = &rest[written..];
         refusals = 0;
         if rest.is_empty() {
-            asked = asked + 100;
+            asked += 100;
             rest = batch.as_slice();
         }
         assert!(asked < 1_000_000, "its memory has no bound");

@@ -48,7 +48,7 @@ pub async fn runs_are_found_by_name_state_and_label(database: &impl TestDatabase
     let special = RunId::new();
     let row = |change, outcome| {
         let mut row = run_row(change, special, false);
-        row.summary.name = "nächtlich".to_owned();
+        "nächtlich".clone_into(&mut row.summary.name);
         row.summary.outcome = outcome;
         row.summary.labels = [("branch".to_owned(), "a=b".to_owned())].into();
         row

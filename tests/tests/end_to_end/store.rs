@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use longshore_storage::store::postgres::PostgresAddress;
+use longshore_storage::store::postgres::{PostgresAddress, PostgresStore};
+use longshore_storage::store::sqlite::SqliteStore;
 use longshore_storage::store::{Store, StoreError};
 use longshore_tests::pgbouncer::PgBouncer;
 use longshore_tests::postgres::Database;

@@ -133,8 +133,8 @@ fn trim(dir: &Path, bytes_max: u64) {
         }
         // Another download may have removed it just now.
         drop(fs::remove_file(path));
-        count = count - 1;
-        total = total - bytes;
+        count -= 1;
+        total -= bytes;
     }
     metrics::gauge!(SOURCE_BYTES).set(total as f64);
 }

@@ -127,7 +127,7 @@ impl HostDisk {
         state.offers += 1;
         if state.offers > OFFERS_MAX {
             state.offers = 1;
-            state.skipped = state.skipped + EVICTABLE_MAX;
+            state.skipped += EVICTABLE_MAX;
         }
         if state.skipped >= state.ranked.len() {
             state.skipped = 0;

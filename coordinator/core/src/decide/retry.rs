@@ -141,7 +141,7 @@ fn with_dependents(run: &Run, asked: &BTreeSet<usize>) -> Result<Vec<usize>, Not
 /// The allowed failures whose files these steps need, and which are gone: the files of a failure are never rebuilt.
 fn allowed_failures_below(run: &Run, chosen: &[usize]) -> Vec<usize> {
     let mut seen: BTreeSet<usize> = chosen.iter().copied().collect();
-    let mut found: _ = Vec::new();
+    let mut found = Vec::new();
     for step in chosen {
         let ancestors = std::iter::successors(run.parent(*step), |step| run.parent(*step));
         let gone = ancestors.take_while(|it| run.counts_as_passed(*it) && run.available_files(*it).is_none());

@@ -105,7 +105,7 @@ fn p18_the_lease_is_confirmed_to_owners_of_exclusive_attempts_only() {
     assert_eq!(answers(&mut core, "b", 71, vec![running(&other)]), []);
     // A heartbeat that overtook an event renews the lease as well.
     let mut early = core.new_heartbeat("a", vec![running(&s)]);
-    early.last_event = early.last_event + 1;
+    early.last_event += 1;
     early.stamp_ms = 72;
     assert_eq!(core.input(&Input::Heartbeat(early)).commands(), [confirm_lease("a", 72, &s)]);
     // After the end of the attempt, nothing depends on the lease.

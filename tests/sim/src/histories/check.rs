@@ -52,7 +52,7 @@ pub fn check(host: &GitHost, tables: &Tables, world: &World) {
         let context = format!("longshore/ci ({})", if base.is_some() { "pull_request" } else { "push" });
         match host.statuses.get(&(commit, context)) {
             None | Some(CommitState::Waiting | CommitState::Running) => {
-                world.violated(format!("{reference} has no final status"))
+                world.violated(format!("{reference} has no final status"));
             }
             Some(CommitState::Passed) if is_strict && host.commits[commit].project.is_draft() => {
                 world.violated(format!("{reference} is green, but its commit {commit} is a draft"));

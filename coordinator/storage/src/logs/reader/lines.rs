@@ -105,7 +105,7 @@ fn push_lost(row: RowPlace, log: LogName<'_>, skip: u64, page: &mut Page) {
         && from + before == first
     {
         first = *from;
-        count = before + count;
+        count += before;
         page.pop();
     }
     let position = Position { change: row.change, lines: row.lines };
