@@ -5,18 +5,14 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::time::Duration;
 
 use longshore_engine::EngineError;
 use longshore_protocol::process::blocking;
 use tokio::time::{Instant, timeout};
 
 use super::empty::{EMPTY_IMAGE, ensure_empty_image};
-use super::unstarted::with_unstarted;
+use super::unstarted::{SYNC, with_unstarted};
 use crate::api::{Api, errors};
-
-/// A sync also writes what all other steps have left in the page cache: gigabytes, perhaps to a slow disk.
-pub(super) const SYNC: Duration = Duration::from_mins(10);
 
 /// Returns when the files of this image are on the disk.
 pub(crate) async fn sync_image(api: &Api, image: &str) -> Result<(), EngineError> {

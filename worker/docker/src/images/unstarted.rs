@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 use std::time::Duration;
+use std::time::Duration;
 
 use bollard::errors::Error as ClientError;
 use bollard::models::{ContainerCreateBody, HostConfig, Mount};
@@ -13,8 +14,10 @@ use longshore_protocol::process::blocking;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 use uuid::Uuid;
 
-use super::sync::SYNC;
 use crate::api::{Api, errors};
+
+/// A sync also writes what all other steps have left in the page cache: gigabytes, perhaps to a slow disk.
+pub(super) const SYNC: Duration = Duration::from_mins(10);
 
 /// The timeout for reading a tar. It allows for 100 GB at 30 MB a second.
 const READ: Duration = Duration::from_hours(1);
