@@ -13,7 +13,7 @@ pub struct CoreConfig {
     /// How many ticks without a heartbeat end a worker's lease (P8). The default of 30 covers six heartbeats, so no
     /// step is lost because of five missed heartbeats or a broker restart (10 to 20 s).
     pub lease_ticks: u32,
-    /// Ticks after which an unclaimed job counts as gone (P6). The default is 30, like the lease: a live worker that
+    /// Ticks after which an unclaimed job counts as lost (P6). The default is 30, like the lease: a live worker that
     /// took the job has published `accepted` by then.
     pub accept_deadline_ticks: u32,
     /// How often a step is retried after infrastructure failures (promise 5). The default is 3: the first retry avoids

@@ -4,7 +4,7 @@
 //! returns a [`Decision`]: journal entries to save, and effects to publish. Every decision is an entry, so that the
 //! journal alone restores the state, and replay decides nothing.
 //!
-//! The folders are layers: none imports from one below it in this list.
+//! The folders are layers: no folder imports from a folder that comes later in this table.
 //!
 //! | folder | holds |
 //! |---|---|

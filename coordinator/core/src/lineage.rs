@@ -10,7 +10,7 @@ use super::decide::spec_of;
 use super::journal::{Entry, Millis};
 use super::state::{JournalState, Run, StepFiles};
 
-/// A step and its ancestors, from the run's entries. The error is for people.
+/// Reads a step and its ancestors from the run's journal entries. The error is a message for the user.
 pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Result<Lineage, String> {
     let state = replayed(entries)?;
     let (run, index) = find(&state, id, step)?;
@@ -43,7 +43,8 @@ pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Res
     })
 }
 
-/// The image that a step's files start from, and their snapshot if that outlives the run and has the run's sources.
+/// Returns the image that a step's files start from, and the snapshot of the files. The snapshot is returned only if it
+/// outlives the run and contains this run's sources.
 pub fn kept_files(
     id: RunId,
     step: ExecutionId,
@@ -78,8 +79,8 @@ fn find(state: &JournalState, id: RunId, step: ExecutionId) -> Result<(&Run, usi
 fn past_step(run: &Run, index: usize) -> Result<PastStep, String> {
     let step = &run.steps[index];
     let last = step.attempts.last();
-    // A rebuild or an eviction may have committed the files of a pass later. A failed step's files come from its last
-    // attempt.
+    // A rebuild or an eviction may have committed a passed step's files after its attempt ended. A failed step's files
+    // come from its last attempt.
     let of_pass = step.files.as_deref().filter(|_| step.has_passed()).map(StepFiles::name);
     Ok(PastStep {
         name: run.planned(index).name.clone(),

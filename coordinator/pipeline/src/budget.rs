@@ -1,5 +1,6 @@
-//! Limits the work that one [`Scope`](super::Scope) may do, because that work runs on the coordinator's single writer.
-//! A unit of work is roughly a nanosecond. No clock is read, because a replay must give the same result.
+//! Limits the work that one [`Scope`](super::Scope) may do, because that work runs on the coordinator's single writer
+//! task, which makes all decisions. A unit of work is roughly a nanosecond. No clock is read, because a replay must
+//! give the same result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

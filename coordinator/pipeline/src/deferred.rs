@@ -45,7 +45,7 @@ pub struct Deferred {
     /// Templates that replace the step's limits for each row.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<Limit, Template>,
-    /// If set, the step itself does not run. It is a placeholder for the instances of this matrix, and passes if they
+    /// If set, the step itself does not run. The instances of this matrix run in its place, and the step passes if they
     /// all pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub matrix: Option<ComputedMatrix>,
@@ -137,7 +137,7 @@ impl Deferred {
     }
 }
 
-/// The phrase that error messages use for a deferred expression.
+/// The phrase that error messages use for an expression that is evaluated only during the run.
 pub(super) fn subject_of(code: &str) -> &'static str {
     if uses_row(code) { "an expression that uses `row`" } else { "an expression that depends on steps" }
 }

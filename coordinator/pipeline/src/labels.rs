@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::normalize::is_invisible;
 
-/// The number of labels is limited, because every entry in a list of runs includes them.
+/// The maximum number of labels of a run. Every entry in a list of runs includes all its labels.
 const LABELS_MAX: usize = 32;
 const KEY_BYTES_MAX: usize = 63;
-/// Long enough for a branch name.
+/// The maximum length of a label's value, which is enough for a branch name.
 const VALUE_BYTES_MAX: usize = 255;
 
 /// Turns any string into a valid label value. Replaced characters and truncation leave a visible mark, so that the

@@ -148,7 +148,7 @@ fn checked<T>(
     }
 }
 
-/// Returns `None` only after reporting an error.
+/// Reads, resolves and validates a pipeline file. Returns `None` only after reporting an error.
 fn read(submission: &Submission, texts: &mut Texts, diagnostics: &mut Diagnostics) -> Option<Planned> {
     let (raw, root) = file::read(texts, submission.checkout.as_deref(), diagnostics)?;
     let paths = triggers::read::path_filters(&raw, &root, texts, diagnostics);

@@ -25,38 +25,40 @@ pub(super) const EDGES_MAX: usize = 200_000;
 /// and kept in memory as a whole.
 pub const TEXT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Names of steps and pipelines are shown in log lines, and in tables beside other columns.
+/// The maximum length of the name of a step or pipeline. Names are shown in log lines, and in tables beside other
+/// columns.
 const NAME_CHARS_MAX: usize = 100;
 
-/// Matrix values are limited in size, because each instance holds a copy of its values.
+/// The maximum size of a matrix value. Each instance holds a copy of its values.
 pub(super) const MATRIX_VALUE_BYTES_MAX: usize = 1024;
 
-/// The number of matrix keys is limited, because each key and its value become part of the instances' names.
+/// The maximum number of keys in a matrix. Each key and its value become part of the instances' names.
 pub(super) const MATRIX_NAMES_MAX: usize = 20;
 
-/// A step's name, including its matrix values, must still fit in one field of a log line.
+/// The maximum length of a step's name including its matrix values. The name must fit in one field of a log line.
 pub(super) const INSTANCE_CHARS_MAX: usize = 255;
 
 /// The longest argument or environment entry that Linux takes (`MAX_ARG_STRLEN`, 128 KiB with the final NUL).
 const ARG_BYTES_MAX: usize = 128 * 1024 - 1;
 
-/// Linux takes a quarter of the stack limit (8 MiB) for all arguments and the environment together, including pointers.
+/// The maximum total size of a step's arguments and environment. Linux allows a quarter of the stack limit (8 MiB) for
+/// them, including pointers.
 pub(super) const ARGS_BYTES_MAX: usize = 1024 * 1024;
 
 /// The longest timeout is a week. Anything that runs longer is a service.
 pub const TIMEOUT_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
 
-/// The same range as in the JSON schema. It offers enough levels of urgency without inviting a race for the largest
-/// number.
+/// The range of `priority`, which is the same as in the JSON schema. It offers enough levels of urgency without
+/// inviting a race for the largest number.
 const PRIORITY: std::ops::RangeInclusive<i32> = -100..=100;
 
-/// The name of a concurrency group must be short enough to display.
+/// The maximum length of a concurrency group's name, which must be short enough to display.
 const GROUP_CHARS_MAX: usize = 200;
 
 /// The maximum number of retries, which is the same as in the JSON schema.
 const RETRY_MAX: u32 = 10;
 
-/// The longest first backoff. To wait longer, submit again.
+/// The longest `backoff` before the first retry. A user who wants to wait longer should submit the run again.
 const BACKOFF_MS_MAX: u64 = 3600 * 1000;
 
 /// The maximum length of `retry.on`. Nobody distinguishes this many kinds of failure.
@@ -66,36 +68,37 @@ const RETRY_ON_MAX: usize = 32;
 /// disk holds.
 const OUTPUT_MAX: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 40;
 
-/// Docker starts no container with less memory.
+/// The smallest memory limit. Docker starts no container with less memory.
 const MEMORY_BYTES_MIN: u64 = 6 * 1024 * 1024;
 
-/// Docker counts CPU time in hundredths of a core. No Docker Engine has more cores than this.
+/// The range of `cpus`. Docker counts CPU time in hundredths of a core. No Docker Engine has more cores than the
+/// maximum.
 const CPUS: std::ops::RangeInclusive<f64> = 0.01..=4096.0;
 
-/// More GPUs than any single host has.
+/// The maximum of `gpus`, which is more than any single host has.
 const GPUS_MAX: u32 = 64;
 
-/// A cache key is hashed, but must also be short enough to display.
+/// The maximum length of a cache key. The key is hashed, but must also be short enough to display.
 const CACHE_KEY_CHARS_MAX: usize = 512;
 
-/// Each pattern may cost a walk through a directory.
+/// The maximum number of patterns in `cache.files`. Each pattern can cost a walk through a directory.
 const CACHE_PATTERNS_MAX: usize = 100;
 
-/// The number of sources is limited, because each costs a blob upload and a call to the Docker Engine.
+/// The maximum number of sources of a step. Each source costs a blob upload and a call to the Docker Engine.
 const SOURCES_MAX: usize = 100;
 
 /// The namespace of snapshot images (`SnapshotId`). A step that could name such an image would see the files of another
 /// run, or of another tenant's cache.
 const SNAPSHOTS: &str = "longshore/";
 
-/// Linux's own limit for a path. Also used for images and users.
+/// The maximum length of a path, which is Linux's own limit. It also applies to image names and user names.
 const PATH_BYTES_MAX: usize = 4096;
 
 pub(super) type Check = Result<(), String>;
 
-/// Characters that have a meaning where names are typed or shown: `/` and `\` separate parts of an address, `[` and `]`
-/// enclose matrix values, `*` and `?` are patterns, `~` numbers rebuilds (`build~1`), `|` ends the name in a log, and
-/// `$` suggests a variable.
+/// Characters that names must not contain, because they have a special meaning where names are typed or shown. `/` and
+/// `\` separate parts of an address, `[` and `]` enclose matrix values, `*` and `?` are patterns, `~` numbers rebuilds
+/// (`build~1`), `|` ends the name in a log, and `$` suggests a variable.
 const RESERVED: [char; 9] = ['/', '\\', '[', ']', '*', '?', '~', '|', '$'];
 
 /// Checks the name of a pipeline or a step, without matrix values.
@@ -139,8 +142,8 @@ pub(super) fn instance_name(text: &str) -> Check {
     }
 }
 
-/// Linux and programs accept any variable name without `=`, such as `discovery.type`. The other characters that are
-/// rejected here are certainly typos.
+/// Checks the name of an environment variable. Linux and programs accept any variable name without `=`, such as
+/// `discovery.type`. The other characters that are rejected here are certainly typos.
 pub(super) fn env_name(name: &str) -> Check {
     let what = match name.chars().find(|&c| c == '=' || c == '$' || c.is_whitespace() || is_invisible(c)) {
         None if name.is_empty() => return Err("the name of an environment variable is empty".to_owned()),

@@ -44,7 +44,7 @@ pub(super) fn heads_of(steps: &[PlannedStep]) -> Vec<Option<usize>> {
 }
 
 impl<'a> Members<'a> {
-    /// `None` if no step has rows.
+    /// Analyses which steps run once per row. Returns `None` if no step has rows.
     pub(super) fn of(steps: &'a [PlannedStep]) -> Option<Self> {
         steps.iter().find(|step| step.for_each.is_some())?;
         let mut all = Self { steps, by_name: HashMap::new(), heads: Vec::new(), earlier: Vec::new() };

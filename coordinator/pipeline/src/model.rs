@@ -32,8 +32,8 @@ pub struct Pipeline {
     /// The run's concurrency group. Runs of one group run one after the other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<RunGroup>,
-    /// INVARIANT: the steps are in topological order, so a step comes after the steps that it waits for.
-    /// [`validate`](super::validate) checks this.
+    /// The pipeline's steps. INVARIANT: the steps are in topological order, so a step comes after the steps that it
+    /// waits for. [`validate`](super::validate) checks this.
     pub steps: Vec<PlannedStep>,
 }
 
@@ -139,7 +139,8 @@ pub struct RunGroup {
     /// Whether this run cancels the group's older runs. It waits for them to end in either case.
     #[serde(default)]
     pub cancel: bool,
-    /// Runs of different kinds, such as a push and a schedule, wait for each other but do not cancel each other.
+    /// What kind of run this is. Runs of different kinds, such as a push and a schedule, wait for each other but do not
+    /// cancel each other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
 }
@@ -209,8 +210,8 @@ pub struct SourceDir {
 }
 
 impl SourceDir {
-    /// The number of deltas is limited, because a worker reads two blobs for each delta, and each step of a pipeline
-    /// lists all of them.
+    /// The maximum number of deltas (incremental uploads) of a source. A worker reads two blobs for each delta, and
+    /// each step of a pipeline lists all of them.
     pub const DELTAS_MAX: usize = 8;
 
     /// The tars and manifests of the source's base and deltas.
@@ -243,8 +244,8 @@ pub enum SnapshotRule {
 }
 
 impl Pipeline {
-    /// Whether the pipeline uses a feature that 0.1.0 does not know. No worker or coordinator of that version may get
-    /// such a pipeline (P28).
+    /// Whether the pipeline uses a feature that 0.1.0 does not know. Such a pipeline must not be sent to a worker or
+    /// coordinator of that version (P28).
     pub fn is_extended(&self) -> bool {
         self.concurrency.is_some()
             || self.steps.iter().any(|step| step.is_evaluated() || !step.spec.features.is_empty())
@@ -327,7 +328,7 @@ impl PlannedStep {
         !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some() || self.for_each.is_some()
     }
 
-    /// Whether the step is a placeholder for the instances of a computed matrix.
+    /// Whether the step has a computed matrix. Such a step does not run itself: its instances run in its place.
     pub fn is_placeholder(&self) -> bool {
         self.deferred.as_ref().is_some_and(|deferred| deferred.matrix.is_some())
     }

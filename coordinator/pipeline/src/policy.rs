@@ -64,7 +64,7 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
     policy.ok()
 }
 
-/// The first things in a tenant's pipeline that the policy does not allow.
+/// The first policy violations in a tenant's pipeline.
 pub fn breaches(policy: &Policy, tenant: &str, pipeline: &Pipeline) -> Vec<StepBreach> {
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();

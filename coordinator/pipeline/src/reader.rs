@@ -12,8 +12,8 @@ use crate::syntax::scalars::{DurationText, Scalar, SizeText, Templated};
 use crate::syntax::tree::Node;
 use crate::units;
 
-/// What a [feature](crate::features) needs from the resolver, which is in a higher layer. A method returns `None` only
-/// after an error was reported.
+/// What a [feature](crate::features) needs in order to render and check its values. The resolver, which is in a higher
+/// layer, implements this trait. A method returns `None` only after an error was reported.
 pub(crate) trait Reader {
     /// Renders a text that must be known at submission.
     fn render(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<String>;

@@ -16,8 +16,8 @@ use super::tokens::{Token, tokens};
 /// The name of the variable that holds the row in expressions.
 pub(super) const ROW: &str = "row";
 
-/// Values that are nested deeper than this stay JSON strings. Each level parses its JSON again, and comparisons
-/// recurse.
+/// The maximum depth to which a row is parsed. Values that are nested deeper than this stay JSON strings. Each level
+/// parses its JSON again, and comparisons recurse.
 const DEPTH_MAX: usize = 16;
 
 /// An object or a list within a row. It renders as its original JSON, and is parsed only when an expression accesses

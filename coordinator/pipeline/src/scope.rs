@@ -108,7 +108,8 @@ pub struct Scope<'a> {
     results: BTreeMap<&'a str, StepResult<'a>>,
     context: BTreeMap<&'a str, Value>,
     budget: Arc<Budget>,
-    /// Created on first use, because each row has its own scope and most scopes never need an environment.
+    /// The Jinja environment. It is created on first use, because each row has its own scope and most scopes never need
+    /// an environment.
     environment: OnceCell<Environment<'static>>,
     /// A cache of translated expressions, keyed by the code and whether it is a condition. All instances of a matrix
     /// use the same expressions.
@@ -116,7 +117,7 @@ pub struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    /// `result_of` is called for each entry of [`Deferred::steps`].
+    /// Creates the scope for a step's expressions. `result_of` is called for each entry of [`Deferred::steps`].
     pub fn new(deferred: &'a Deferred, result_of: impl Fn(&[StepName]) -> StepResult<'a>) -> Self {
         let results: BTreeMap<_, _> = deferred.steps.iter().map(|(name, steps)| (&**name, result_of(steps))).collect();
         let mut context: BTreeMap<_, _> =
@@ -172,7 +173,8 @@ impl<'a> Scope<'a> {
 
     /// Binds `matrix` to the values of this instance for later evaluations.
     pub fn enter(&mut self, instance: &Instance) {
-        // The values of inherited cases are not among the instance's own.
+        // Start from the values known at submission, because the instance's own values do not include those of the
+        // named matrix cases that it inherits.
         let known = self.deferred.known.get("matrix").into_iter().flatten();
         let mut matrix: IndexMap<&str, Value> = known.map(|(key, it)| (&**key, Value::from(Serde(it)))).collect();
         let mut objects: IndexMap<&str, Vec<(&str, &str)>> = IndexMap::new();
@@ -192,7 +194,7 @@ impl<'a> Scope<'a> {
         Ok(())
     }
 
-    /// The limits of `spec` with the row's values, if any were deferred.
+    /// The limits of `spec` with the row's values filled in. `None` if no limit depends on the row.
     pub fn limits(&self, spec: &StepSpec) -> Result<Option<RowLimits>, String> {
         let mut limits = RowLimits::of(spec);
         for (limit, template) in &self.deferred.limits {
@@ -203,7 +205,7 @@ impl<'a> Scope<'a> {
         Ok((!self.deferred.limits.is_empty()).then_some(limits))
     }
 
-    /// The step's image, if that was deferred.
+    /// Renders the step's image name. `None` if the name was already known at submission.
     pub fn image(&self) -> Result<Option<String>, String> {
         let image = self.deferred.image.as_ref().map(|image| self.render(image)).transpose()?;
         image.as_deref().map_or(Ok(()), limits::image).map(|()| image)
@@ -251,8 +253,8 @@ impl<'a> Scope<'a> {
         Ok(text)
     }
 
-    /// A plain field of the row is looked up directly, because compiling its expression for each row would cost far
-    /// more.
+    /// Evaluates an expression to a string. A plain field of the row is looked up directly, because compiling its
+    /// expression for each row would cost far more.
     fn text_of(&self, code: &str) -> Result<String, String> {
         let field = row_value::only_field(code).and_then(|name| self.context.get(ROW)?.get_attr(name).ok());
         match field.and_then(|field| expression::text_of(&field).ok()) {

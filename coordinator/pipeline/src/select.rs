@@ -18,7 +18,8 @@ pub fn select_names<'a>(typed: &str, names: impl Iterator<Item = &'a str> + Clon
     names.map(|name| matches(&pattern, &comparable(name).chars().collect::<Vec<_>>())).collect()
 }
 
-/// Backtracks only to the last `*`, so the time is at most the product of both lengths.
+/// Whether a name matches a wildcard pattern. The search backtracks only to the last `*`, so the time is at most the
+/// product of both lengths.
 fn matches(pattern: &[char], name: &[char]) -> bool {
     let mut p = 0;
     let mut n = 0;

@@ -92,8 +92,8 @@ fn is_within(path: &str, dir: &str) -> bool {
     path.starts_with(&dir) && !path[dir.len()..].contains(&Component::ParentDir)
 }
 
-/// Debian's and Alpine's `sh` remove variables from the environment whose names are not valid shell identifiers, so a
-/// script would silently miss `discovery.type`.
+/// Warns about an environment variable that the step's shell would drop. Debian's and Alpine's `sh` remove variables
+/// from the environment whose names are not valid shell identifiers, so a script would silently miss `discovery.type`.
 fn lost_variable(step: &PlannedStep) -> Option<String> {
     let is_shell_name = |name: &str| {
         name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') && !name.starts_with(|c: char| c.is_ascii_digit())

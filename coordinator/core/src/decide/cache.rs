@@ -9,8 +9,8 @@ use super::{Core, Decision};
 use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis, Verdict};
 use crate::state::{AttemptKey, Stage, is_of_row};
 
-/// A heartbeat that arrives within this time after a record was made may have been written before the snapshot was
-/// committed.
+/// How long heartbeats can take to list a new snapshot. A heartbeat that arrives within this time after a record was
+/// made may have been written before the snapshot was committed.
 const LISTING_DELAY_MS: Millis = 2000;
 
 impl Core {
@@ -20,7 +20,8 @@ impl Core {
         self.equal.lookups()
     }
 
-    /// Whether a ready step needs no job now: it follows an equal step, or waits for its record.
+    /// Tries to serve a ready step from the cache. Returns `true` if the step needs no job now, because it is waiting
+    /// for a cache lookup or for a running step with the same cache key.
     pub(super) fn tries_cache(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> bool {
         let run = &self.state.runs[&id];
         let may_reuse = !run.pipeline.no_cache && run.steps[index].rebuild_of.is_none();

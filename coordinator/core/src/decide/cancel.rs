@@ -17,7 +17,8 @@ impl Core {
         }
     }
 
-    /// Steps that wait for a cancelled one are skipped, as after a failure. The rest of the run goes on.
+    /// Cancels some steps of a run. Steps that wait for a cancelled one are skipped, as after a failure. The rest of
+    /// the run goes on.
     pub(super) fn cancel_steps(&mut self, id: RunId, steps: &[ExecutionId], now: Millis, out: &mut Decision) {
         let Some(run) = self.state.runs.get(&id) else { return };
         let named = steps.iter().filter_map(|execution| run.find(execution)).filter(|step| !is_of_row(*step));
@@ -29,7 +30,7 @@ impl Core {
                 self.append(Entry::StepCancelAsked { run: id, execution: step.execution }, now, out);
             }
         }
-        // The rows of these steps end with them.
+        // Cancelling a step with rows cancels its open rows too.
         if self.state.runs[&id].rows.open() > 0 {
             self.look_at_unsettled(id);
         }
@@ -52,10 +53,11 @@ impl Core {
         Control::Cancel { claim: self.state.attempt_id(key), by, at_once: self.state.runs[&key.run].cleanup_cancelled }
     }
 
-    /// P11: an unclaimed job is withdrawn at once. An owned attempt ends when its owner reports so, or with its lease.
+    /// Cancels an attempt (P11). An unclaimed job is withdrawn at once. A claimed attempt ends when its worker reports
+    /// the end, or when the worker's lease expires.
     pub(super) fn cancel_attempt(&mut self, key: AttemptKey, by: CancelledBy, now: Millis, out: &mut Decision) {
         if self.state.attempt(key).owner.is_some() && self.is_followed(key) {
-            // P26
+            // P26: other steps are waiting to reuse this attempt's result, so the attempt keeps running.
             let execution = self.state.step(key.run, key.step).execution;
             return self.append(Entry::Detached { run: key.run, execution, attempt: key.attempt }, now, out);
         }

@@ -26,7 +26,7 @@ impl Core {
         }
     }
 
-    /// Whether a step may still start from a snapshot.
+    /// Whether a step might still start from a snapshot.
     pub(crate) fn needs_snapshot(&self, snapshot: &SnapshotId) -> bool {
         let mut users = self.fleet.transfers.get(snapshot).into_iter().flat_map(|copies| &copies.users);
         users.any(|(id, step)| {
@@ -46,7 +46,7 @@ impl Core {
         self.fleet.transfers.pushed().flat_map(Location::blobs).collect()
     }
 
-    /// Tells a host that is short of disk space which of its least recently used snapshots it may delete.
+    /// Tells a host that is short of disk space which of its least recently used snapshots it is allowed to delete.
     pub(super) fn evict(&self, heartbeat: &Heartbeat, out: &mut Decision) {
         let Heartbeat { worker, evictable, .. } = heartbeat;
         if evictable.is_empty() {
@@ -66,7 +66,7 @@ impl Core {
         }
     }
 
-    /// The snapshot names that unfinished attempts on a worker's Engine may commit. A heartbeat can list such a
+    /// The snapshot names that unfinished attempts on a worker's Engine might commit. A heartbeat can list such a
     /// snapshot before `finished` arrives, and even before `accepted`.
     fn being_committed(&self, heartbeat: &Heartbeat) -> Vec<SnapshotId> {
         let beside = self.slots.beside(&self.state.workers[&heartbeat.worker].hello.engine);

@@ -11,8 +11,9 @@ use super::{Core, Decision};
 use crate::journal::{End, Entry, JobQueue, JournaledBase, Millis};
 use crate::state::{AttemptKey, Run, Stage, is_of_row, member_of};
 
-/// How many steps with `for_each` are woken at once. Any of them may fill the window of open rows. A matrix may have
-/// thousands, and without a limit each one that ends would wake all the others.
+/// The maximum number of `for_each` steps that are checked again when another one settles. Any one of them can use up
+/// the run's allowance of open rows. A matrix can have thousands of such steps, and without a limit each one that ends
+/// would wake all the others.
 const HEADS_WOKEN: usize = 8;
 
 /// Which user-visible views a journal entry has changed.
@@ -126,7 +127,7 @@ impl Core {
         AttemptKey { run, step: self.state.runs[&run].index(execution), attempt }
     }
 
-    /// A rebuild is shown with the step whose files it restores.
+    /// The view that changes when a step changes. A rebuild is shown with the step whose files it restores.
     fn shown(&self, run: RunId, step: usize) -> Shown {
         Shown::Step(run, self.state.runs[&run].original(step))
     }
@@ -163,7 +164,7 @@ impl Core {
         self.may_run(id, steps)
     }
 
-    /// These steps of a run can run from now on, once the steps that they wait for have passed.
+    /// Starts scheduling these steps. Each can run once its dependencies have passed.
     fn may_run(&mut self, id: RunId, steps: Vec<usize>) -> Shown {
         for &step in &steps {
             self.start_queue_timeout(id, step);
@@ -174,7 +175,8 @@ impl Core {
         self.shown_with_run(id, steps)
     }
 
-    /// A run's summary does not count rows.
+    /// The views of these steps and of their run. For the steps of rows, the run's summary is left out, because it does
+    /// not count rows.
     fn shown_with_run(&self, id: RunId, steps: Vec<usize>) -> Shown {
         let run = &self.state.runs[&id];
         let members = |step: &usize| run.rows.sets.get(step).into_iter().flat_map(|set| set.members.clone());
@@ -253,7 +255,7 @@ impl Core {
         self.shown(key.run, key.step)
     }
 
-    /// P26: equal steps that wait for their turn can follow this attempt instead.
+    /// P26: lets waiting steps with the same cache key reuse this attempt's result instead of running.
     fn lead_equal_steps(&mut self, key: AttemptKey) {
         self.equal.stop_waiting(key.run, key.step);
         let run = &self.state.runs[&key.run];
@@ -285,7 +287,8 @@ impl Core {
         self.sources_checks.remove(&(id, step));
     }
 
-    /// P25: a step whose last child has settled needs no files any more, so a result without them will do.
+    /// P25: repeats a parent's cache lookup after its last child has settled. The parent's files are no longer needed,
+    /// so a cached result without files is now a hit.
     fn look_up_parent_again(&mut self, id: RunId, child: usize) {
         let run = &self.state.runs[&id];
         let Some(parent) = run.parent(child).filter(|parent| run.steps[*parent].children == 0) else { return };
@@ -313,7 +316,7 @@ impl Core {
         self.add_load(key, worker);
         self.shares.accepted(key.run, key.step, at);
         if is_of_row(key.step) {
-            // The pool may have grown since the window was filled.
+            // Check whether more rows can open, because the pool might have grown since rows were last opened.
             self.changed.insert((key.run, member_of(self.state.runs[&key.run].rows.row_index(key.step))));
         }
         self.update_slots(worker);
@@ -325,7 +328,7 @@ impl Core {
 
     fn started(&mut self, key: AttemptKey, at: Millis) -> Shown {
         if let Some(owner) = self.is_live_sandbox(key).then(|| self.state.attempt(key).owner.clone()).flatten() {
-            // P34: the sandbox's tenant no longer pays for a slot either.
+            // P34: a started sandbox holds no slot, so its tenant is no longer charged slot-time.
             self.shares.ended(key.run, key.step, at);
             self.update_slots(&owner);
         }
@@ -399,7 +402,7 @@ impl Core {
         self.changed.extend(is_of_row(step).then_some((id, step)));
         let run = &self.state.runs[&id];
         if run.rows.sets.contains_key(&step) && run.rows.open() > 0 {
-            // The other steps with `for_each` can now use this step's share of the window of open rows.
+            // The other steps with `for_each` can now use this step's share of the run's limit on open rows.
             self.changed.extend(
                 run.rows.sets.iter().filter(|(_, set)| set.open > 0).take(HEADS_WOKEN).map(|(head, _)| (id, *head)),
             );

@@ -89,7 +89,8 @@ impl Core {
 
     /// Lists the workers that could have the step's cached files, so that the journal can explain a cache miss later.
     fn who_has_cache(&self, run: &Run, index: usize) -> Option<CacheLook> {
-        /// Enough names for a person to recognise the fleet, while the journal entry stays small.
+        /// The maximum number of workers to name. That is enough for a person to recognise the fleet, while the journal
+        /// entry stays small.
         const NAMED: usize = 8;
         let planned = run.planned(index);
         let cached = &run.local_cache_name(index)?;
@@ -133,9 +134,9 @@ fn handover_of(run: &Run, index: usize) -> Handover {
     }
 }
 
-/// Whether a step's only child can continue in its parked container. It cannot if it may go to another worker (another
-/// pool), does not fit the container, expands to several steps, or may need the files again (a `retry` rule). Other
-/// limits are changed in place.
+/// Whether a step's only child can continue in the step's parked container. The child cannot if it belongs to another
+/// pool, needs other container settings, or expands to several steps. Nor can it if its `retry` rule might need the
+/// files again. Other limits are changed in the existing container.
 fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
     let Some(child) = children.next() else { return false };

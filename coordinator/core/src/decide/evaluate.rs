@@ -45,8 +45,8 @@ impl Core {
         }
     }
 
-    /// Settles a placeholder once its instances are settled. The placeholder itself never fails, so that each failure
-    /// counts once.
+    /// Settles a step with a computed matrix once its instances are settled. That step itself never fails, so that each
+    /// failure counts only once.
     pub(super) fn settle_placeholder(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let not_passed = run.instances_of(index).filter(|instance| !run.counts_as_passed(*instance));
@@ -112,7 +112,7 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     Ok(Evaluation { inputs, runs })
 }
 
-/// `room`: how many bytes the run may still render.
+/// Renders a step's command and environment. `room` is the number of bytes of rendered text that the run has left.
 fn render(run: &Run, index: usize, scope: &Scope<'_>, room: &mut usize) -> Result<Rendered, String> {
     let (command, env) = scope.command_and_env(&run.planned(index).whole_spec())?;
     let rendered = Rendered { command, env };

@@ -75,7 +75,8 @@ impl Core {
         self.append(Entry::EventsProcessed { worker: worker.clone(), incarnation, number }, now, out);
     }
 
-    /// P10: an incarnation begins with `hello`. If that was lost, a heartbeat and the records of a sync replace it.
+    /// P10: handles the first event of a newly started worker, which should be `hello`. If `hello` was lost, it is
+    /// reconstructed from a heartbeat and the worker's response to `sync`.
     fn on_first_event(&mut self, sender: Sender, event: &Event, now: Millis, out: &mut Decision) {
         match event {
             Event::Hello(hello) => self.join(sender, hello, &hello.records, now, out),
@@ -142,7 +143,7 @@ impl Core {
         }
     }
 
-    /// The record of an incarnation that has not joined yet. A later incarnation replaces an earlier one.
+    /// The record of a worker process that has not joined yet. A later start of the worker replaces the earlier record.
     pub(super) fn unjoined(&mut self, sender: Sender) -> &mut Unjoined {
         let since = self.fleet.tick;
         let new = || Unjoined { incarnation: sender.incarnation, heartbeat: None, since, sync_asked: None };
@@ -168,8 +169,9 @@ impl Core {
         }
     }
 
-    /// Makes the sender the owner. Refuses a worker whose lease has ended: if it is dead, nothing would ever end the
-    /// attempt. If it is alive, its next heartbeat says so and lists the attempt (P7).
+    /// Makes the sender the attempt's owner. A worker whose lease has expired is refused: if that worker is dead,
+    /// nothing would ever end the attempt. If the worker is alive, its next heartbeat renews the lease and lists the
+    /// attempt (P7).
     fn make_owner(&mut self, sender: Sender, key: AttemptKey, now: Millis, out: &mut Decision) -> bool {
         if !self.state.workers[sender.worker].alive {
             return false;
@@ -222,7 +224,7 @@ impl Core {
         self.end_unlisted(sender, sender.number, records, now, out);
     }
 
-    /// Handles one record, from a hello, a sync or a heartbeat.
+    /// Handles a worker's record of one attempt, from a `hello`, a response to `sync`, or a heartbeat.
     pub(super) fn on_record(&mut self, sender: Sender, record: &AttemptRecord, now: Millis, out: &mut Decision) {
         let claim = &record.claim;
         let finished = match &record.phase {
@@ -246,7 +248,7 @@ impl Core {
             // The cancel was sent before, but a restarted worker has forgotten it.
             Self::reply(sender, self.cancel_message(key, by), out);
         } else if record.phase == Phase::Preparing {
-            // P18
+            // P18: an exclusive attempt might still be waiting for its permission to start.
             if sender.number == 0 {
                 self.repeat_go(sender, key, now, out);
             } else {
@@ -309,8 +311,9 @@ impl Core {
         }
     }
 
-    /// The attempt's result and log are stored, but it runs again: its job came a second time (P3), after the worker
-    /// had deleted the record. It is cancelled and not abandoned, because its files have the same name as before.
+    /// Cancels an attempt that is running again although its result and log are stored. This happens if the job is
+    /// delivered a second time (P3) after the worker has deleted its record. The command is `cancel` rather than
+    /// `abandon`, because the second run's files have the same name as the first run's.
     fn cancel_second_run(&self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         if self.state.attempt(key).log.is_some() {
             let control = Control::Cancel { claim: self.state.attempt_id(key), by: CancelledBy::User, at_once: true };
@@ -318,7 +321,7 @@ impl Core {
         }
     }
 
-    /// P12: the worker must kill the attempt and report nothing.
+    /// P12: tells the worker to kill a stale attempt and to report nothing about it.
     fn abandon(sender: Sender, claim: &AttemptId, fenced: Fenced, out: &mut Decision) {
         out.fenced.push(fenced);
         Self::reply(sender, Control::Abandon { claim: claim.clone() }, out);

@@ -15,8 +15,8 @@ impl Core {
         self.state.runs[&key.run].planned(key.step).spec.exclusive
     }
 
-    /// Lets the owner start an exclusive attempt that it just said it has. Renews the owner's lease, counted from when
-    /// it sent this message.
+    /// Sends `go`, which permits a worker to start the exclusive attempt that it has just reported. Also renews the
+    /// worker's lease, counted from when the worker sent its report.
     pub(super) fn send_go(&mut self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         let cancelled = self.attempt_cancelled_by(key).is_some();
         if !self.is_exclusive(key) || cancelled || self.state.attempt(key).started_at.is_some() {
@@ -26,7 +26,8 @@ impl Core {
         Self::reply(sender, Control::Go { claim: self.state.attempt_id(key) }, out);
     }
 
-    /// Repeats `go` for an attempt that a heartbeat lists as preparing, unless it would arrive too late.
+    /// Repeats `go` (the permission to start) for an attempt that a heartbeat lists as preparing, unless it would
+    /// arrive too late.
     pub(super) fn repeat_go(&mut self, sender: Sender, key: AttemptKey, now: Millis, out: &mut Decision) {
         let lease_ms = u64::from(self.config.lease_ticks) * 1000;
         let void_ms = lease_ms.saturating_sub(u64::try_from(VOID_BEFORE_END.as_millis()).unwrap_or(u64::MAX));

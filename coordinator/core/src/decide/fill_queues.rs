@@ -1,7 +1,8 @@
 //! Chooses which ready step is dispatched next.
 //!
-//! A queue has *room* if it may take another job, which can be before a slot is free. A change of room, fair shares or
-//! concurrency groups marks the lanes that it affects; only those are checked.
+//! A queue has *room* if it is allowed another job, which can be before a slot is free. Ready steps wait in *lanes*,
+//! grouped by the workers that they can go to. A change of room, fair shares or concurrency groups marks the affected
+//! lanes, and only marked lanes are checked.
 
 use std::sync::Arc;
 
@@ -22,8 +23,8 @@ impl Core {
             return;
         }
         self.demands.remove(id, index);
-        // P26: an earlier attempt may be detached: its step was cancelled, but it still runs for its followers. The
-        // step waits until that attempt has ended.
+        // P26: an earlier attempt may be detached: its step was cancelled, but it still runs for other steps that will
+        // reuse its result. The step waits until that attempt has ended.
         if self.waits_for_images(id, index, out)
             || self.tries_cache(id, index, now, out)
             || self.state.step(id, index).runs_detached()
@@ -131,8 +132,9 @@ impl Core {
         })
     }
 
-    /// P28: steps that need further capabilities take only free slots, like those with a size. While it is their turn,
-    /// no other lane takes a free slot or queues a job in advance. Otherwise no slot would ever be free.
+    /// Whether `step` must leave a slot to the first step of the lane `able` (P28). Steps that need extra capabilities
+    /// or resources take only free slots. While it is their turn, no other lane takes a free slot or queues a job in
+    /// advance, because otherwise no slot would ever be free.
     fn leaves_slot_to(&mut self, able: &Lane, lane: &Lane, step: &ReadyStep) -> bool {
         let Lane::Able(pool, needs, _) = able else { return false };
         let is_ahead = match lane {
@@ -296,13 +298,13 @@ impl Core {
             self.place_again(&Lane::Engine(pool, engine, Size::NONE));
         }
         if let Some(WorkerSlots { pool, .. }) = before.filter(|_| closes) {
-            // Steps that only the worker could hold now go to smaller hosts.
+            // Steps that fitted only on this worker now go to smaller hosts.
             self.ready.mark_pool_changed(&pool);
         }
         self.look_at_lanes_of(id);
     }
 
-    /// Marks the lanes whose steps can go to a worker.
+    /// Marks the lanes whose steps can go to this worker, so that they are checked again.
     pub(super) fn look_at_lanes_of(&mut self, id: &WorkerId) {
         if let Some(WorkerSlots { pool, engine, .. }) = self.slots.of_worker(id) {
             self.ready.mark_alike_changed(&Lane::Worker(pool.clone(), id.clone(), Size::NONE));

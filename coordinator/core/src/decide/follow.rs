@@ -1,5 +1,5 @@
-//! Equal steps, which have the same cache key, run only once (P26). The first one that is dispatched leads; the others
-//! get an attempt without a job, a copy of its log, and its result.
+//! Equal steps, which have the same cache key, run only once (P26). The first one that is dispatched is the *leader*.
+//! The others are its *followers*: they get an attempt without a job, a copy of its log, and its result.
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::event::{AttemptId, AttemptResult, Phases};
@@ -12,7 +12,7 @@ use crate::journal::{CacheKey, End, Entry, LogGap, Millis, Origin, SharedResult}
 use crate::state::{AttemptKey, is_of_row};
 
 impl Core {
-    /// Lets a ready step follow an equal one that is under way. Returns whether it does.
+    /// Lets a ready step reuse the result of a running step with the same cache key. Returns whether that was possible.
     pub(super) fn follow_running(
         &mut self,
         id: RunId,
@@ -22,15 +22,15 @@ impl Core {
         out: &mut Decision,
     ) -> bool {
         let Some(leader) = self.equal.running(key) else { return false };
-        // P36: whether the leader's snapshot can be updated is known only at its end, and its failure may be due to its
-        // sources.
+        // P36: do not wait for a running step that has other sources. Whether its snapshot can be updated is known only
+        // when it ends, and it might fail because of those sources.
         let sources = self.state.runs[&id].required_sources(index);
         if sources.is_some() && sources != self.state.runs[&leader.run].required_sources(leader.step) {
             return false;
         }
         let attempt = self.state.attempt(leader);
         let origin = self.state.runs[&leader.run].origin(leader.run, leader.step, attempt);
-        // Other steps can follow an attempt with a cacheable result until its log is complete and its cache record
+        // Other steps can reuse an attempt with a cacheable result until its log is complete and its cache record
         // exists.
         let shared = self.shared_result(leader);
         let goes_on = attempt.end.is_none() && self.attempt_cancelled_by(leader).is_none();
@@ -71,8 +71,8 @@ impl Core {
         }
     }
 
-    /// The result that equal steps may reuse from an attempt: a pass or an exit code. Any other outcome depends on the
-    /// attempt's limits or host.
+    /// The result that steps with the same cache key can reuse from an attempt: a pass or an exit code. Any other
+    /// outcome depends on the attempt's limits or host.
     pub(super) fn shared_result(&self, key: AttemptKey) -> Option<SharedResult> {
         self.result_for_key(key).filter(|shared| match shared.result.outcome {
             Outcome::Passed | Outcome::Failed { .. } => true,
@@ -110,7 +110,8 @@ impl Core {
         })
     }
 
-    /// Called when an attempt ended: its followers take its result, or the next follower runs.
+    /// Called when an attempt has ended. The steps that were waiting for its result reuse that result. If it cannot be
+    /// reused, one of those steps runs instead.
     pub(super) fn end_followers(&mut self, leader: AttemptKey, now: Millis, out: &mut Decision) {
         for follower in self.equal.followers(&self.state.attempt_id(leader)).collect::<Vec<_>>() {
             if let Some(shared) = self.shared_result(leader) {
@@ -125,7 +126,8 @@ impl Core {
         }
     }
 
-    /// Called when a follower ended without a result. A detached attempt ends when its last follower has left.
+    /// Called when an attempt has stopped waiting for another attempt's result. If the other attempt was running only
+    /// for such waiting steps and none is left, it is cancelled.
     pub(super) fn leave_leader(&mut self, follower: AttemptKey, now: Millis, out: &mut Decision) {
         let Some(key) = self.leader_of(follower) else { return };
         let leader = self.state.attempt(key);
@@ -134,7 +136,8 @@ impl Core {
         {
             self.tell(owner, self.cancel_message(key, by), out);
         }
-        // The follower's log stays open for the remaining output only if the leader's command has ended.
+        // The copy of the log stays open for the remaining output only if the command that writes the original log has
+        // ended.
         if leader.end.is_none() || leader.owner.is_none() {
             self.close_log(follower, LogGap::None, now, out);
         }
@@ -144,19 +147,21 @@ impl Core {
         self.state.key(&self.state.attempt(follower).follows.as_ref()?.log)
     }
 
-    /// Whether a step that is not cancelled follows an attempt.
+    /// Whether any step that is not cancelled is waiting to reuse this attempt's result.
     pub(super) fn is_followed(&self, key: AttemptKey) -> bool {
         let mut followers = self.equal.followers(&self.state.attempt_id(key));
         followers.any(|follower| self.state.runs[&follower.run].cancelled_by(follower.step).is_none())
     }
 
-    /// Who has cancelled an attempt's command. Returns `None` while the attempt has followers.
+    /// Who has cancelled an attempt's command. Returns `None` while other steps are waiting to reuse the attempt's
+    /// result.
     pub(super) fn attempt_cancelled_by(&self, key: AttemptKey) -> Option<CancelledBy> {
         let detached = self.state.attempt(key).detached.then_some(CancelledBy::User);
         self.state.runs[&key.run].cancelled_by(key.step).or(detached).filter(|_| !self.is_followed(key))
     }
 
-    /// Closes a follower's log, with a gap if the other log had one or could not be read (P14).
+    /// Closes a log that was copied from the step whose result is reused. The copy has a gap if the original had one or
+    /// could not be read (P14).
     pub(super) fn on_log_copied(
         &mut self,
         claim: &AttemptId,
@@ -178,8 +183,8 @@ impl Core {
         self.close_log(key, gap, now, out);
     }
 
-    /// The open logs of followers, each with the log that it is a copy of. Looks at every attempt, so it is only for
-    /// the start of a term.
+    /// The open logs of attempts that reuse another step's result, each with the log to copy from. This scans every
+    /// attempt, so call it only when this coordinator becomes the leader.
     pub fn logs_to_copy(&self) -> Vec<(AttemptId, AttemptId)> {
         let steps = self.state.runs.iter().flat_map(|(id, run)| run.steps.iter().map(|(_, step)| (*id, step)));
         let attempts = steps.flat_map(|(run, step)| {

@@ -89,7 +89,7 @@ impl Core {
         for snapshot in self.fleet.set_snapshots(worker, heartbeat.snapshots.iter().cloned().collect()) {
             self.remove_stale_copy(worker, &snapshot, out);
         }
-        // P27
+        // P27: if the host is short of disk space, tell it which snapshots to delete.
         self.evict(heartbeat, out);
         if let Some(reason) = self.fleet.unavailable(worker)
             && heartbeat.last_event <= self.state.workers[worker].number
@@ -133,8 +133,8 @@ impl Core {
         self.repeat_transfers(out);
     }
 
-    /// P8, P11: the worker's attempts are lost, except for its sandboxes (P34), and the jobs in its queue are
-    /// dispatched again (P6).
+    /// Ends a worker's lease. P8, P11: the worker's attempts are lost, except for its sandboxes (P34), and the jobs in
+    /// its queue are dispatched again (P6).
     fn end_lease(&mut self, worker: &WorkerId, now: Millis, out: &mut Decision) {
         self.append(Entry::LeaseEnded { worker: worker.clone() }, now, out);
         let known = &self.state.workers[worker];

@@ -17,8 +17,8 @@ use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
 use crate::schedule::WorkerSlots;
 use crate::state::AttemptKey;
 
-/// After this many ticks, the first worker must be pulling the image or dead, because a local lookup takes
-/// milliseconds.
+/// How many ticks to wait for the first worker before the others are asked. By then that worker is either pulling the
+/// image or dead, because a local lookup takes milliseconds.
 const FIRST_TICKS: u64 = 2;
 
 /// The maximum number of other workers to ask. A larger fleet is assumed to have a registry.
@@ -41,7 +41,7 @@ pub(super) struct Resolving {
     pub(super) pulling: Pulling,
 }
 
-/// Whether the first worker that is asked may pull the image.
+/// Whether the first worker that is asked is allowed to pull the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pulling {
     Allowed,
@@ -70,7 +70,7 @@ impl Resolving {
         }
     }
 
-    /// Whether a copy that a host happens to have may be too old.
+    /// Whether a copy that a host happens to have could be too old.
     fn wants_fresh_copy(&self) -> bool {
         self.rules.policy.is_some_and(|policy| policy != PullPolicy::Missing)
     }
@@ -129,7 +129,7 @@ impl Core {
         let workers = || self.slots.transferring(pool).filter(|(_, slots)| !needs_policy || knows_policy(slots));
         let mut open = workers().filter(|(_, slots)| slots.slots > 0);
         let open = if run.has_image_of_row(index) {
-            // One host could not hold the images of all rows.
+            // Spread the rows' images over the workers by hash, because one host could not hold them all.
             let able = open.filter(|(worker, _)| self.could_get(worker, run, index));
             able.max_by_key(|(worker, _)| BlobHash::of(format!("{worker} {}", question.1.reference).as_bytes()))
         } else {
@@ -262,7 +262,8 @@ impl Core {
         unanswered.map(|step| run.row_that_names(step, name)).chain(for_run.then_some(None)).collect()
     }
 
-    /// On each tick: asks more workers, asks again, or begins again if all the workers that were asked are gone.
+    /// Follows up unanswered requests to resolve an image, on each tick. It asks more workers or repeats the request.
+    /// If all workers that were asked are gone, it starts over.
     pub(super) fn repeat_questions(&mut self, out: &mut Decision) {
         for question in self.resolving.keys().cloned().collect::<Vec<_>>() {
             let Some(resolving) = self.resolving.get_mut(&question) else { continue };

@@ -37,7 +37,8 @@ impl Core {
         }
     }
 
-    /// P15: a new incarnation does not know what is stored, and would send all of it again.
+    /// P15: tells a restarted worker how much of each open log is stored. Otherwise the worker would send all output
+    /// again.
     pub(super) fn tell_stored_again(&mut self, worker: &WorkerId, out: &mut Decision) {
         let Some(known) = self.state.workers.get(worker) else { return };
         let open: Vec<AttemptKey> = known.owned.keys().chain(known.spooled.keys()).copied().collect();
@@ -46,7 +47,8 @@ impl Core {
         }
     }
 
-    /// P14: closes a log that has every byte that `finished` counted. The worker may delete its spool then.
+    /// P14: closes a log that has every byte that `finished` counted. The worker is then allowed to delete its local
+    /// copy of the output.
     pub(super) fn close_complete_log(&mut self, key: AttemptKey, now: Millis, out: &mut Decision) {
         let attempt = self.state.attempt(key);
         let Some(End::Finished(AttemptResult { output, .. })) = &attempt.end else { return };

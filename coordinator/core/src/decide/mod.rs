@@ -81,8 +81,8 @@ pub struct Core {
     changed: BTreeSet<(RunId, usize)>,
     /// Steps to look at again at a given moment.
     timers: BTreeSet<(Millis, RunId, usize)>,
-    /// Steps that are waiting for a suitable worker to join. No live worker can reach or rebuild their parent's files,
-    /// no worker can resolve their image, or all workers of their pool are too old (P28).
+    /// Steps that are waiting for a suitable worker to join. There are three causes: no live worker can reach or
+    /// rebuild their parent's files, no worker can resolve their image, or all workers of their pool are too old (P28).
     pub(super) stranded: BTreeSet<(RunId, usize)>,
     /// When each run exceeds its timeout.
     deadlines: BTreeSet<(Millis, RunId)>,
@@ -99,9 +99,9 @@ pub struct Core {
     sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
     pulls: Pulls,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
-    /// The image names that a run could not resolve and will resolve again before the next attempt. The value is a
-    /// worker that has reported having the image since, if any. A new leader starts without this map and refills it
-    /// when the next attempt fails, because that attempt may not use such an image (P24).
+    /// The image names that a run could not resolve, and will resolve again before the next attempt. The value is a
+    /// worker that has since reported having the image, if any. A new leader starts without this map. The next attempt
+    /// then fails, because it is not allowed to use an unresolved image (P24), and that failure refills the map.
     to_resolve_again: BTreeMap<(RunId, ImageName), Option<WorkerId>>,
     /// The registries that refuse pulls with status 429, by host.
     rate_limits: BTreeMap<String, RateLimit>,
@@ -111,7 +111,7 @@ pub struct Core {
     /// The steps that wait for the answer to a [`RowsWanted`].
     reading_rows: BTreeSet<(RunId, ExecutionId)>,
     /// For each open run, the time when a worker last ended an attempt of one of its rows. A new leader cannot know
-    /// that, and uses the start of its term.
+    /// that, and uses the time at which it became the leader.
     row_ended_at: BTreeMap<RunId, Millis>,
 }
 
@@ -152,7 +152,7 @@ pub enum Fenced {
     Finished,
     /// A record of an attempt that the sender does not own, in a heartbeat, a hello or a sync.
     Record,
-    /// A message of an incarnation that is not the worker's last (P10).
+    /// A message from a worker process other than the worker's latest one (P10).
     Incarnation,
 }
 
@@ -183,13 +183,13 @@ struct Sender<'a> {
     number: u64,
 }
 
-/// How a message's incarnation is related to the one in the state (P10).
+/// How the worker process that sent a message relates to the process that the state knows for that worker (P10).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
     Current,
-    /// A later start, or an unknown worker.
+    /// The worker has restarted, or is unknown.
     New,
-    /// An earlier start.
+    /// The message is from before the worker's last restart.
     Old,
     /// The same start number with a different nonce: the state directory was copied.
     Copied,

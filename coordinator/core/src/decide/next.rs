@@ -30,7 +30,7 @@ impl Core {
             return self.decide_member(id, index, now, out);
         }
         if run.graph.instances.contains_key(&index) {
-            // Whatever happens to the run, a placeholder ends only when its instances have ended.
+            // Whatever happens to the run, a step with a computed matrix ends only when its instances have ended.
             if step.blockers == 0 {
                 self.settle_placeholder(id, index, now, out);
             }

@@ -24,11 +24,12 @@ pub(super) enum Placement {
     /// The step must wait, because a host of its pool must fetch the files or an image first (P23).
     Transfer {
         snapshot: SnapshotId,
-        /// The workers that already have the snapshots that come before this one in the step's list. `None` allows any
-        /// worker.
+        /// The workers that are allowed to receive the snapshot, because they already have the snapshots that come
+        /// earlier in the step's list. `None` allows any worker.
         to: Option<Vec<WorkerId>>,
     },
-    /// No host can get the content that this name was resolved to, and the name may be resolved to other content (P24).
+    /// No host can get the content that this name was resolved to, and the name is allowed to be resolved to other
+    /// content (P24).
     ImageLost(ImageName),
     /// The step must wait for a suitable worker. Either only offline workers have its files and no live worker could
     /// rebuild them, or the pool's workers lack the capabilities (P28) or GPUs that it needs.
@@ -94,7 +95,8 @@ impl Core {
             let shared = if needs.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
             return self.pool_has_room(&pool).then(|| shared(pool));
         }
-        // A broken host fails its attempts at once, so it always has the most free slots.
+        // Avoid the previous attempt's worker. A broken host fails its attempts at once, so it always has the most free
+        // slots.
         let before = run.steps[index].attempts.last().and_then(|attempt| attempt.queue.as_ref());
         let open = self.open_anywhere(pool, needs, sized);
         open.take(2).map(|worker| JobQueue::Worker(worker.clone())).min_by_key(|queue| Some(queue) == before)
@@ -171,7 +173,8 @@ impl Core {
                 Placement::Beside(Beside { workers: vec![owner.clone()], owner: Some(owner), lane, base })
             }),
         };
-        // P27, P30: a full disk may stay full and a worker drained, so the files are rebuilt elsewhere.
+        // P27, P30: a disk can stay full and a worker can stay drained for a long time, so the files are rebuilt
+        // elsewhere.
         let may_rebuild = || !run.planned(parent).runs_once() && !files.failed && self.slots.of_pool(pool).slots > 0;
         match placed {
             Some(Placement::Beside(Beside { workers, .. }))
@@ -219,7 +222,8 @@ impl Core {
         owner: Option<WorkerId>,
         base: Base,
     ) -> Option<Placement> {
-        // An Engine's lane has room whenever any of its workers has.
+        // An Engine's lane counts as having room when any of its workers has room. So use that lane only if all of
+        // those workers can run the step.
         let freest = self.freest(workers.iter())?;
         let engine = &self.slots.of_worker(&freest)?.engine;
         let lane = if self.all_can_run(pool, engine, needs) {

@@ -1,7 +1,7 @@
 //! A busy worker pulls the images of its next rows, and gets those rows when a slot is free (P32).
 //!
-//! Only rows of the same run are reordered for this, so fair shares are unaffected. A worker with no assigned rows
-//! takes rows assigned to other workers. A row can be overtaken only a limited number of times.
+//! Only rows of the same run are reordered for these early pulls, so fair shares are unaffected. A worker with no
+//! assigned rows takes rows assigned to other workers. A row can be overtaken only a limited number of times.
 
 use longshore_protocol::control::Control;
 use longshore_protocol::job::Base;
@@ -44,8 +44,8 @@ impl Core {
     /// unassigned row.
     pub(super) fn row_for(&mut self, worker: &WorkerId, id: RunId, first: usize) -> Option<(usize, Base)> {
         let run = &self.state.runs[&id];
-        // After this many turns every slot has taken a row and a group has ended, so the worker that pulled this row's
-        // image is slow.
+        // After this many turns, every slot has taken a row and a whole group of rows with one image has ended. So the
+        // worker that pulled this row's image is slow, and the row stops waiting for it.
         if self.pulls.count_turn(id, first) > self.slots.of_pool(&run.planned(first).spec.pool).slots + GROUP_MAX {
             return None;
         }
@@ -86,7 +86,8 @@ impl Core {
         }
     }
 
-    /// Gives a worker the waiting rows that have the image of this one, until it has [`GROUP_MAX`].
+    /// Assigns to a worker the waiting rows that have the same image as the row `like`, until the worker has
+    /// [`GROUP_MAX`] rows.
     pub(super) fn assign_group(&mut self, worker: &WorkerId, id: RunId, like: usize) {
         let run = &self.state.runs[&id];
         let room = GROUP_MAX - self.rows_like(Some(worker), worker, id, like).take(GROUP_MAX).count();

@@ -12,7 +12,7 @@ use crate::state::{Run, is_of_row};
 const SEARCHED_STEPS_MAX: usize = 1024;
 
 impl Run {
-    /// The rules for a step's job.
+    /// The rules that tell a step's worker which copies of its images to use.
     pub(super) fn image_rules(&self, step: usize) -> ImageRules {
         let pin = |name: ImageName| {
             let found = self.image_named(step, &name)?.found.as_ref()?;
@@ -26,7 +26,7 @@ impl Run {
         ImageRules { pinned, unresolved, ..self.rules_with(self.planned(step).spec.features.pull) }
     }
 
-    /// A policy in the pipeline takes precedence over `--no-cache`.
+    /// The image rules for a pull policy. A policy in the pipeline takes precedence over `--no-cache`.
     fn rules_with(&self, in_pipeline: Option<PullPolicy>) -> ImageRules {
         let policy = in_pipeline.or(self.pipeline.no_cache.then_some(PullPolicy::Always));
         ImageRules {
@@ -59,7 +59,7 @@ impl Core {
         }
         // P20: a rebuild of the step's files may run on another host, or after the tag has moved.
         let may_be_rebuilt = run.steps[step].children > 0;
-        // A service or a build without its image is an `error`, after which no other host would be asked.
+        // A service or a build whose image is missing ends as an `error`, and no other host would be tried after that.
         let may_be_elsewhere =
             self.slots.of_pool(&name.pool).workers > 1 && run.other_images(step).any(|it| it == *name);
         may_be_rebuilt

@@ -13,14 +13,15 @@ use super::{Core, Decision};
 use crate::journal::ImageName;
 use crate::state::{AttemptKey, Run};
 
-/// The pause between two probes is this fraction of the time since the rate limit began, so waiting adds at most a
+/// The pause between two trial pulls is this fraction of the time since the rate limit began, so waiting adds at most a
 /// third to an outage. The Engine does not pass on a registry's `Retry-After`.
 const PAUSE_DIVISOR: u64 = 3;
 
 /// The shortest pause, which is long enough for a per-second rate limit to expire.
 const PAUSE_TICKS_MIN: u64 = 3;
 
-/// A quota may take hours to refill, and its end should still be noticed within a minute.
+/// The longest pause between trial pulls. A quota can take hours to refill, but the end of the rate limit should still
+/// be noticed within a minute.
 const PAUSE_TICKS_MAX: u64 = 60;
 
 /// A registry that refuses pulls. Both times are ticks.
@@ -36,7 +37,7 @@ impl Core {
         self.rate_limits.contains_key(registry_of(reference))
     }
 
-    /// The registry that a step waits for, and the seconds until the next probe.
+    /// The registry that a step waits for, and the seconds until the next trial pull.
     pub(crate) fn awaited_registry(&self, run: &Run, step: usize) -> Option<(String, u64)> {
         run.pulled_images(step).find_map(|name| {
             let (registry, limit) = self.rate_limits.get_key_value(registry_of(&name.reference))?;
@@ -81,7 +82,8 @@ impl Core {
         self.rate_limits.entry(registry_of(reference).to_owned()).or_insert(limit);
     }
 
-    /// The registry has answered a probe for this image: the steps that waited for it are ready again.
+    /// Ends the rate limit of this image's registry, because a trial pull was not refused. The steps that waited for
+    /// the registry are ready again.
     pub(super) fn end_rate_limit(&mut self, reference: &str) {
         let registry = registry_of(reference);
         self.rate_limits.remove(registry);
@@ -99,7 +101,8 @@ impl Core {
             due.push(registry.clone());
         }
         for registry in due {
-            // The held requests take turns as the probe, because a limit may apply to one repository or one login only.
+            // The waiting requests take turns as the trial pull, because a limit may apply to one repository or one
+            // login only.
             let held = self.questions_for(&registry, Pulling::Held);
             match held.min_by_key(|question| self.resolving[*question].since).cloned() {
                 Some(question) => self.probe(&question, out),

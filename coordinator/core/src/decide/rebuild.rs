@@ -85,8 +85,8 @@ impl Core {
         let ephemeral = run.has_ephemeral_files(index);
         self.append(Entry::FilesLost { run: id, execution, reason }, now, out);
         self.remove_stale_copies(&files.name(), out);
-        // An owner that returns must remove the files. A live owner keeps them, since other steps may be on their way
-        // to it.
+        // If the worker that has the files is offline, tell it to delete them when it returns. A live worker keeps the
+        // files, since other steps might already be queued for it.
         let owner_is_away = self.state.workers.get(&files.worker).is_some_and(|worker| !worker.alive);
         if owner_is_away && ephemeral {
             let claim = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
@@ -132,8 +132,8 @@ impl Core {
         }
     }
 
-    /// Removes a step's files if no step can need them: a parked container always, a snapshot unless it is cached or
-    /// kept for people.
+    /// Deletes a step's files if no step can need them. A parked container is always deleted. A snapshot is deleted
+    /// unless it is cached or kept for users to inspect.
     fn drop_files(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let step = &run.steps[index];
@@ -188,7 +188,7 @@ impl Core {
             return attempt.owner.as_ref().is_none_or(|owner| owner == sender.worker);
         }
         let run = &self.state.runs[&key.run];
-        // This holds even if a child has taken the container since, because the heartbeat may be older, and `release`
+        // The container counts as needed even if a child has taken it since. The heartbeat may be older, and `release`
         // would remove a snapshot as well.
         run.available_files(run.original(key.step)).is_some_and(|files| {
             (files.execution, files.attempt) == (claim.execution, claim.attempt) && files.worker == *sender.worker

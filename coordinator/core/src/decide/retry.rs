@@ -28,9 +28,9 @@ pub enum NotRetried {
 }
 
 impl Core {
-    /// The steps that a retry would run, in the pipeline's order: those asked for and those that wait for them, without
-    /// the ones that wait for a step that did not pass and is not retried. A false condition is no reason to retry, nor
-    /// is an allowed failure unless its step is `named`, or its files are needed.
+    /// The steps that a retry would run, in the pipeline's order. These are the requested steps and their dependents. A
+    /// step is left out if one of its dependencies did not pass and is not retried. A false condition is no reason to
+    /// retry a step. An allowed failure is retried only if its step is in `named` or its files are needed.
     ///
     /// # Errors There is no step to retry, or the run cannot be retried.
     pub fn retryable(
@@ -43,7 +43,8 @@ impl Core {
         if run.outcome.is_none() {
             return Err(NotRetried::Open);
         }
-        // A computed matrix stands for its instances, and a row runs again with all its steps.
+        // Naming a step with a computed matrix selects its instances. Naming a per-row step selects its `for_each`
+        // step, because a row runs again with all its steps.
         let found = named.iter().filter_map(|execution| run.find(execution));
         let meant = found.flat_map(|step| run.instances_of(step).chain([run.rows.head_of(step).unwrap_or(step)]));
         let meant: BTreeSet<usize> = meant.collect();
@@ -129,7 +130,7 @@ fn with_dependents(run: &Run, asked: &BTreeSet<usize>) -> Result<Vec<usize>, Not
             after_retried[placeholder] |= retried;
             blocked[placeholder] |= !retried && outcome_unless_passed(run, index).is_some();
         }
-        // A matrix is computed once: from then on its placeholder depends on its instances alone.
+        // A matrix is computed once. After that, the step that defines the matrix depends only on its instances.
         for &after in run.graph.dependents[index].iter().filter(|after| !run.graph.instances.contains_key(after)) {
             after_retried[after] |= retried;
             blocked[after] |= !retried && run.blocks(index, after);
@@ -138,7 +139,8 @@ fn with_dependents(run: &Run, asked: &BTreeSet<usize>) -> Result<Vec<usize>, Not
     Ok(chosen)
 }
 
-/// The allowed failures whose files these steps need, and which are gone: the files of a failure are never rebuilt.
+/// The ancestors of these steps that failed with `allow_failure` and whose files are gone. They must run again, because
+/// the files of a failed step are never rebuilt.
 fn allowed_failures_below(run: &Run, chosen: &[usize]) -> Vec<usize> {
     let mut seen: BTreeSet<usize> = chosen.iter().copied().collect();
     let mut found = Vec::new();

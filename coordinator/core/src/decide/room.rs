@@ -51,7 +51,8 @@ impl Core {
         })
     }
 
-    /// Whether a step fits on a worker now, beside its attempts and the room that it keeps for others.
+    /// Whether a worker has enough resources for a step now, after subtracting its attempts and its reservations for
+    /// other steps.
     pub(super) fn fits(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
         let (Some(step), Some(slots)) = (step, self.slots.of_worker(worker)) else { return step.is_none() };
         let size = step.wants.size;
@@ -67,8 +68,8 @@ impl Core {
         }
     }
 
-    /// Whether a step's size allows it into a worker's queue. While all slots are taken, a step that needs no more than
-    /// a slot's share is queued ahead like any other: it will wait for the slot only.
+    /// Whether a step's resource needs allow it into a worker's queue. While all slots are taken, a step that needs at
+    /// most one slot's share of the resources is still queued in advance, because it will wait only for the slot.
     pub(crate) fn may_queue(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
         let waits_for_slot = |(step, slots): (&SizedStep, &WorkerSlots)| {
             slots.spare() == 0
@@ -80,8 +81,9 @@ impl Core {
         self.fits(worker, step) || step.zip(self.slots.of_worker(worker)).is_some_and(waits_for_slot)
     }
 
-    /// The reservations that a step must respect: those older than its own, except for steps that it would overtake if
-    /// they shared a lane.
+    /// The resources that a worker has reserved for other steps and that this step must leave free. Only reservations
+    /// older than the step's own count. A reservation does not count if this step has its turn before the reserving
+    /// step.
     fn kept_for_others(&self, worker: &WorkerId, slots: &WorkerSlots, step: &SizedStep) -> Size {
         let earlier = self.reservations.at(worker).iter().take_while(|other| other.lane != step.wants.lane);
         let ahead = earlier.filter(|other| !self.goes_before(&slots.pool, &step.wants.step, &other.step));
@@ -106,8 +108,8 @@ impl Core {
         hosts.filter(move |(_, slots)| slots.slots > 0 && slots.pool == *pool && slots.meets(least))
     }
 
-    /// The first step of a lane without a reservation, if a free slot would not help it. It must reserve room without
-    /// waiting for a free slot, because smaller steps would take each slot at once.
+    /// Returns the first step of a lane that has no reservation, if no worker has the resources for that step. The step
+    /// must reserve resources without waiting for a free slot, because smaller steps would take each slot at once.
     pub(super) fn fits_nowhere(&mut self, lane: &Lane) -> Option<SizedStep> {
         if !lane.is_sized() || self.reservations.worker_of(lane).is_some() {
             return None;
@@ -171,7 +173,8 @@ impl Core {
         self.loads.put(key, worker, self.state.runs[&key.run].size(key.step));
     }
 
-    /// A parked container cannot move. So a step's files are committed if its host may be too small for its child.
+    /// Makes a step commit its files instead of parking its container, if its host might be too small for its child. A
+    /// parked container cannot move to another host.
     pub(super) fn movable(&self, handover: Handover, run: &Run, index: usize, queue: &JobQueue) -> Handover {
         let outgrows = |child: usize| {
             let needs = self.needs(run, child);

@@ -14,8 +14,8 @@ use crate::journal::{
 };
 use crate::state::{Run, Stage, member_of};
 
-/// A run may have this many rows open for each slot of a step's pool: one that runs, one on the queue, one whose log is
-/// on its way, and one that hides the time of the next read.
+/// How many rows a run can have open for each slot of a step's pool. One row is running, one is queued, one is still
+/// sending its log, and one covers the time needed to read more rows.
 const OPEN_PER_SLOT: usize = 4;
 
 /// Additional open rows, so that a pool without workers shows a backlog that triggers scaling.
@@ -82,7 +82,8 @@ impl Core {
         }
     }
 
-    /// How many rows of a step with `for_each` may open now. A share of the run's window below `worth` does not count.
+    /// How many more rows of a step with `for_each` are allowed to open now. The run's steps share a limit on open
+    /// rows. If fewer than `worth` rows of that limit are left, they are ignored.
     fn room(&self, run: &Run, head: usize, worth: usize) -> usize {
         let set = &run.rows.sets[&head];
         let open = usize::try_from(set.open).unwrap_or(usize::MAX);
@@ -94,7 +95,7 @@ impl Core {
         let taken = run.rows.open_in.get(&run.planned(head).spec.pool).copied().unwrap_or(0);
         let shared = Some((busy + OPEN_BESIDE_SLOTS).saturating_sub(taken)).filter(|room| *room >= worth).unwrap_or(0);
         let mut allowed = set.for_each.parallel.map_or(usize::MAX, |parallel| parallel as usize);
-        // P24: a cache key needs the row's image, so each row that opens is a pull.
+        // P24: a cache key needs the row's image, so each row that opens causes an image pull.
         if !set.for_each.image_fields.is_empty() && set.members.iter().any(|it| run.planned(*it).cached.is_some()) {
             allowed = allowed.min(busy.max(OPEN_MIN));
         }

@@ -20,7 +20,7 @@ impl Core {
         self.state.runs[&key.run].sandbox(key.step).is_some() && self.state.attempt(key).started_at.is_some()
     }
 
-    /// How many of a worker's attempts hold no slot.
+    /// The number of started sandboxes on a worker. They hold no slot.
     pub(crate) fn live_sandboxes(&self, worker: &WorkerId) -> usize {
         let Some(worker) = self.state.workers.get(worker) else { return 0 };
         worker.owned.keys().filter(|key| self.is_live_sandbox(**key)).count()

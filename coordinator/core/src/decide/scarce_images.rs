@@ -9,8 +9,8 @@ use crate::schedule::WorkerSlots;
 use crate::state::{AttemptKey, Run, StartSnapshot};
 
 impl Core {
-    /// Narrows a placement to the hosts that have all scarce images of a step. If no host has them all, the images are
-    /// transferred to one host, one after the other.
+    /// Narrows a placement to the hosts that have all of a step's scarce images (those that some host could not get).
+    /// If no host has them all, the images are transferred to one host, one after the other.
     pub(super) fn place_beside_images(&self, run: &Run, index: usize, mut placed: Placement) -> Placement {
         let pool = &run.planned(index).spec.pool;
         for (name, image) in run.scarce_images(index) {

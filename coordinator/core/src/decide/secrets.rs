@@ -17,7 +17,7 @@ impl Core {
         self.state.workers.get(worker).is_some_and(|worker| worker.alive && worker.hello.key.as_ref() == Some(key))
     }
 
-    /// Whether one of a worker's attempts, or a fetch that it was ordered, needs a blob.
+    /// Whether a worker needs a blob, either for one of its attempts or for a snapshot that it was told to fetch.
     pub fn needs_blob(&self, worker: &WorkerId, blob: &BlobHash) -> bool {
         let mut owned = self.state.workers.get(worker).into_iter().flat_map(|worker| worker.owned.keys());
         let of_attempt = |key: &AttemptKey| {

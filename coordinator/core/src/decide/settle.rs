@@ -16,7 +16,7 @@ use crate::state::{AttemptKey, AttemptState, Run, Stage};
 const UNSCORED_FIRST: u32 = 3;
 
 impl Core {
-    /// P6: an attempt's job reached no worker. Ignored if a worker has claimed it meanwhile.
+    /// P6: ends an attempt whose job reached no worker. Does nothing if a worker has claimed it meanwhile.
     pub(super) fn job_gone(&mut self, key: AttemptKey, reason: &str, now: Millis, out: &mut Decision) {
         let attempt = self.state.attempt(key);
         if attempt.end.is_none() && attempt.owner.is_none() {
@@ -48,7 +48,7 @@ impl Core {
         self.leave_leader(key, now, out);
     }
 
-    /// An attempt ended: its step is retried or settled (promise 5).
+    /// Retries or settles a step whose attempt has ended (promise 5).
     pub(super) fn retry_or_settle(
         &mut self,
         id: RunId,
@@ -123,10 +123,10 @@ impl Core {
         match cause {
             RetryCause::Infra if is_unscored => self.config.backoff(execution, attempt, charged.infra + UNSCORED_FIRST),
             RetryCause::Infra => self.config.backoff(execution, attempt, charged.infra + 1),
-            // P26: the next follower runs at once.
+            // P26: the step was waiting for another step's result and got none, so it runs at once.
             RetryCause::Gone if step.attempts.last().is_some_and(|attempt| attempt.follows.is_some()) => 0,
-            // Back off: a missing queue would return the next job just as quickly, and a late `go` means that the
-            // coordinator is slow.
+            // Back off: a missing queue would return the next job just as quickly, and a late permission to start
+            // (`go`) means that the coordinator is slow.
             RetryCause::Gone | RetryCause::GoVoid | RetryCause::RateLimited => {
                 self.config.backoff(execution, attempt, charged.gone + 1)
             }
@@ -139,7 +139,7 @@ impl Core {
         }
     }
 
-    /// Promise 5: several workers were lost while they ran the step.
+    /// The `poison` outcome, for a step that several workers were running when they were lost (promise 5).
     fn poison(&self, id: RunId, index: usize) -> Outcome {
         let step = self.state.step(id, index);
         // Name only the most recent losses. Losses from before the user retried the run do not count.
@@ -173,7 +173,8 @@ impl Core {
         self.settle_run(id, now, out);
     }
 
-    /// Skips every step that needs one that did not pass. Cancelled ones settle as cancelled.
+    /// Skips every step that depends on a step that did not pass. Dependents that were cancelled settle as cancelled
+    /// instead.
     fn skip_dependents(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let because = run.planned(index).name.to_string();
@@ -191,8 +192,8 @@ impl Core {
         }
     }
 
-    /// The first failure cancels the rest of its run, except for steps with `keep_going`. If the failed step has that
-    /// itself, nothing is cancelled.
+    /// The first failure cancels the rest of its run, except for steps with `keep_going`. If the failed step itself has
+    /// `keep_going`, nothing is cancelled.
     fn cancel_others(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);

@@ -14,17 +14,17 @@ use crate::state::Run;
 /// How far the check of a waiting step's cache record has come.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum SourcesCheck {
-    /// The driver compares this survey with the step's sources.
+    /// The driver is comparing the step's sources with this survey (the snapshot's list of sources and changed paths).
     Comparing(Blob),
-    /// The snapshot with this survey can be updated.
+    /// The snapshot that this blob describes can be updated to the step's sources.
     Updatable(Blob),
-    /// The step must run. The reason is for people.
+    /// The step must run. Holds the reason, as a message for the user.
     Miss(String),
 }
 
 impl Core {
     /// Whether a record's snapshot has the step's sources, or is known to be updatable to them. Otherwise the step
-    /// either has missed, or waits for a comparison.
+    /// either is a cache miss, or is waiting for a comparison.
     pub(super) fn accepts_sources(
         &mut self,
         id: RunId,
@@ -51,8 +51,8 @@ impl Core {
         false
     }
 
-    /// The survey to compare with the step's sources. The error says why the snapshot cannot be updated, whichever
-    /// files have changed.
+    /// The cached snapshot's survey (its list of sources and changed paths), to compare with the step's sources. The
+    /// error says why the snapshot cannot be updated, whichever files have changed.
     fn survey_to_compare<'a>(
         &self,
         run: &Run,

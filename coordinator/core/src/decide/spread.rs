@@ -1,5 +1,5 @@
-//! Spreads the steps that start from one snapshot over the hosts of their pool (P23): shares them among the hosts that
-//! have it, and lets idle hosts fetch it where that takes less time than the steps would wait.
+//! Spreads the steps that start from one snapshot over the hosts of their pool (P23). The steps are shared among the
+//! hosts that have the snapshot. An idle host fetches the snapshot if that takes less time than the steps would wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +36,8 @@ struct Hosts<'a> {
 }
 
 impl Core {
-    /// Notes that a ready step waits for a host with its snapshot: in the lane of this Engine, or in none.
+    /// Records that a ready step is waiting for a host that has its snapshot. `engine` is the Docker Engine that it
+    /// waits for, or `None` if no suitable host has the snapshot yet.
     pub(super) fn add_demand(&mut self, id: RunId, index: usize, engine: Option<EngineId>, now: Millis) {
         if let Some(key) = self.demand_key(id, index) {
             self.demands.put(key, engine, id, index, now);
@@ -55,7 +56,8 @@ impl Core {
         Some(Arc::new(Requirements { pool, snapshots, needs: self.needs(run, index), parked_on }))
     }
 
-    /// Looks at the steps of one snapshot that still wait when the queues are full. `false` once nothing is left to do.
+    /// Takes one snapshot whose steps are still waiting after the queues were filled, and spreads those steps over more
+    /// hosts. Returns `false` once nothing is left to do.
     pub(super) fn spread(&mut self, now: Millis, out: &mut Decision) -> bool {
         let Some(key) = self.demands.next_changed() else { return false };
         let Some((id, index)) = self.demands.get(&key).map(Demand::any) else { return true };
@@ -71,8 +73,8 @@ impl Core {
             (Placement::Transfer { snapshot, to }, true) if is_current => {
                 self.order_transfers(&key, &snapshot, Hosts { holders: &[], to: to.as_deref() }, now, out);
             }
-            // The snapshot has arrived, or is lost. Placing this step again changes the demand, so the other waiting
-            // steps are placed again too.
+            // The snapshot has arrived, or is lost. Placing this step again marks its group of waiting steps as
+            // changed, so the other waiting steps are placed again too.
             _ => {
                 self.leave_lane(id, index);
                 self.changed.insert((id, index));
@@ -127,7 +129,7 @@ impl Core {
         let run = &self.state.runs[&id];
         let Some(start) = run.needed_snapshots(index).find(|needed| needed.id == *snapshot) else { return };
         let Some(copies) = self.fleet.transfers.get(snapshot) else { return };
-        // Rows outside the window will start from the same files.
+        // Rows that have not opened yet will start from the same files.
         let is_first_of_row = is_of_row(index) && run.rows.row_index(index) == index;
         let unopened = run.rows.set_of(index).filter(|_| is_first_of_row).map_or(0, RowSet::unopened);
         let receivers = self.receivers(key, &start, &self.bytes_held(run, index), hosts, unopened, now);
@@ -142,7 +144,8 @@ impl Core {
             (receivers, Control::Fetch(Fetch { snapshot: snapshot.clone(), base, built_from, from }))
         } else {
             let Some(sender) = self.senders(&start).into_iter().find(|it| self.may_order(it, &start)) else { return };
-            // The name may depend on the platform, or belong to a newer build by now.
+            // Prefer the image's id to its name. The name can depend on the platform, or belong to a newer build by
+            // now.
             let is_home = self.slots.of_worker(sender).is_some_and(|slots| slots.engine == *start.home);
             let base = id_at_home.filter(|_| is_home).unwrap_or(base);
             (vec![sender.clone()], Control::Push(Push { snapshot: snapshot.clone(), base, whole: copies.whole }))
@@ -224,7 +227,7 @@ impl Core {
         beside.filter(|worker| self.slots.of_worker(worker).is_some_and(WorkerSlots::transfers)).collect()
     }
 
-    /// Whether a snapshot can get to a host of this pool that lacks it, and has what a step needs.
+    /// Whether a snapshot can be transferred to some host of this pool that lacks the snapshot and meets `needs`.
     pub(super) fn can_transfer(&self, pool: &PoolName, needs: Needs, start: &StartSnapshot) -> bool {
         let Some(copies) = self.fleet.transfers.get(&start.id) else { return false };
         let engines = self.engines_with(start);

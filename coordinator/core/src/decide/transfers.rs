@@ -61,7 +61,7 @@ impl Core {
         }
     }
 
-    /// Each run that uses the snapshot gets an entry of its own.
+    /// Writes a transfer to the journal, with one entry for each run that uses the snapshot.
     fn journal_transfer(&mut self, worker: &WorkerId, transfer: &Transfer, now: Millis, out: &mut Decision) {
         let users = self.fleet.transfers.get(&transfer.snapshot).map(|copies| copies.users.clone());
         for (run, step) in users.unwrap_or_default() {
@@ -112,7 +112,7 @@ impl Core {
         }
     }
 
-    /// An attempt did not find its snapshot on its host. Returns whether there is another copy.
+    /// Records that an attempt did not find its snapshot on its host. Returns whether there is another copy.
     pub(super) fn copy_not_found(&mut self, key: AttemptKey) -> bool {
         let (Some(start), Some(owner)) =
             (self.state.runs[&key.run].start_snapshot(key.step), &self.state.attempt(key).owner)

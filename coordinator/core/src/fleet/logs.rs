@@ -19,10 +19,10 @@ pub(crate) struct Logs {
 pub(crate) enum StoredNotice {
     /// More is stored than before. This notice is sent every [`STORED_EVERY_BYTES`].
     Grown,
-    /// The worker sent stored output again, so an earlier notice may be lost. At most once a tick, since many messages
-    /// come at once.
+    /// The worker sent stored output again, so an earlier notice may be lost. This notice is sent at most once a tick,
+    /// since many messages come at once.
     Repeat,
-    /// A new incarnation knows nothing yet.
+    /// The worker has restarted, and does not know yet how much is stored.
     Joined,
 }
 
@@ -51,7 +51,7 @@ impl Logs {
         }
     }
 
-    /// Notes how much is stored; late messages never reduce it. Returns whether it grew.
+    /// Records how much of a log is stored. A late message never reduces the amount. Returns whether the log grew.
     pub(crate) fn stored(&mut self, key: AttemptKey, offsets: Offsets, tick: u64) -> bool {
         let Some(log) = self.logs.get_mut(&key) else { return false };
         let stored =
@@ -64,7 +64,8 @@ impl Logs {
         grown
     }
 
-    /// P15: whether to tell the log's worker how much is stored. The caller must do so then.
+    /// P15: whether to tell the log's worker how much is stored. If this returns `true`, the caller must send the
+    /// notice.
     pub(crate) fn should_tell(&mut self, key: AttemptKey, notice: StoredNotice, tick: u64) -> bool {
         let Some(log) = self.logs.get_mut(&key) else { return false };
         let stored = log.stored.total();
@@ -115,8 +116,8 @@ impl Logs {
         self.logs.get(&key).map_or(0, |log| log.grew)
     }
 
-    /// Whether to request the output after what is stored: once per gap, however many messages arrive behind it, and
-    /// again after `patience` ticks without growth.
+    /// Whether to request the output that follows the stored part. A gap is requested once, however many messages
+    /// arrive after the gap. The request is repeated after `patience` ticks in which the log has not grown.
     pub(crate) fn may_ask(&mut self, key: AttemptKey, tick: u64, patience: u64) -> bool {
         let Some(log) = self.logs.get_mut(&key) else { return false };
         if log.asked.is_some_and(|(stored, then)| stored == log.stored && tick < then + patience) {

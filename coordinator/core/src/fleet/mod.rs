@@ -1,8 +1,8 @@
 //! The state that is not in the journal: how many ticks each worker has been silent (P8), what heartbeats report, and
 //! how much output is stored.
 //!
-//! All of this data may be lost at any moment: a new leader starts without it. Every conclusion from it is a journal
-//! entry.
+//! Losing this data at any moment is safe: a new leader starts without it. Every decision that is based on this data is
+//! recorded as a journal entry.
 
 mod logs;
 mod queues;
@@ -22,10 +22,10 @@ use super::journal::Millis;
 
 #[derive(Debug, Default)]
 pub(crate) struct Fleet {
-    /// Ticks that came back since this coordinator became the leader. All times in this module are measured in these
-    /// ticks.
+    /// The number of ticks (the coordinator's once-a-second messages to itself) that came back through the broker since
+    /// this coordinator became the leader. All times in this module are measured in these ticks.
     pub(crate) tick: u64,
-    /// INVARIANT: one per worker in the state.
+    /// The status of each worker. INVARIANT: there is one entry for each worker in the journal's state.
     pub(crate) workers: BTreeMap<WorkerId, WorkerStatus>,
     /// Workers whose heartbeats came before their `hello`.
     pub(crate) unjoined: BTreeMap<WorkerId, Unjoined>,
@@ -39,7 +39,7 @@ pub(crate) struct Fleet {
     images: BTreeMap<String, ImageHash>,
 }
 
-/// This many entries take a few hundred KiB. Beyond that, the map is cleared and fills again.
+/// The maximum number of remembered image hashes, which take a few hundred KiB. When the map is full, it is cleared.
 const IMAGES_MAX: usize = 1000;
 
 /// What one worker reported last.
@@ -56,7 +56,7 @@ pub(crate) struct WorkerStatus {
     pub(crate) listed_at_ms: Millis,
     pub(crate) parked: u32,
     pub(crate) disk_free_bytes: Option<u64>,
-    /// The worker reports no free slot, though not all are taken: it drains, or its disk is full.
+    /// Whether the worker takes no jobs, for example because it is draining or its disk is full.
     pub(crate) closed: bool,
     pub(crate) disk_full: bool,
     /// An operator has drained the worker (P30).
@@ -66,13 +66,13 @@ pub(crate) struct WorkerStatus {
     pub(crate) full: Vec<AttemptId>,
     /// The worker's attempts that wait for memory, CPUs or GPUs.
     pub(crate) needs_room: Vec<AttemptId>,
-    /// When the worker was last asked for a sync, while an event is missing (P9).
+    /// The tick at which the worker was last asked to send all its attempt records because an event is missing (P9).
     pub(crate) sync_asked: Option<u64>,
     /// Since when the worker's heartbeats name an event that has not arrived.
     pub(crate) behind_since: Option<u64>,
 }
 
-/// An incarnation whose `hello` has not arrived.
+/// A newly started worker process whose `hello` has not arrived.
 #[derive(Debug)]
 pub(crate) struct Unjoined {
     pub(crate) incarnation: Incarnation,
@@ -105,7 +105,7 @@ impl Fleet {
         self.workers.get(worker)?.slots_free
     }
 
-    /// Notes what a worker lists. Returns what it did not list before.
+    /// Records the snapshots that a worker lists. Returns the snapshots that are new since its previous list.
     pub(crate) fn set_snapshots(&mut self, worker: &WorkerId, snapshots: BTreeSet<SnapshotId>) -> Vec<SnapshotId> {
         let status = self.workers.entry(worker.clone()).or_default();
         for gone in status.snapshots.difference(&snapshots) {
@@ -151,7 +151,8 @@ impl Fleet {
         self.workers.get(worker).is_some_and(|status| status.disk_full)
     }
 
-    /// Why a live worker may take no steps for a long time, for people (P27, P30). What waits for it goes elsewhere.
+    /// The reason why a live worker might take no steps for a long time, as a message for the user (P27, P30). Steps
+    /// that are waiting for such a worker go to other workers.
     pub(crate) fn unavailable(&self, worker: &WorkerId) -> Option<String> {
         let status = self.workers.get(worker)?;
         if status.disk_full {
@@ -180,7 +181,8 @@ impl Fleet {
         self.images.get(reference).map_or_else(|| cached.clone(), |image| cached.on_image(*image))
     }
 
-    /// The workers that reported this snapshot, or one [under](SnapshotId::is_under) this name.
+    /// The workers that reported this snapshot. A cached name [also matches](SnapshotId::is_under) with an image's hash
+    /// appended.
     pub(crate) fn who_has<'a>(&'a self, name: &'a SnapshotId) -> impl Iterator<Item = &'a WorkerId> {
         let from_there = self.held_by.range((Bound::Included(name), Bound::Unbounded));
         let of_name = from_there.take_while(|(snapshot, _)| snapshot.as_str().starts_with(name.as_str()));
@@ -192,7 +194,7 @@ impl Fleet {
         self.workers.get(worker).is_some_and(|status| status.full.contains(claim))
     }
 
-    /// Whether a worker has yet to find room for an attempt that it has claimed.
+    /// Whether an attempt that a worker has claimed is still waiting for memory, CPUs or GPUs.
     pub(crate) fn needs_room(&self, worker: &WorkerId, claim: &AttemptId) -> bool {
         self.workers.get(worker).is_some_and(|status| status.needs_room.contains(claim))
     }

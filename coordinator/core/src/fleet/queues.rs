@@ -1,4 +1,4 @@
-//! Dispatched jobs that no worker has claimed, and when one counts as gone (P6).
+//! Tracks the dispatched jobs that no worker has claimed, and decides when such a job counts as lost (P6).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,9 @@ use crate::state::AttemptKey;
 pub(crate) struct Queues {
     /// The next job's number. Numbers follow the order of dispatch, which is the order in the queue.
     next: u64,
-    /// INVARIANT: no queue is empty.
+    /// The queues by name. INVARIANT: no queue is empty.
     by_name: BTreeMap<JobQueue, Queue>,
-    /// INVARIANT: the exact reverse of the queues' contents.
+    /// The queue and the number of each job. INVARIANT: this is an exact reverse index of `by_name`.
     places: BTreeMap<AttemptKey, (JobQueue, u64)>,
     /// Workers with a job in the outbox that is not on their queue yet. Their claim deadlines are paused.
     pub(crate) unpublished: BTreeSet<WorkerId>,
@@ -36,9 +36,10 @@ struct Queue {
 #[derive(Debug)]
 struct Job {
     key: AttemptKey,
-    /// In a pool's queue: the tick of the job's dispatch. In a worker's: `free_ticks` at that moment.
+    /// When the job was dispatched. In a pool's queue this is the tick. In a worker's queue it is the value that
+    /// `free_ticks` had then.
     since: u64,
-    /// In a pool's queue: the tick since which the job may be gone.
+    /// In a pool's queue: the tick since which the job is suspected of being lost.
     suspect: Option<u64>,
 }
 
@@ -78,7 +79,8 @@ impl Queues {
         Some((name, number))
     }
 
-    /// P6: a job was claimed, so the jobs dispatched before it should have been claimed too.
+    /// P6: removes a claimed job. The jobs dispatched before it might be lost, because they should have been claimed
+    /// too.
     pub(crate) fn claimed(&mut self, key: AttemptKey, tick: u64) {
         let Some((name, number)) = self.remove(key) else { return };
         let Some(queue) = self.by_name.get_mut(&name) else { return };
@@ -98,8 +100,8 @@ impl Queues {
         }
     }
 
-    /// P6: the broker reported a queue's length. It may wrongly report 0 while the queue has no leader; the next report
-    /// that counts all jobs corrects that.
+    /// P6: handles the broker's report of a queue's length. The broker can wrongly report 0 while the queue has no
+    /// leader. The next report that counts all jobs corrects that mistake.
     pub(crate) fn length_reported(&mut self, name: &JobQueue, messages: u32, tick: u64) {
         let Some(queue) = self.by_name.get_mut(name) else { return };
         if messages == 0 {
@@ -137,7 +139,7 @@ impl Queues {
         queue.jobs.iter().take_while(|(number, job)| overdue(**number, job)).map(|(_, job)| job.key).collect()
     }
 
-    /// The pools' jobs that have been suspects for a whole deadline.
+    /// The jobs in pool queues that have been suspected of being lost for at least `deadline` ticks.
     pub(crate) fn overdue(&self, tick: u64, deadline: u64) -> Vec<AttemptKey> {
         let due = |queue: &Queue| -> Vec<AttemptKey> {
             let due = queue.suspects.iter().take_while(|(since, _)| tick - since >= deadline);

@@ -21,14 +21,14 @@ const MEASURED_MB_MIN: u64 = 16;
 /// addition to the workers' own retries.
 const FAILURES_MAX: u32 = 4;
 
-/// The wait after a failure doubles from one tick up to 64.
+/// The maximum number of times that the backoff doubles. The wait after a failure doubles from one tick up to 64.
 const DOUBLINGS_MAX: u32 = 6;
 
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
-    /// INVARIANT: each snapshot has at least one user.
+    /// The snapshots that open runs need. INVARIANT: each snapshot is used by at least one step or run.
     snapshots: BTreeMap<SnapshotId, Copies>,
-    /// INVARIANT: the exact reverse of [`Copies::users`].
+    /// The snapshots that each run uses. INVARIANT: the exact reverse of [`Copies::users`].
     of_run: BTreeMap<RunId, BTreeSet<SnapshotId>>,
     /// Unanswered pushes and fetches, each with the tick at which it was last sent. INVARIANT: the exact reverse of
     /// [`Copies::pushing`] and [`Copies::fetching`].
@@ -53,7 +53,7 @@ pub(crate) struct Copies {
     failures: u32,
     /// The tick of the last failure, and its reason.
     failed: Option<(u64, String)>,
-    /// The ticks before which workers whose transfer failed get no other order for the snapshot.
+    /// For each worker whose transfer failed: the earliest tick at which it is told to transfer the snapshot again.
     not_before: BTreeMap<WorkerId, u64>,
 }
 
@@ -90,7 +90,7 @@ impl Transfers {
         copies
     }
 
-    /// A run is settled: forgets the snapshots that no other run uses.
+    /// Called when a run is settled. Forgets the snapshots that no other run uses.
     pub(crate) fn forget(&mut self, run: RunId) {
         self.forget_where(run, |_| true);
     }
@@ -158,7 +158,7 @@ impl Transfers {
         self.orders.get(worker).into_iter().flatten().map(|(snapshot, (order, _))| (snapshot, order))
     }
 
-    /// The orders that were last sent `patience` ticks ago. The caller sends them again.
+    /// The push and fetch commands that were last sent `patience` ticks ago. The caller sends them again.
     pub(crate) fn overdue(&mut self, tick: u64, patience: u64) -> Vec<(WorkerId, Control)> {
         self.orders.retain(|_, orders| !orders.is_empty());
         let mut overdue = Vec::new();

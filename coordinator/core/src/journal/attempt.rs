@@ -7,21 +7,22 @@ use longshore_protocol::{Attempt, ExecutionId, SnapshotId, WorkerId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Which workers could have had a step's cached files when it was dispatched: explains a cache miss.
+/// The workers that could have had a step's cached files when the step was dispatched. This is used to explain a cache
+/// miss.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheLook {
-    /// Live workers of the step's pool.
+    /// The number of live workers in the step's pool.
     pub asked: u32,
-    /// The first few of these workers by id, so that people recognise the fleet.
+    /// The ids of the pool's first few live workers, so that users recognise the fleet.
     pub named: Vec<WorkerId>,
-    /// How many of these workers had not reported their snapshots yet.
+    /// How many of the pool's live workers had not reported their snapshots yet.
     #[serde(default)]
     pub silent: u32,
     /// The first few workers that had the files.
     pub has: Vec<WorkerId>,
 }
 
-/// The files that an attempt starts from: a job's [`Base`] without what only its worker needs.
+/// The files that an attempt starts from. This is a job's [`Base`] without the fields that only the worker needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum JournaledBase {
@@ -39,7 +40,8 @@ pub enum JournaledBase {
         /// The snapshot of the files, if they were committed.
         snapshot: Option<SnapshotId>,
     },
-    /// The step's parent's files, in journals from before containers were parked. Read, never written.
+    /// The step's parent's files, in journals from before containers were parked. This variant is only read, and no
+    /// longer written.
     Snapshot {
         /// The parent's snapshot.
         id: SnapshotId,
@@ -68,8 +70,8 @@ pub enum End {
         /// The reason, as a message for the user.
         reason: String,
     },
-    /// The attempt's job reached no worker (P6), or the step that it followed gave no result (P26). This counts against
-    /// no retry limit.
+    /// The attempt's job reached no worker (P6), or the step whose result it was waiting to reuse gave no result (P26).
+    /// This counts against no retry limit.
     Gone {
         /// The reason, as a message for the user.
         reason: String,
@@ -79,7 +81,7 @@ pub enum End {
         /// The reason, as a message for the user that includes a hint.
         reason: String,
     },
-    /// The attempt was cancelled before a worker claimed it, or while it followed another step.
+    /// The attempt was cancelled before a worker claimed it, or while it was waiting to reuse another step's result.
     Withdrawn,
 }
 
@@ -97,7 +99,8 @@ pub enum RetryCause {
     Lineage,
     /// The step's worker shut down. This counts against no retry limit.
     HandedBack,
-    /// The step is exclusive, and no `go` came in time, so it never began. This counts against no retry limit (P18).
+    /// The step is exclusive, and never began because the coordinator's permission to start (`go`) did not come in
+    /// time. This counts against no retry limit (P18).
     GoVoid,
     /// A registry refused a pull with status 429. This counts against no retry limit (P24).
     RateLimited,
@@ -109,7 +112,7 @@ pub enum RetryCause {
 pub enum LogGap {
     /// Nothing is missing.
     None,
-    /// This many bytes of each stream, by the length that `finished` reported.
+    /// Some bytes are missing, compared with the length that the worker reported in `finished`.
     Bytes {
         /// The number of missing bytes in each stream.
         missing: Offsets,

@@ -1,4 +1,4 @@
-//! What equal steps share: the image that they start from (P24), and their results (P25, P26).
+//! The data that steps with the same cache key share: their image (P24) and their results (P25, P26).
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ pub struct ImageName {
     pub pool: PoolName,
 }
 
-/// What an [`ImageName`] stands for in one run.
+/// The image content that an [`ImageName`] was resolved to in one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResolvedImage {
     /// The image's content.
@@ -37,13 +37,15 @@ pub struct ResolvedImage {
     pub id: Option<String>,
 }
 
-/// Names everything that determines a step's result, the tenant included: hex digits and one `-`.
+/// A key that identifies everything that determines a step's result, including the tenant. It consists of hex digits
+/// and one `-`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct CacheKey(String);
 
 impl CacheKey {
-    /// The key of a recipe whose files start from this image.
+    /// Builds a key from a step's recipe (the hash of everything except the image) and the image that its files start
+    /// from.
     pub fn new(recipe: &RecipeHash, image: ImageHash) -> Self {
         Self(format!("{recipe}-{image}"))
     }
@@ -66,14 +68,14 @@ pub struct Origin {
     pub at_ms: u64,
 }
 
-/// A result for another step, and where its snapshot was committed.
+/// A result that another step can reuse, and the place where its snapshot was committed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedResult {
     /// The result, without the fields that apply only to the step that ran: container, times and usage.
     pub result: AttemptResult,
-    /// The Engine.
+    /// The Docker Engine on which the snapshot was committed.
     pub engine: EngineId,
-    /// The worker.
+    /// The worker that produced the result.
     pub worker: WorkerId,
     /// The hash of the sources that the snapshot was made with, if the cache key does not determine them (P36). Records
     /// before format 12 have none.
@@ -91,7 +93,7 @@ pub struct Comparison {
     pub run: RunId,
     /// The step.
     pub execution: ExecutionId,
-    /// The survey of the snapshot.
+    /// The snapshot's survey, which lists the sources that it was made with and the paths that steps changed.
     pub survey: Blob,
     /// The sources of the step's ancestors and its own.
     pub sources: Vec<Source>,
@@ -102,13 +104,14 @@ pub struct Comparison {
 pub struct CacheRecord {
     /// The key.
     pub key: CacheKey,
-    /// Who ran the command.
+    /// The step that ran the command.
     pub origin: Origin,
     /// When the record was made, in milliseconds since the Unix epoch.
     pub made_at_ms: u64,
     /// The result: a pass, or a row's own failure.
     pub shared: SharedResult,
-    /// The newest complete copy of the log. So a record that is in use outlives the run that made it.
+    /// The attempt with the newest complete copy of the log. Each cache hit updates this field, so a record that is in
+    /// use outlives the run that made it.
     pub log: AttemptId,
     /// Where its snapshot was pushed, if another host has needed it.
     pub pushed: Option<Location>,
@@ -138,8 +141,8 @@ impl CacheChange {
                 let record = record.filter(|record| record.origin == origin)?;
                 shared.tried_again = record.shared.tried_again;
                 shared.result.output = record.shared.result.output;
-                // Keep the step's original outputs. Take the survey from the rebuild, because it describes the
-                // snapshot.
+                // Keep the step's original outputs. Take the survey (the list of sources and changed paths) from the
+                // rebuild, because it describes the snapshot.
                 let mut outputs = record.shared.result.outputs.clone().unwrap_or_default();
                 outputs.survey = shared.result.outputs.take().and_then(|rebuilt| rebuilt.survey);
                 shared.result.outputs = (outputs != Box::default()).then_some(outputs);

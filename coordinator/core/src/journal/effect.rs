@@ -26,12 +26,13 @@ impl JobQueue {
     }
 }
 
-/// The owner of an attempt may have its step's secrets (P29). The driver seals and sends them: the core never sees one.
+/// A request to send a step's secrets to the worker that owns its attempt (P29). The driver encrypts and sends the
+/// secrets, so the core never sees their values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SecretsWanted {
-    /// The owner.
+    /// The worker that owns the attempt.
     pub worker: WorkerId,
-    /// The worker's incarnation that has the key.
+    /// The worker process (incarnation) that has the private key.
     pub incarnation: Incarnation,
     /// The public key with which the secrets are encrypted.
     pub key: PublicKey,
@@ -53,7 +54,7 @@ pub enum Effect {
         /// The job.
         job: Box<Job>,
     },
-    /// Send a worker a command. The driver adds its epoch (P22).
+    /// Send a worker a command. The driver adds the leader's epoch (P22).
     Tell {
         /// The receiver.
         worker: WorkerId,

@@ -14,7 +14,7 @@ use super::evaluation::Evaluation;
 use super::outcome::{NotPassed, RunOutcome};
 use super::rows::{Checkpoint, OpenedRow};
 
-/// One entry of the journal. The state is the sum of its entries.
+/// One entry of the journal. Applying all entries in order gives the state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "type", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -28,7 +28,8 @@ pub enum Entry {
         /// The whole pipeline.
         pipeline: Box<Pipeline>,
     },
-    /// The end of a run was requested. If the user asks a second time, its clean-up steps end too.
+    /// A run's cancellation was requested. If the user cancels a second time, the run's clean-up steps are cancelled
+    /// too.
     CancelAsked {
         /// The run.
         run: RunId,
@@ -78,7 +79,8 @@ pub enum Entry {
         /// The highest number.
         number: u64,
     },
-    /// A worker started an incarnation (P10). The attempt records that it reported are journalled as separate entries.
+    /// A worker process started, as a new incarnation of the worker (P10). The attempt records that it reported are
+    /// journalled as separate entries.
     Joined {
         /// The worker.
         worker: WorkerId,
@@ -120,10 +122,11 @@ pub enum Entry {
         queue: JobQueue,
         /// The files that the attempt starts from.
         base: JournaledBase,
-        /// For a step with a cache key: which workers were asked for it. Missing in older journals.
+        /// For a step with a cache key: which workers could have had its cached files. Older journals lack this field.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cache: Option<CacheLook>,
-        /// Set if the step's cache record was made with other sources: why those could not be updated (P36).
+        /// If the step's cache record was made with other source files: why its snapshot could not be updated to this
+        /// run's sources (P36).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         not_updated: Option<String>,
     },
@@ -135,7 +138,7 @@ pub enum Entry {
         execution: ExecutionId,
         /// The attempt.
         attempt: Attempt,
-        /// The owner.
+        /// The worker that now owns the attempt.
         worker: WorkerId,
         /// The number of the event with the claim. If a heartbeat reported the claim first (P7), this is the number of
         /// the next event. Older journals have 0 in that case.
@@ -149,7 +152,7 @@ pub enum Entry {
         execution: ExecutionId,
         /// The attempt.
         attempt: Attempt,
-        /// The container's name, for people.
+        /// The container's name, which is shown to users.
         container: String,
     },
     /// An attempt ended (P11).
@@ -163,7 +166,7 @@ pub enum Entry {
         /// How the attempt ended.
         end: End,
     },
-    /// A step gets another attempt, not before this moment.
+    /// A step gets another attempt, at `not_before_ms` or later.
     Retried {
         /// The run.
         run: RunId,
@@ -171,7 +174,7 @@ pub enum Entry {
         execution: ExecutionId,
         /// The reason, for `why` and for the retry counters.
         because: RetryCause,
-        /// Milliseconds since the Unix epoch.
+        /// The earliest time for the next attempt, in milliseconds since the Unix epoch.
         not_before_ms: u64,
     },
     /// A step has its final outcome. This happens only once, unless the user retries the step (promise 1).
@@ -274,7 +277,8 @@ pub enum Entry {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         row: Option<ExecutionId>,
     },
-    /// An attempt gets no job: it follows an equal step, which has run (P25) or is running (P26).
+    /// An attempt gets no job. It will reuse the result of a step with the same cache key, which has run (P25) or is
+    /// running (P26).
     Followed {
         /// The run.
         run: RunId,
@@ -282,12 +286,12 @@ pub enum Entry {
         execution: ExecutionId,
         /// The attempt.
         attempt: Attempt,
-        /// The equal step.
+        /// The step whose result is reused.
         origin: Origin,
         /// The log that is copied into the attempt's own.
         log: AttemptId,
     },
-    /// An attempt ended with the result of the step that it followed.
+    /// An attempt ended by reusing the result of a step with the same cache key.
     Reused {
         /// The run.
         run: RunId,
@@ -298,8 +302,8 @@ pub enum Entry {
         /// The result.
         shared: Box<SharedResult>,
     },
-    /// A cancelled step left its attempt to the steps that follow it (P26). The attempt's end no longer concerns the
-    /// step.
+    /// A step was cancelled, but its attempt keeps running because other steps are waiting to reuse the result (P26).
+    /// How the attempt ends no longer affects the cancelled step.
     Detached {
         /// The run.
         run: RunId,
@@ -317,7 +321,7 @@ pub enum Entry {
         /// Where the rows are stored.
         data: RowData,
     },
-    /// A row entered the window (P32): from now on it has a step for each member.
+    /// A row was loaded to run (P32). It now has its own instance of each step that runs once per row.
     RowOpened {
         /// The run.
         run: RunId,
@@ -326,8 +330,8 @@ pub enum Entry {
         /// The row.
         opened: Box<OpenedRow>,
     },
-    /// A row has its results. Its entries, and the step's previous entry of this kind, may be deleted from the journal
-    /// (P32).
+    /// A row has finished and has its results. The journal no longer needs the row's entries, or the step's previous
+    /// `RowClosed` entry (P32).
     RowClosed {
         /// The run.
         run: RunId,
@@ -335,7 +339,7 @@ pub enum Entry {
         execution: ExecutionId,
         /// The first step of the row.
         row: ExecutionId,
-        /// The step's checkpoint, including this row.
+        /// The summary of the step's finished rows, including this row.
         checkpoint: Box<Checkpoint>,
     },
     /// Every row that the user's retry covers has opened again.

@@ -13,7 +13,7 @@ pub struct Evaluation {
     /// The files that the step gets, or each of its instances.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<Input>,
-    /// What runs.
+    /// What runs: the step itself, its matrix instances, or its instance for one row.
     pub runs: Runs,
 }
 
@@ -23,7 +23,8 @@ pub struct Evaluation {
 pub enum Runs {
     /// The step itself.
     Step(Rendered),
-    /// The instances of its computed matrix, which are appended to the run. The step is their *placeholder*.
+    /// The instances of the step's computed matrix, which are appended to the run. The step itself becomes a
+    /// *placeholder*: it runs nothing and only waits for the instances.
     Instances(Vec<PlannedInstance>),
     /// The step of a row.
     Row {
@@ -50,7 +51,7 @@ pub struct Rendered {
     pub env: IndexMap<String, String>,
 }
 
-/// An instance of a computed matrix. Its other settings come from its placeholder.
+/// An instance of a computed matrix. Its other settings come from the pipeline step that defines the matrix.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PlannedInstance {
     /// The instance's name, such as `test[dir=api]`.
@@ -74,7 +75,7 @@ impl Rendered {
     }
 }
 
-/// About how much an input takes in a job, and in memory.
+/// The approximate number of bytes that an input takes in a job and in memory.
 pub(crate) fn input_bytes(input: &Input) -> usize {
     /// The approximate size of an input's hash, numbers and field names.
     const FIXED: usize = 150;

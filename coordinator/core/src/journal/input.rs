@@ -14,12 +14,12 @@ use super::effect::JobQueue;
 use super::outcome::NotPassed;
 use super::rows::{RowsAnswer, RowsAsker};
 
-/// Something happened. Every input may come twice, late, or never.
+/// An event that the core must react to. The core tolerates any input arriving twice, late, or never.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {
     /// This coordinator became the leader (P21): every worker gets a full lease (P8).
     Lead {
-        /// The leader's term.
+        /// The number of this period of leadership.
         epoch: Epoch,
     },
     /// A client submitted a run. Ignored if the id is known.
@@ -70,7 +70,7 @@ pub enum Input {
     Heartbeat(Heartbeat),
     /// A tick came back through the heartbeat queue (P8). Ignored if another leader sent it.
     Tick {
-        /// The sender's term.
+        /// The epoch of the leader that sent the tick.
         epoch: Epoch,
     },
     /// The broker reported the length of a job queue (P6).
@@ -90,7 +90,7 @@ pub enum Input {
         /// The job's attempt.
         claim: AttemptId,
     },
-    /// Output is stored without a gap from 0 up to here (P14).
+    /// An attempt's output is stored without a gap, from the start up to `offsets` (P14).
     Stored {
         /// The attempt.
         claim: AttemptId,
@@ -115,26 +115,28 @@ pub enum Input {
     Compared {
         /// The comparison that was requested.
         comparison: Box<Comparison>,
-        /// Why the snapshot cannot be updated, for people. `None` if it can.
+        /// Why the snapshot cannot be updated, as a message for the user. `None` if it can be updated.
         obstacle: Option<String>,
     },
-    /// The log that an attempt follows is closed, and all that could be read of it is copied.
+    /// An attempt that reuses another step's result has received its copy of that step's log. The original log is
+    /// closed, and every readable part was copied.
     LogCopied {
-        /// The follower.
+        /// The attempt that received the copy.
         claim: AttemptId,
         /// The end of its stored output.
         stored: Offsets,
-        /// Whether the other log had no gap.
+        /// Whether the original log had no gap.
         whole: bool,
     },
     /// The answer to a [`RowsWanted`](super::RowsWanted) (P32).
     Rows {
-        /// Who asked.
+        /// The step that requested the rows.
         by: RowsAsker,
         /// The rows.
         answer: RowsAnswer,
     },
-    /// The runs that kept these snapshots were deleted (P27). Those that an open run needs stay.
+    /// Remove these snapshots, because the runs that kept them were deleted (P27). Snapshots that an open run needs are
+    /// not removed.
     RemoveSnapshots {
         /// The snapshots, each with an Engine that has it, whatever heartbeats have listed.
         snapshots: Vec<(SnapshotId, EngineId)>,

@@ -1,4 +1,4 @@
-//! Plain data: what the core is told, what it writes, and what is to be done outside.
+//! Plain data types: the core's inputs, the journal entries that it writes, and the effects that the driver performs.
 
 mod attempt;
 mod cache;

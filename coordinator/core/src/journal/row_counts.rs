@@ -75,7 +75,7 @@ impl Verdict {
 pub struct RowCounts {
     /// The number of rows with each verdict. Zeros are left out, as in the other maps.
     pub verdicts: BTreeMap<Verdict, u64>,
-    /// Rows that took the result of an equal one.
+    /// The number of rows that reused the result of a row with the same cache key.
     pub cached: u64,
     /// Rows by where their container came from.
     pub containers: BTreeMap<ContainerUse, u64>,
@@ -88,7 +88,7 @@ pub struct RowCounts {
 pub struct Counted {
     /// How the row counts.
     pub verdict: Verdict,
-    /// Whether the result was reused from an equal row.
+    /// Whether the result was reused from a row with the same cache key.
     pub cached: bool,
     /// Where the row's container came from.
     pub container: Option<ContainerUse>,

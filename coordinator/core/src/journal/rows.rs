@@ -1,4 +1,4 @@
-//! What the journal says of rows, and how the core gets them (P32).
+//! The journal's data about rows, and the requests by which the core reads rows (P32).
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub const LARGE_ROW_FILE: &str = ".longshore-row.json";
 /// Which row of a step opens next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowCursor {
-    /// How often a row was opened, also for the user's retries.
+    /// The number of times that any row was opened, including reopenings for the user's retries.
     pub opened: u64,
     /// How many rows were opened for the first time.
     pub begun: u64,
@@ -35,7 +35,7 @@ pub struct RowCursor {
 pub struct Checkpoint {
     /// Which row is next.
     pub cursor: RowCursor,
-    /// The row counts for each member, in the pipeline's order.
+    /// The row counts for each step that runs once per row, in the pipeline's order.
     pub counts: Vec<RowCounts>,
     /// When the first row opened, since the run was submitted or last retried.
     pub began_at: Option<Millis>,
@@ -50,7 +50,7 @@ pub struct StoredRow {
     pub number: u64,
     /// The row's key.
     pub key: String,
-    /// The row. If `file` is set, this has only its short fields and what templates may read.
+    /// The row's JSON. If `file` is set, this has only the short fields and the fields that templates can read.
     pub json: String,
     /// Set if the row is too large for a job: a tar with the whole row as [`LARGE_ROW_FILE`]. Since format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,14 +61,14 @@ pub struct StoredRow {
     pub end: u64,
 }
 
-/// One repeat of a row that opens.
+/// A row that is being loaded to run. Each repeat of a row is opened separately.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OpenedRow {
     /// The row.
     pub row: StoredRow,
     /// The number of the repeat, counted from 1.
     pub repeat: u32,
-    /// The row's instance of each member, in the pipeline's order.
+    /// The row's instance of each step that runs once per row, in the pipeline's order.
     pub steps: Vec<RowStep>,
     /// The cursor after the row.
     pub cursor: RowCursor,
@@ -81,12 +81,13 @@ impl OpenedRow {
     }
 }
 
-/// A member's instance for one row.
+/// The instance of a per-row step for one row.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RowStep {
     /// The step's name, such as `solve#17`.
     pub name: StepName,
-    /// The step gets a new execution each time that the row opens, so its attempts count from 1.
+    /// The instance's execution. The step gets a new execution each time that the row opens, so its attempts count from
+    /// 1.
     pub execution: ExecutionId,
     /// The result that the step replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -104,7 +105,7 @@ pub struct Earlier {
     pub failed: bool,
 }
 
-/// The core's request for rows. The driver answers each request once within the leader's term, with
+/// The core's request for rows. The driver answers each request once while this coordinator is the leader, with
 /// [`Input::Rows`](super::Input::Rows), after it has saved the entries of the same decision.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowsWanted {
@@ -112,7 +113,7 @@ pub struct RowsWanted {
     pub by: RowsAsker,
     /// Which rows are requested.
     pub question: RowsQuestion,
-    /// The parts of a row that the templates of its steps may read, each as the names that lead to it.
+    /// The parts of a row that its steps' templates can read, each as a path of field names.
     pub used_paths: BTreeSet<Vec<String>>,
 }
 
@@ -152,7 +153,7 @@ pub enum RowsQuestion {
         blob: BlobHash,
         /// The steps that run for each row, in the pipeline's order.
         members: Vec<StepName>,
-        /// A row is covered if any member has one of these verdicts.
+        /// A row is retried if any of its steps has one of these verdicts.
         verdicts: Vec<Verdict>,
         /// Only rows after this one.
         after: RowId,
@@ -168,8 +169,8 @@ pub enum RowsAnswer {
     Prepared(RowData),
     /// The next rows. The list is empty only if no rows are left.
     Next(Vec<StoredRow>),
-    /// The next rows to retry, each with its repeat number and its members' earlier results. The list is empty only if
-    /// no rows are left.
+    /// The next rows to retry, each with its repeat number and the earlier results of its steps. The list is empty only
+    /// if no rows are left.
     Retried(Vec<(StoredRow, u32, Vec<Earlier>)>),
     /// The rows cannot be read. The outcome is `error` if the pipeline is at fault, and otherwise `infra`.
     Failed(Outcome),

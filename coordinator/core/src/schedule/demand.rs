@@ -8,13 +8,15 @@ use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId, WorkerId};
 use super::slots::Needs;
 use crate::journal::Millis;
 
-/// How long a step is assumed to take until a sibling has ended. Small snapshots move at once then, and large ones when
-/// steps have waited as long as the move takes.
+/// The assumed duration of a step, until another step that starts from the same snapshot has ended. With this value, a
+/// small snapshot is transferred at once. A large one is transferred once steps have waited as long as the transfer
+/// takes.
 const FIRST_STEP_MS: Millis = 1000;
 
 pub(crate) type DemandKey = Arc<Requirements>;
 
-/// What the steps of one demand have in common. All of them must be able to run in the same places.
+/// The requirements by which waiting steps are grouped into a [`Demand`]. All steps of a group must be able to run on
+/// the same hosts.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Requirements {
     pub(crate) pool: PoolName,
@@ -27,9 +29,10 @@ pub(crate) struct Requirements {
 
 #[derive(Debug, Default)]
 pub(crate) struct Demands {
-    /// INVARIANT: no demand is empty.
+    /// The waiting steps, grouped by their requirements. INVARIANT: no group is empty.
     all: BTreeMap<DemandKey, Demand>,
-    /// INVARIANT: the exact reverse index of `all`.
+    /// The group of each step, and the Engine that the step is waiting for. INVARIANT: the exact reverse index of
+    /// `all`.
     places: BTreeMap<(RunId, usize), (DemandKey, Option<EngineId>)>,
     changed: BTreeSet<DemandKey>,
 }
@@ -37,10 +40,10 @@ pub(crate) struct Demands {
 /// The steps of one pool that wait to start from one snapshot.
 #[derive(Debug)]
 pub(crate) struct Demand {
-    /// The steps, by the Engine in whose lane they wait; `None` while no host of the pool can run them. INVARIANT: none
-    /// is empty.
+    /// The steps, grouped by the Docker Engine that they are waiting for. The key is `None` while no host of the pool
+    /// can run them. INVARIANT: no set is empty.
     pub(crate) lanes: BTreeMap<Option<EngineId>, BTreeSet<(RunId, usize)>>,
-    /// When the first step arrived, or a sibling last ended.
+    /// When the first step arrived, or when a step that started from the same snapshot last ended.
     progress_at: Millis,
     step_ms: Option<Millis>,
 }
@@ -98,8 +101,8 @@ impl Demands {
         self.places.get(&(id, index)).is_some_and(|(_, engine)| engine.is_none())
     }
 
-    /// A step that started from the snapshot has ended. Its duration has a weight of one quarter, so the average
-    /// follows the last few steps.
+    /// Updates the average duration after a step that started from the snapshot has ended. Its duration has a weight of
+    /// one quarter, so the average follows the last few steps.
     pub(crate) fn sibling_ended(&mut self, key: DemandKey, took_ms: Millis, now: Millis) {
         let Some(demand) = self.all.get_mut(&key) else { return };
         demand.step_ms = Some(demand.step_ms.map_or(took_ms, |before| (before * 3 + took_ms) / 4));

@@ -1,4 +1,5 @@
-//! Steps by their cache key: which wait for a lookup, which one runs, and which follow it (P25, P26).
+//! Tracks steps by cache key: which are waiting for a cache lookup, which one is running, and which are waiting to
+//! reuse its result (P25, P26).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +17,14 @@ pub(crate) struct EqualSteps {
     looking: BTreeMap<CacheKey, Steps>,
     /// Steps that found no result, and wait for their turn to run.
     missed: BTreeMap<CacheKey, Steps>,
-    /// INVARIANT: the exact reverse of `looking` and `missed`.
+    /// The cache key of each waiting step. INVARIANT: the exact reverse of `looking` and `missed`.
     waiting: BTreeMap<(RunId, usize), CacheKey>,
-    /// The newest attempt of each key, from its dispatch until its record is made, or it has ended without one.
+    /// The newest attempt for each cache key. It is listed from its dispatch until its cache record is made, or until
+    /// it ends without a record.
     running: BTreeMap<CacheKey, AttemptKey>,
     /// The cache key of each attempt, kept for the same period as in `running`.
     keys: BTreeMap<AttemptKey, CacheKey>,
-    /// Unfinished attempts, by the one that they follow.
+    /// For each attempt, the unfinished attempts that are waiting to reuse its result.
     followers: BTreeMap<(ExecutionId, Attempt), BTreeSet<AttemptKey>>,
 }
 
@@ -54,7 +56,7 @@ impl EqualSteps {
         remove(&mut self.missed, &key, &(id, index));
     }
 
-    /// Called when an attempt was dispatched. Returns the equal steps that were about to run too.
+    /// Called when an attempt was dispatched. Returns the other steps with this cache key that were about to run too.
     pub(crate) fn runs(&mut self, key: CacheKey, attempt: AttemptKey) -> Steps {
         let others = self.missed.get(&key).cloned().unwrap_or_default();
         self.running.insert(key.clone(), attempt);
@@ -66,7 +68,7 @@ impl EqualSteps {
         self.running.get(key).copied()
     }
 
-    /// No further step may follow this attempt.
+    /// Stops further steps from waiting for this attempt's result.
     pub(crate) fn close(&mut self, attempt: AttemptKey) {
         if let Some(key) = self.keys.remove(&attempt)
             && self.running(&key) == Some(attempt)

@@ -27,15 +27,16 @@ use crate::state::AttemptKey;
 /// longer steps are charged as they run, and when many attempts are dispatched at once, each still counts.
 const FIRST_PAY_MS: u64 = 1_000;
 
-/// Received milliseconds are counted in thousandths, so that weights up to a thousand can divide them.
+/// The scale factor for slot-time. Milliseconds are counted in thousandths, so that they can be divided by weights up
+/// to a thousand.
 const SCALE: u64 = 1_000;
 
-/// How much more a run may have received than another of its tenant and still continue in its parked containers, in
-/// slot-milliseconds. With one minute, a small run finishes in one go, so that a thousand of them do not park a
-/// thousand containers, and a large one gives way soon.
+/// The lead in slot-milliseconds that a run is allowed over another run of its tenant. Within this lead, the run's
+/// steps still continue in their parked containers first. With one minute, a small run finishes in one go, so a
+/// thousand small runs do not park a thousand containers. A large run soon gives way.
 const AHEAD_MS: u64 = 60_000;
 
-/// Weights are whole numbers from 1 to this.
+/// The largest weight of a tenant. Weights are whole numbers from 1.
 pub const WEIGHT_MAX: u32 = 1_000;
 
 /// Whether run `one` has received so much less slot-time than `other` that it goes first, even before steps that would
@@ -47,9 +48,9 @@ pub(crate) fn is_behind(one: u64, other: u64) -> bool {
 #[derive(Debug, Default)]
 pub(crate) struct FairShare {
     pools: BTreeMap<PoolName, Pool>,
-    /// What was paid for each attempt that has not ended.
+    /// The slot-time charged in advance for each attempt that has not ended.
     bills: BTreeMap<(RunId, usize), Bill>,
-    /// When the payment for each running attempt is used up.
+    /// When each running attempt will have used up the slot-time that was charged in advance.
     due: BTreeSet<(Millis, RunId, usize)>,
 }
 
@@ -67,7 +68,8 @@ struct Tenant {
     account: Account,
     /// A moving average of the duration of the tenant's attempts, in ms.
     usual_ms: u64,
-    /// INVARIANT: one per unsettled run that waits here or for which an attempt was paid here.
+    /// The accounts of the tenant's runs. INVARIANT: there is one for each unsettled run that is waiting in this pool
+    /// or was charged for an attempt in it.
     runs: BTreeMap<RunId, Account>,
     /// Like [`Pool::reached`], but among the tenant's runs.
     reached: u64,
@@ -75,11 +77,11 @@ struct Tenant {
     queued: LeastFirst<RunId, u64>,
 }
 
-/// The account of a tenant or a run in one pool.
+/// The slot-time account of a tenant or a run in one pool.
 #[derive(Debug, Default)]
 struct Account {
     received: u64,
-    /// Steps that wait.
+    /// The number of waiting steps.
     waiting: usize,
     /// Unclaimed jobs in the pool's queue.
     queued: usize,
@@ -110,7 +112,8 @@ impl Account {
     }
 
     fn closed(&mut self, bill: &Bill) {
-        // The account may be younger than the bill: its run was forgotten and then retried.
+        // The account can be newer than this attempt's charge, if the run's account was deleted and the run was then
+        // retried.
         self.open = self.open.saturating_sub(1);
         self.paid_ms = self.paid_ms.saturating_sub(bill.paid_ms);
         if let Some(at) = bill.accepted_at {
@@ -131,7 +134,7 @@ struct Bill {
 }
 
 impl FairShare {
-    /// A step waits for a slot of this pool.
+    /// Records that a step is waiting for a slot of this pool.
     pub(crate) fn waits(&mut self, pool: &PoolName, tenant: &Arc<str>, weight: u32, run: RunId) {
         let pool = self.pools.entry(pool.clone()).or_default();
         if pool.tenant(tenant, weight).account.waiting == 0 {
@@ -171,7 +174,7 @@ impl FairShare {
         move |run| tenant.and_then(|tenant| tenant.runs.get(&run)).map_or(0, |run| run.received)
     }
 
-    /// An attempt was dispatched: its tenant pays in advance.
+    /// Charges the tenant slot-time in advance for an attempt that was just dispatched.
     pub(crate) fn dispatched(
         &mut self,
         key: AttemptKey,
@@ -201,7 +204,7 @@ impl FairShare {
         self.bills.insert((key.run, key.step), bill);
     }
 
-    /// A worker claimed an attempt: its time counts from now on.
+    /// Starts counting an attempt's slot-time, because a worker has claimed the attempt.
     pub(crate) fn accepted(&mut self, id: RunId, index: usize, at: Millis) {
         self.left_queue(id, index);
         let Some(bill) = self.bills.get_mut(&(id, index)) else { return };
@@ -240,8 +243,9 @@ impl FairShare {
         queued.first(of_run).is_some_and(|first| first != run && is_behind(of_run(&first), of_run(&run)))
     }
 
-    /// Pays again for attempts that have used up their payment. Each payment adds a quarter, so an attempt needs only a
-    /// few dozen payments however long it runs, and is never paid more than a quarter in advance.
+    /// Charges more slot-time to attempts that have used up their advance charge. Each charge adds a quarter of the
+    /// elapsed time. So an attempt needs only a few dozen charges however long it runs, and is never charged more than
+    /// a quarter in advance.
     pub(crate) fn time_passed(&mut self, now: Millis) {
         while let Some(&(at, run, step)) = self.due.first() {
             if at > now {
@@ -261,7 +265,7 @@ impl FairShare {
         }
     }
 
-    /// An attempt ended: the surplus is refunded.
+    /// Corrects the charge for an ended attempt to the time that it really took. Any surplus is refunded.
     pub(crate) fn ended(&mut self, id: RunId, index: usize, at: Millis) {
         self.left_queue(id, index);
         let Some(bill) = self.bills.remove(&(id, index)) else { return };
@@ -301,7 +305,7 @@ impl FairShare {
         }
     }
 
-    /// A run is settled: none of its steps will wait.
+    /// Deletes the accounts of a settled run, since none of its steps will wait again.
     pub(crate) fn forget(&mut self, run: RunId) {
         for tenant in self.pools.values_mut().flat_map(|pool| pool.tenants.values_mut()) {
             tenant.runs.remove(&run);

@@ -1,8 +1,8 @@
 //! Concurrency groups limit how many steps of a tenant's group run at a time.
 //!
-//! A step holds its place from its turn until its attempt has ended (P11), by its owner's report or with its lease.
-//! Waiting steps are ordered by priority, then age. None overtakes another: if the first one may not begin, neither may
-//! the rest.
+//! A step holds a place in its group from its turn until its attempt has ended (P11). An attempt ends when its worker
+//! reports a result or the worker's lease expires. Waiting steps are ordered by priority, then by age. No step
+//! overtakes another: while the first step must wait, so must the rest.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ pub(crate) type GroupName = (Arc<str>, String);
 
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    /// INVARIANT: no group is empty.
+    /// The concurrency groups by name. INVARIANT: no group is empty.
     groups: BTreeMap<GroupName, Group>,
     /// Groups in which a step may be able to begin.
     changed: BTreeSet<GroupName>,
@@ -29,7 +29,7 @@ struct Group {
     waiting: BTreeMap<(Reverse<i32>, Millis, RunId, usize), u32>,
 }
 
-/// A step that wants a place.
+/// A step that needs a place in a concurrency group.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupMember {
     pub(crate) step: (RunId, usize),
@@ -68,14 +68,14 @@ impl Groups {
         self.changed.insert(name);
     }
 
-    /// The step was dispatched, so it holds a place.
+    /// Records that a dispatched step holds a place in its group.
     pub(crate) fn hold(&mut self, name: GroupName, group_member: &GroupMember) {
         let group = self.groups.entry(name).or_default();
         group.waiting.remove(&group_member.key());
         group.holders.insert(group_member.step);
     }
 
-    /// The step neither holds a place nor waits for one any more.
+    /// Removes a step from its group, whether it held a place or was waiting for one.
     pub(crate) fn leave(&mut self, name: &GroupName, group_member: &GroupMember) {
         let Some(group) = self.groups.get_mut(name) else { return };
         let was_there = group.holders.remove(&group_member.step) | group.waiting.remove(&group_member.key()).is_some();

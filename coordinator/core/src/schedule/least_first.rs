@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 
-/// Keys ordered by the value that each had when it was last looked at. Values grow without notice, and may shrink only
-/// with a call of [`lowered`](Self::lowered).
+/// A set of keys, ordered by the value that each key had when it was last checked. A value is allowed to grow at any
+/// time. When a value shrinks, the caller must call [`lowered`](Self::lowered).
 #[derive(Debug)]
 pub(super) struct LeastFirst<K, V> {
     order: BTreeSet<(V, K)>,
-    /// INVARIANT: the same keys as in the order.
+    /// The last known value of each key. INVARIANT: this has the same keys as `order`.
     values: BTreeMap<K, V>,
 }
 
@@ -21,7 +21,7 @@ impl<K, V> Default for LeastFirst<K, V> {
 impl<K: Ord + Clone, V: Ord + Copy + Default> LeastFirst<K, V> {
     /// Adds a key, unless it is there.
     pub(super) fn insert(&mut self, key: &K) {
-        // The key's real value is looked up when it comes first.
+        // Start with the lowest value. The real value is looked up when the key reaches the front of the order.
         if let Entry::Vacant(new) = self.values.entry(key.clone()) {
             new.insert(V::default());
             self.order.insert((V::default(), key.clone()));

@@ -8,7 +8,7 @@ use longshore_protocol::capacity::{Capacity, Size};
 use super::ready::{Lane, ReadyStep};
 use crate::state::AttemptKey;
 
-/// The attempts with a size that workers own, or have in their own queues.
+/// The attempts that need memory, CPUs or GPUs, and that a worker is running or has in its own queue.
 #[derive(Debug, Default)]
 pub(crate) struct Loads {
     attempts: BTreeMap<AttemptKey, (WorkerId, Size)>,
@@ -44,13 +44,14 @@ impl Loads {
     }
 }
 
-/// The room that workers keep for steps that fit nowhere now. Without it, smaller steps would take whatever becomes
-/// free. Only the first step of a lane has a reservation, and at one worker, so the other hosts stay busy.
+/// The memory, CPUs and GPUs that workers reserve for steps that currently fit nowhere. Without reservations, smaller
+/// steps would take whatever becomes free. Only the first step of a [`Lane`] has a reservation, and only on one worker,
+/// so the other hosts stay busy.
 #[derive(Debug, Default)]
 pub(crate) struct Reservations {
     /// Each worker's reservations, oldest first. INVARIANT: no list is empty.
     lines: BTreeMap<WorkerId, Vec<Reservation>>,
-    /// INVARIANT: the exact reverse of `lines`.
+    /// The worker that holds each lane's reservation. INVARIANT: the exact reverse of `lines`.
     workers: BTreeMap<Lane, WorkerId>,
 }
 

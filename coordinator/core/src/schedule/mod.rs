@@ -1,8 +1,10 @@
-//! Which ready step goes next. Derived from the state and never journalled: a new leader builds it again.
+//! Decides which ready step is dispatched next. This data is derived from the state and never journalled, so a new
+//! leader rebuilds it.
 //!
-//! A ready step first needs a place in its concurrency group ([`Groups`]). Then it waits in a lane ([`Ready`]) until a
-//! queue has room ([`Slots`]) and its tenant and run have received the least slot-time ([`FairShare`]). A step with
-//! resource requirements also waits until it fits beside a worker's [`Loads`] and [`Reservations`].
+//! A ready step first needs a place in its concurrency group ([`Groups`]). Then it waits in a *lane*, a waiting line
+//! for steps that can go to the same workers ([`Ready`]). It stays there until a queue has room ([`Slots`]) and its
+//! tenant and run have received the least slot-time ([`FairShare`]). A step with resource requirements also waits until
+//! it fits beside a worker's [`Loads`] and [`Reservations`].
 //!
 //! [`Demands`] groups the same steps by the snapshot that they start from, [`EqualSteps`] by their cache key, and
 //! [`Pulls`] by the worker that pulls their image.

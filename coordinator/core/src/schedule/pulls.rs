@@ -8,9 +8,9 @@ use longshore_protocol::{RunId, WorkerId};
 #[derive(Debug, Default)]
 pub(crate) struct Pulls {
     worker_of: BTreeMap<(RunId, usize), Option<WorkerId>>,
-    /// INVARIANT: the exact reverse of `worker_of`.
+    /// The rows assigned to each worker. INVARIANT: the exact reverse of `worker_of`.
     by_worker: BTreeSet<(Option<WorkerId>, RunId, usize)>,
-    /// How often it was a row's turn. INVARIANT: only rows of `worker_of`.
+    /// How often each row was next in line to be dispatched. INVARIANT: each of these rows is in `worker_of`.
     turns: BTreeMap<(RunId, usize), usize>,
 }
 
@@ -46,7 +46,7 @@ impl Pulls {
         self.by_worker.range(first..=last).map(|(.., row)| *row)
     }
 
-    /// A worker takes no steps any more, so others may pull for its rows.
+    /// Unassigns the rows of a worker that no longer takes steps, so that other workers can pull their images.
     pub(crate) fn release(&mut self, worker: &WorkerId) {
         let own = self.by_worker.iter().filter(|(of, ..)| of.as_ref() == Some(worker));
         for (run, row) in own.map(|(_, run, row)| (*run, *row)).collect::<Vec<_>>() {

@@ -1,8 +1,8 @@
 //! Steps that are ready and wait for room on a queue.
 //!
-//! They wait in *lanes*, by where they can go, so that a lane without room costs nothing, however many steps wait in
-//! it. Within a lane they are sorted by tenant, priority, run and step, and a choice looks at the first entry on each
-//! level.
+//! Steps that can go to the same workers wait in the same *lane*. So a lane whose workers have no room costs nothing,
+//! however many steps wait in it. Within a lane, steps are sorted by tenant, priority, run and step. Choosing the next
+//! step looks only at the first entry on each of these levels.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,15 +16,16 @@ use super::fair_share::FairShare;
 use super::least_first::LeastFirst;
 use crate::journal::Millis;
 
-/// Where steps can go, and the [class](Size::class) of their sizes. A step that is waiting for room blocks only steps
-/// of the same class.
+/// A waiting line for steps that can go to the same workers and have similar resource needs (the same
+/// [class](Size::class)). A step that is waiting for resources blocks only steps of the same class.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// One worker: the files are in a parked container there.
     Worker(PoolName, WorkerId, Size),
-    /// Any worker of the pool beside this Engine, which has the files.
+    /// Any worker of the pool that uses this Docker Engine, which has the files.
     Engine(PoolName, EngineId, Size),
-    /// Any worker of the pool that has these capabilities (P28), and room. No shared queue guarantees either.
+    /// Any worker of the pool that has these capabilities (P28) and enough free resources. A shared queue can guarantee
+    /// neither.
     Able(PoolName, Capabilities, Size),
     /// Any worker of the pool.
     Pool(PoolName),
@@ -44,7 +45,7 @@ impl Lane {
         self
     }
 
-    /// Whether the lane's steps need more than a slot.
+    /// Whether the lane's steps need memory, CPUs or GPUs in addition to a slot.
     pub(crate) fn is_sized(&self) -> bool {
         matches!(self, Self::Worker(.., class) | Self::Engine(.., class) | Self::Able(.., class) if *class != Size::NONE)
     }
@@ -61,11 +62,12 @@ impl Lane {
 
 #[derive(Debug, Default)]
 pub(crate) struct Ready {
-    /// INVARIANT: no lane is empty.
+    /// The waiting steps of each lane. INVARIANT: no lane is empty.
     lanes: BTreeMap<Lane, Waiting>,
     /// The lane of each step, and since when it is ready. INVARIANT: the exact reverse of the lanes' contents.
     places: BTreeMap<RunId, BTreeMap<usize, (Arc<Lane>, Millis)>>,
-    /// Lanes that may have room now. Workers' lanes first: a step that continues in a parked container frees it.
+    /// The lanes to check again, because their workers might have room now. The lanes of single workers come first,
+    /// because a step that continues in a parked container frees that container.
     changed: BTreeSet<Lane>,
 }
 
@@ -78,7 +80,7 @@ struct Waiting {
     /// The order of tenants, used for pool-wide lanes, where many tenants may wait. Other lanes have few tenants and
     /// use a linear search.
     order: LeastFirst<Arc<str>, (u64, usize)>,
-    /// INVARIANT: no tenant's map is empty.
+    /// The waiting steps, by tenant and then by priority. INVARIANT: no tenant's map is empty.
     tenants: BTreeMap<Arc<str>, BTreeMap<Reverse<i32>, Level>>,
 }
 
@@ -86,12 +88,12 @@ struct Waiting {
 #[derive(Debug, Default)]
 struct Level {
     order: LeastFirst<RunId, u64>,
-    /// INVARIANT: no run's set is empty.
+    /// The waiting steps of each run. INVARIANT: no run's set is empty.
     runs: BTreeMap<RunId, BTreeSet<Place>>,
 }
 
-/// Deeper steps first, so that a chain ends and frees its parked container before another begins. Then the pipeline's
-/// order.
+/// The sort key of a step within its run. Steps with more ancestors go first, so that one chain of steps ends and frees
+/// its parked container before another begins. Ties follow the pipeline's order.
 type Place = (Reverse<u32>, usize);
 
 /// A step, with what is needed to find it in its lane.
@@ -147,7 +149,7 @@ impl Ready {
         self.changed.insert(lane);
     }
 
-    /// Returns the lane in which the step waited.
+    /// Removes a step, and returns the lane in which it was waiting.
     pub(crate) fn remove(&mut self, step: &ReadyStep) -> Option<Arc<Lane>> {
         let of_run = self.places.get_mut(&step.run)?;
         let (lane, since) = of_run.remove(&step.step)?;
@@ -210,7 +212,7 @@ impl Ready {
         Some(ReadyStep { tenant: Arc::clone(tenant), priority, run, step, depth })
     }
 
-    /// A tenant got slot-time back for this run, so its turn may come sooner.
+    /// Updates the order after a tenant was refunded slot-time for this run, which can make its turn come sooner.
     pub(crate) fn refunded(&mut self, pool: &PoolName, tenant: &Arc<str>, run: RunId) {
         for lane in self.able_lanes(pool).into_iter().chain([Lane::Pool(pool.clone())]) {
             let Some(waiting) = self.lanes.get_mut(&lane) else { continue };
@@ -228,7 +230,8 @@ impl Ready {
         from_first.take_while(|lane| matches!(lane, Lane::Able(of, ..) if of == pool)).cloned().collect()
     }
 
-    /// The lanes with steps that lead to the same workers as this one, of any size. There are few.
+    /// The non-empty lanes that lead to the same workers as `lane`, whatever resources their steps need. There are only
+    /// a few.
     pub(crate) fn alike(&self, lane: &Lane) -> Vec<Lane> {
         let [least, most] = [Size::NONE, Size::ALL].map(|size| lane.clone().for_size(size));
         self.lanes.range(least..=most).map(|(lane, _)| lane.clone()).collect()
@@ -260,7 +263,7 @@ impl Ready {
         }
     }
 
-    /// Marks the lanes that are [alike](Self::alike) to be checked again.
+    /// Marks all lanes that lead to the [same workers](Self::alike) as `lane` to be checked again.
     pub(crate) fn mark_alike_changed(&mut self, lane: &Lane) {
         self.changed.extend(self.alike(lane));
     }

@@ -20,7 +20,7 @@ impl RunGroups {
         self.0.get(name).into_iter().flatten().copied()
     }
 
-    /// Returns the run whose turn it is now.
+    /// Removes a run from its group, and returns the run whose turn it is now.
     pub(crate) fn leave(&mut self, name: &GroupName, run: RunId) -> Option<RunId> {
         let runs = self.0.get_mut(name)?;
         runs.remove(runs.iter().position(|other| *other == run)?);

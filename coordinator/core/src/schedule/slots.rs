@@ -2,8 +2,8 @@
 //!
 //! A queued job goes before every job that is chosen later, so the queues are kept short: they hold one job for each
 //! free slot. While no slot is free, the pool's queue and its workers' queues together hold one job fewer than there
-//! are slots. So a slot that becomes free finds a job without a round trip, and a newcomer begins within the length of
-//! one step.
+//! are slots. So a slot that becomes free finds a job without a round trip, and a newly submitted run begins within the
+//! length of one step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,8 @@ pub(crate) struct Slots {
     idle: BTreeMap<PoolName, BTreeSet<WorkerId>>,
     /// By pool: all workers, the one with the least [load](WorkerSlots::load) first.
     by_load: BTreeMap<PoolName, BTreeSet<(isize, WorkerId)>>,
-    /// By pool: how many workers of each kind take steps and have reported their capacity. INVARIANT: no count is 0.
+    /// By pool: how many workers with each combination of capacity and capabilities take steps and have reported their
+    /// capacity. INVARIANT: no count is 0.
     kinds: BTreeMap<PoolName, BTreeMap<(Capacity, Capabilities), usize>>,
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct WorkerSlots {
     pub(crate) engine: EngineId,
     /// The number of slots, or 0 while the worker takes no jobs.
     pub(crate) slots: usize,
-    /// Attempts that the worker owns. One that runs alone counts for all slots.
+    /// The number of attempts that the worker owns. An attempt that needs the whole host counts as filling all slots.
     pub(crate) owned: usize,
     /// Jobs in the worker's own queue.
     pub(crate) queued: usize,
@@ -58,13 +59,14 @@ pub(crate) struct WorkerSlots {
     pub(crate) used: Size,
 }
 
-/// A pool's live workers together.
+/// The totals over a pool's live workers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PoolSlots {
     pub(crate) workers: usize,
     /// How many workers have reported their capacity.
     pub(crate) measured: usize,
-    /// The slots of the workers that read the pool's second queue (P28).
+    /// The slots of the workers that read the pool's second queue, which holds the jobs that need features added after
+    /// 0.1.0 (P28).
     pub(crate) pool2_slots: usize,
     pub(crate) slots: usize,
     /// Slots for jobs of the pool's queue: neither taken nor needed for a worker's own queue.
@@ -95,7 +97,7 @@ impl WorkerSlots {
         (self.slots > 0 && !self.capacity.is_unknown()).then_some((self.capacity, self.capabilities))
     }
 
-    /// Whether the worker can push, fetch and resolve.
+    /// Whether the worker can push and fetch snapshots, and resolve image names.
     pub(crate) fn transfers(&self) -> bool {
         self.capabilities.has(Capability::Transfers)
     }
@@ -182,8 +184,8 @@ impl Slots {
         }
     }
 
-    /// A step goes to a host that is large enough, if its pool has one. Otherwise it goes to the hosts with the most
-    /// memory.
+    /// Computes what a worker must have to get a step of this size. A step goes to a host that is large enough, if its
+    /// pool has one. Otherwise it goes to the hosts with the most memory.
     pub(crate) fn needs(&self, pool: &PoolName, capabilities: Capabilities, size: Size) -> Needs {
         let least = Needs { capabilities, host: size }.at_least();
         if size == least.host {
@@ -234,7 +236,7 @@ impl Slots {
         self.able(pool, needs).take_while(move |(_, slots)| has_spare && slots.spare() > 0).map(|(worker, _)| worker)
     }
 
-    /// The workers of a pool that can push, fetch and resolve.
+    /// The workers of a pool that can push and fetch snapshots, and resolve image names.
     pub(crate) fn transferring(&self, pool: &PoolName) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
         self.workers.iter().filter(move |(_, slots)| slots.transfers() && slots.pool == *pool)
     }

@@ -171,11 +171,12 @@ impl JournalState {
 
     fn joined(&mut self, id: &WorkerId, incarnation: Incarnation, hello: &Hello) -> Checked {
         let known = self.workers.get(id);
-        // P10: an older start is stale; the same start with another nonce means that the worker's disk was copied.
+        // P10: a lower start number is stale. The same start number with a different nonce means that the worker's disk
+        // was copied.
         ensure(known.is_none_or(|known| known.incarnation.start < incarnation.start), "a later start is known")?;
         let known = self.workers.remove(id);
         let (mut owned, mut spooled) = known.map(|known| (known.owned, known.spooled)).unwrap_or_default();
-        // The new incarnation must report whatever it has from its first heartbeat on.
+        // The restarted worker must list all of its attempts from its first heartbeat on.
         owned.values_mut().chain(spooled.values_mut()).for_each(|number| *number = 0);
         let worker = Worker { incarnation, hello: hello.clone(), number: 0, alive: true, owned, spooled };
         self.workers.insert(id.clone(), worker);
@@ -269,9 +270,10 @@ fn may_settle(step: &Step, outcome: &Outcome) -> Checked {
             let last = step.attempts.last().and_then(AttemptState::outcome);
             let cancelled = matches!(outcome, Outcome::Cancelled { .. });
             let passed = last.as_ref().is_some_and(Outcome::is_passed);
-            // Promise 2: a step passes if and only if its owner said so.
+            // Promise 2: a step passes if and only if the worker that owns its attempt reported a pass.
             ensure(outcome.is_passed() == passed, "its attempt ended otherwise")?;
-            // Promise 5: the last attempt does not know which workers were lost before it.
+            // Promise 5: a step can settle as `poison` (too many workers were lost while running it), although its last
+            // attempt has another outcome. That attempt does not know which workers were lost before it.
             let poison = outcome.cause() == Some(InfraCause::Poison)
                 && step.charged.lost > 0
                 && last.as_ref().is_some_and(Outcome::is_infra);

@@ -13,19 +13,21 @@ pub(crate) struct AttemptState {
     /// The files that the attempt starts from. `None` if no worker could run the attempt.
     pub(crate) base: Option<JournaledBase>,
     pub(crate) dispatched_at: Millis,
-    /// INVARIANT: never changes once set (P5).
+    /// The worker that claimed the attempt. INVARIANT: never changes once set (P5).
     pub(crate) owner: Option<WorkerId>,
     pub(crate) accepted_at: Option<Millis>,
     pub(crate) started_at: Option<Millis>,
     pub(crate) container: Option<String>,
-    /// INVARIANT: never changes once set (P11).
+    /// How the attempt ended. INVARIANT: never changes once set (P11).
     pub(crate) end: Option<End>,
     pub(crate) ended_at: Option<Millis>,
     /// Set when the attempt's log is closed.
     pub(crate) log: Option<LogGap>,
-    /// The equal step whose result the attempt takes. INVARIANT: then it has neither a queue nor an owner.
+    /// The step with the same cache key whose result this attempt reuses. INVARIANT: if this is set, the attempt has
+    /// neither a queue nor an owner.
     pub(crate) follows: Option<Box<Follows>>,
-    /// The attempt runs only for its followers (P26).
+    /// Whether the attempt's step was cancelled, and the attempt runs on only for steps that will reuse its result
+    /// (P26).
     pub(crate) detached: bool,
 }
 
@@ -64,7 +66,7 @@ impl AttemptState {
     }
 
     /// Whether the attempt's command was started, either in this run or in the run that produced the cached result. A
-    /// result may overtake the event that says so (P9).
+    /// result can arrive before the `started` event (P9).
     pub(crate) fn has_run(&self) -> bool {
         self.started_at.is_some()
             || self.result().is_some_and(|it| it.cached || it.usage.is_some() || it.phases.exec_ms > 0)
@@ -100,13 +102,13 @@ impl AttemptState {
     }
 }
 
-/// The equal step that an attempt follows.
+/// The step with the same cache key whose result an attempt reuses.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Follows {
     pub(crate) origin: Origin,
     pub(crate) log: AttemptId,
-    /// Once the follower has the result: the hash of the sources that the snapshot was made with (P36).
+    /// The hash of the sources that the snapshot was made with (P36). It is set when the result is reused.
     pub(crate) sources: Option<BlobHash>,
-    /// Once the follower has the result: whether the result comes from a row that had failed before.
+    /// Whether the result comes from a row that had failed before. It is set when the result is reused.
     pub(crate) tried_again: bool,
 }

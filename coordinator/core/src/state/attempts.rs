@@ -29,7 +29,8 @@ impl JournalState {
         Ok(())
     }
 
-    /// An attempt that has not ended: the step's current one, or a detached one.
+    /// Finds an attempt that has not ended. This is the step's current attempt, or a detached one (it runs on for other
+    /// steps after its own step was cancelled).
     pub(super) fn current(run: &mut Run, step: usize, attempt: Attempt) -> Result<&mut AttemptState, &'static str> {
         let found = run.steps[step].attempts.get_mut((attempt.0 as usize).wrapping_sub(1));
         found.filter(|found| found.end.is_none()).ok_or("the attempt is not current")
@@ -103,7 +104,7 @@ impl JournalState {
         let current = Self::current(run, index, attempt)?;
         match end {
             End::Finished(_) | End::Lost { .. } => ensure(current.owner.is_some(), "the attempt has no owner")?,
-            // P11: an owned attempt ends by its owner's report or with its lease.
+            // P11: a claimed attempt ends only when its worker reports the end, or when the worker's lease expires.
             End::Gone { .. } | End::Withdrawn | End::Expired { .. } => {
                 ensure(current.owner.is_none(), "the attempt has an owner")?;
             }
@@ -131,7 +132,7 @@ impl JournalState {
         Ok(())
     }
 
-    /// The attempt ended before any worker was asked.
+    /// Records an attempt that ended before it was dispatched to any worker.
     fn ended_undispatched(step: &mut Step, attempt: Attempt, end: &End, at: Millis) -> Checked {
         ensure(step.blockers == 0, "a step that it waits for has not passed")?;
         ensure(attempt == step.last().next(), "attempts count up by one")?;

@@ -1,6 +1,7 @@
 //! How an entry is rejected.
 
-/// An entry that cannot follow those before it: this code did not write the journal.
+/// The error for an entry that is inconsistent with the entries before it. It means that this code did not write the
+/// journal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the journal entry `{entry}` of {of} cannot follow the entries before it: {why}")]
 pub struct Illegal {

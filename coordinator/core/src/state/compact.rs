@@ -27,10 +27,11 @@ pub(crate) struct CompactPipeline {
     /// Whether the pipeline has keys that came after 0.1.0. Without them it follows the rules of that version's
     /// journals.
     pub(crate) is_extended: bool,
-    /// Only workers that have all of these get the pipeline's steps (P28).
+    /// The capabilities that a worker must have to get any of the pipeline's steps (P28).
     pub(crate) needs: Capabilities,
     pub(crate) has_cleanup: bool,
-    /// Indexed like the run's steps. A hidden step has a dummy entry here if instances were appended after it.
+    /// The step definitions, indexed like the run's steps. A rebuild has a dummy entry here if matrix instances were
+    /// appended after it.
     pub(crate) steps: Vec<CompactStep>,
 }
 
@@ -38,7 +39,7 @@ pub(crate) struct CompactPipeline {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CompactStep {
     pub(crate) name: StepName,
-    /// The step's recipe, if it is cached.
+    /// The step's recipe (its cache key without the image), if the step is cached.
     pub(crate) cached: Option<Box<RecipeHash>>,
     text: Text,
     common: Arc<Common>,
@@ -83,7 +84,8 @@ pub(crate) struct Common {
 }
 
 impl Common {
-    /// Whether the step's command must not run again unasked. Then its files are never rebuilt (P18).
+    /// Whether the step's command must never run again unless the user asks. The files of such a step are never rebuilt
+    /// (P18).
     pub(crate) fn runs_once(&self) -> bool {
         self.spec.exclusive || self.approval.is_some()
     }
@@ -208,7 +210,7 @@ impl CompactStep {
         }
     }
 
-    /// What a job says of the step, except for its packed sources.
+    /// The step's full specification for a job, except for its packed sources.
     pub(crate) fn whole_spec(&self) -> StepSpec {
         let mut spec = self.common.spec.clone();
         match (&self.text, &mut spec.command) {

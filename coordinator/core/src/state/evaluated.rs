@@ -44,8 +44,8 @@ impl JournalState {
                 run.rendered_bytes += rendered.bytes();
                 run.steps[index].evaluated = evaluated(rendered);
             }
-            // P32: a row's rendered values do not count towards the run's limit, because the window of open rows bounds
-            // their size.
+            // P32: a row's rendered values do not count towards the run's limit, because only a limited number of rows
+            // are in memory at a time.
             Runs::Row { rendered, image, limits } => {
                 run.steps[index].evaluated = evaluated(rendered);
                 run.rows.planned.get_mut(&index).ok_or("a rebuild is not evaluated")?.set(image.as_ref(), *limits);
@@ -81,7 +81,7 @@ impl Run {
             && !self.graph.instances.contains_key(&step)
     }
 
-    /// A placeholder's instances, once they are known.
+    /// The instances of a step's computed matrix. There are none until the matrix is computed.
     pub(crate) fn instances_of(&self, step: usize) -> impl Iterator<Item = usize> + use<> {
         self.graph.instances.get(&step).cloned().into_iter().flatten()
     }

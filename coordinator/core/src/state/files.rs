@@ -55,14 +55,14 @@ impl StepFiles {
         }
     }
 
-    /// A child started in this container on the owner's host.
+    /// Records that a child step started in `container`, on the worker that has these files.
     pub(crate) fn child_started_in(&mut self, container: &str) {
         let Some(Parked(Some(parked))) = &self.parked else { return };
         if parked == container {
             self.parked = None; // P19: the child keeps it
         } else if self.snapshot.is_none() {
-            // The parked container did not fit, so its owner committed it under this name and restored that for the
-            // child.
+            // The child could not use the parked container. So the worker committed the container under this name, and
+            // started the child from that snapshot.
             self.snapshot = Some(self.name());
         }
     }
@@ -108,8 +108,8 @@ impl Run {
         }));
     }
 
-    /// What a host must have to run a step: its parent's committed files, a sandbox's, or an image that hosts cannot
-    /// pull.
+    /// The snapshot that a host must have to run a step. This is the parent's committed files, the files that a sandbox
+    /// starts from, or an image that hosts cannot pull.
     pub(crate) fn start_snapshot(&self, step: usize) -> Option<StartSnapshot<'_>> {
         if let Some(files) = self.kept_files(step) {
             return Some(StartSnapshot { id: files.snapshot.clone(), home: &files.engine, bytes: files.bytes });
@@ -121,13 +121,14 @@ impl Run {
         self.image(step)?.as_snapshot()
     }
 
-    /// A step's [start](Self::start_snapshot), and the images of its services and builds that hosts cannot pull.
+    /// All snapshots that a host needs for a step: the one that it [starts from](Self::start_snapshot), and the service
+    /// images and build bases that hosts cannot pull.
     pub(crate) fn needed_snapshots(&self, step: usize) -> impl Iterator<Item = StartSnapshot<'_>> {
         let others = self.other_images(step).filter_map(move |name| self.image_named(step, &name)?.as_snapshot());
         self.start_snapshot(step).into_iter().chain(others)
     }
 
-    /// Every step that continues with a step's files, hidden ones included.
+    /// Every step that continues with a step's files, including rebuilds.
     pub(crate) fn children_of(&self, step: usize) -> impl Iterator<Item = usize> {
         let dependents = self.dependents(step).flat_map(|after| self.with_rebuilds(after));
         let rows = (!is_of_row(step)).then(|| self.steps.of_rows.keys().copied()).into_iter().flatten();
@@ -143,7 +144,7 @@ impl Run {
         self.with_rebuilds(step).any(|one| self.steps[one].needs_parent)
     }
 
-    /// The hidden step that is rebuilding a step's files now.
+    /// The rebuild of a step's files that is in progress, if any.
     pub(crate) fn open_rebuild(&self, step: usize) -> Option<usize> {
         let last = *self.steps[step].rebuilds.last()?;
         (self.steps[last].stage != Stage::Settled).then_some(last)
@@ -153,7 +154,7 @@ impl Run {
         self.steps[step].files.as_deref().filter(|files| files.status == FilesStatus::Available)
     }
 
-    /// Whether only its children use a step's files: they are neither cached nor kept for people.
+    /// Whether only its children use a step's files: they are neither cached nor kept for users to inspect.
     pub(crate) fn has_ephemeral_files(&self, step: usize) -> bool {
         let planned = self.planned(step);
         let failed = self.steps[step].files.as_ref().is_some_and(|files| files.failed);
@@ -169,8 +170,9 @@ impl Run {
         planned.cached.is_none() && planned.snapshot == SnapshotRule::Always
     }
 
-    /// Once a settled step's files are committed, or no step needs them, it no longer needs its parent's. In a chain
-    /// that runs in one container, each commit is kept until the next one, so that little is ever rebuilt.
+    /// Releases a step's hold on its parent's files, and continues up the chain of ancestors. A settled step no longer
+    /// needs its parent's files once its own files are committed or unneeded. In a chain that runs in one container,
+    /// each snapshot is kept until the next is committed, so that little ever has to be rebuilt.
     pub(crate) fn release_ancestors(&mut self, step: usize) {
         let mut at = Some(step);
         while let Some(step) = at {
@@ -239,7 +241,7 @@ impl JournalState {
         Ok(())
     }
 
-    /// P20: adds a hidden step with an execution of its own.
+    /// P20: adds a hidden step that rebuilds a step's lost files, with an execution of its own.
     pub(super) fn rebuild_started(
         &mut self,
         run: RunId,

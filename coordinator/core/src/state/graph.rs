@@ -1,4 +1,4 @@
-//! A pipeline's edges by index.
+//! The dependency graph of a pipeline, in which steps are identified by index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,14 +24,15 @@ pub(crate) struct Graph {
     pub(crate) awaited: BTreeMap<usize, Vec<usize>>,
     /// Pairs of a step, and a later one whose condition asks for its outcome.
     pub(crate) asked: BTreeSet<(usize, usize)>,
-    /// For each placeholder whose matrix is computed: its instances. It waits for them.
+    /// For each step whose matrix has been computed: the instances, which that step waits for.
     pub(crate) instances: BTreeMap<usize, Range<usize>>,
-    /// The reverse of `instances`.
+    /// For each instance of a computed matrix: the step that defines the matrix.
     pub(crate) placeholder: BTreeMap<usize, usize>,
 }
 
 impl Graph {
-    /// INVARIANT: a step waits for steps with a lower index only; later, a placeholder also for its instances.
+    /// Builds a pipeline's graph. INVARIANT: a step waits only for steps with a lower index. The exception is a step
+    /// with a computed matrix, which later also waits for its instances.
     pub(crate) fn of(pipeline: &Pipeline) -> Result<Self, &'static str> {
         let count = pipeline.steps.len();
         let mut graph = Self {
@@ -72,7 +73,8 @@ impl Graph {
         Ok(graph)
     }
 
-    /// Appends a placeholder's instances. Hidden steps may come before the instances, and get no edges.
+    /// Appends the instances of a computed matrix. Rebuilds that were added before the instances get nodes without
+    /// edges.
     pub(super) fn add_instances(&mut self, placeholder: usize, instances: Range<usize>) {
         let parent = self.parent[placeholder];
         for step in self.parent.len()..instances.end {

@@ -20,7 +20,8 @@ pub(crate) struct RunImage {
 }
 
 impl RunImage {
-    /// The image as a snapshot that can be transferred between hosts. `None` unless the image is scarce.
+    /// The image as a snapshot that can be transferred between hosts. `None` unless some host has failed to get the
+    /// image.
     pub(crate) fn as_snapshot(&self) -> Option<StartSnapshot<'_>> {
         let found = self.found.as_ref().filter(|_| self.scarce)?;
         Some(StartSnapshot { id: SnapshotId::of_image(found.image), home: &found.engine, bytes: 0 })
@@ -44,7 +45,8 @@ impl Run {
             && self.rows.set_of(index).is_some_and(|set| !set.for_each.image_fields.is_empty())
     }
 
-    /// The first step of a step's row, if the row names its image. P32: the run remembers nothing of such an image.
+    /// The first step of a step's row, if the row names its image. P32: such an image is tracked only in the row, not
+    /// in the run.
     pub(crate) fn row_with_image(&self, step: usize) -> Option<usize> {
         is_of_row(step).then(|| self.root_index(step)).filter(|root| self.has_image_of_row(*root))
     }
@@ -141,7 +143,8 @@ impl Run {
         pinned.filter(|name| !result.other_images.contains_key(&name.reference)).collect()
     }
 
-    /// The images that an ended attempt's host could not get are scarce from now on.
+    /// Marks the images that an ended attempt's host could not get as scarce: steps then go only to hosts that have
+    /// them.
     pub(super) fn note_lacked_images(&mut self, step: usize, attempt: Attempt) {
         let Some(ended) = self.steps[step].attempt(attempt) else { return };
         let others = self.lacked_other_images(step, ended);
@@ -172,7 +175,8 @@ impl Run {
         self.images.get(name).is_some_and(|image| image.resolved && image.found.is_none())
     }
 
-    /// Whether an image name may be resolved to different content for a step, once its pinned content is unreachable.
+    /// Whether an image name is allowed to be resolved to different content for a step, once its pinned content is
+    /// unreachable.
     pub(crate) fn may_give_up(&self, step: usize, name: &ImageName) -> bool {
         if self.is_named_by_row(step, name) {
             return self.planned(step).spec.features.pull.is_none();
@@ -186,7 +190,8 @@ impl Run {
         self.steps[step].attempts.iter().any(has_tried) && !self.may_have_used(name)
     }
 
-    /// Whether an attempt may have run on an image, may still do so, or has taken a result that was made on it.
+    /// Whether any attempt might have run on an image, might still run on it, or has reused a result that was made on
+    /// it.
     fn may_have_used(&self, name: &ImageName) -> bool {
         let names_it = |step| self.pulled_images(step).any(|image| image == *name);
         // P32: the attempts of closed rows are forgotten.

@@ -82,21 +82,22 @@ pub(crate) struct Run {
     pub(crate) failed_first: Option<String>,
     pub(crate) steps: Steps,
     pub(crate) rows: Rows,
-    /// How many of the listed steps are hidden.
+    /// How many entries of `steps.listed` are rebuilds, which are hidden from the user.
     pub(crate) hidden: usize,
-    /// The length of all inputs, and of all that was rendered with values of steps.
+    /// The total size of all steps' input lists, and of all text that was rendered with other steps' values.
     pub(crate) rendered_bytes: usize,
-    /// The listed steps' executions. INVARIANT: in their order. Its hash has a fixed seed, so that nothing varies
-    /// between runs; crafted names could slow down look-ups of their own run only, which has at most ten thousand
-    /// steps.
+    /// The executions of `steps.listed`. INVARIANT: both have the same order. The hasher has a fixed seed, so that the
+    /// core stays deterministic. Crafted step names could slow down lookups only in their own run, which has at most
+    /// ten thousand steps.
     pub(crate) executions: IndexSet<ExecutionId, FixedState>,
-    /// The outcome counts of the listed steps that are not hidden.
+    /// The outcome counts of the run's steps, excluding rebuilds and rows.
     pub(crate) tally: Tally,
-    /// Hidden steps that are not settled.
+    /// The number of rebuilds that are not settled.
     pub(crate) rebuilds_open: u32,
     /// Attempts with an open log (P14).
     pub(crate) logs_open: u32,
-    /// How many attempts with an open log are detached (P26).
+    /// How many attempts with an open log are detached: they ran on for other steps after their own step was cancelled
+    /// (P26).
     pub(crate) logs_detached: u32,
     /// The images whose names must be resolved (P24).
     pub(crate) images: BTreeMap<ImageName, RunImage>,
@@ -117,19 +118,20 @@ pub(crate) struct Tally {
 pub(crate) struct Step {
     pub(crate) execution: ExecutionId,
     pub(crate) stage: Stage,
-    /// Steps that [block](Run::blocks) the step.
+    /// The number of dependencies that still [block](Run::blocks) the step.
     pub(crate) blockers: u32,
-    /// When the step could first be dispatched: its blockers had passed and its backoff was over. Unused before. An
-    /// attempt whose job reached no worker (P6) does not change it.
+    /// When the step could first be dispatched: its blockers had passed and its backoff was over. The value is unused
+    /// until then. An attempt whose job reached no worker (P6) does not change it.
     pub(crate) ready_at: Millis,
     /// Unsettled steps that continue with the step's files.
     pub(crate) children: u32,
-    /// Steps for which this step's files are kept: unsettled children, and settled ones whose own files are still
-    /// needed but exist only in a container, where a fault could destroy them (P20).
+    /// The number of children for which this step's files are kept. Every unsettled child counts. A settled child
+    /// counts while its own files are still needed but exist only in a container, where a fault could destroy them
+    /// (P20).
     pub(crate) files_needed_by: u32,
     /// Whether the step is counted in its parent's `files_needed_by`.
     pub(crate) needs_parent: bool,
-    /// INVARIANT: index n holds attempt n + 1.
+    /// The step's attempts. INVARIANT: index n holds attempt n + 1.
     pub(crate) attempts: Vec<AttemptState>,
     pub(crate) outcome: Option<Outcome>,
     /// The user cancelled this step and not its run.
@@ -140,15 +142,15 @@ pub(crate) struct Step {
     pub(crate) files: Option<Box<StepFiles>>,
     /// What the step took from the results of other steps.
     pub(crate) evaluated: Option<Box<Evaluated>>,
-    /// For a hidden step: the step whose files it rebuilds.
+    /// If this step is a rebuild: the step whose files it rebuilds.
     pub(crate) rebuild_of: Option<usize>,
-    /// The hidden steps that rebuilt the step's files, in order. INVARIANT: only the last one may be unsettled.
+    /// The rebuilds of the step's files, in order. INVARIANT: only the last one may be unsettled.
     pub(crate) rebuilds: Vec<usize>,
     /// Rebuilds from before the user retried the run: they no longer count towards the limit.
     pub(crate) rebuilds_forgiven: usize,
-    /// A rebuild failed: there will be no other.
+    /// Whether a rebuild of the step's files has failed. No further rebuild is tried then.
     pub(crate) rebuild_failed: bool,
-    /// Why the step's files were lost, as a message for the user. For a hidden step, this refers to the files that it
+    /// Why the step's files were lost, as a message for the user. For a rebuild, this refers to the files that it
     /// rebuilds.
     pub(crate) lost_because: Option<String>,
 }
@@ -183,10 +185,11 @@ pub(crate) struct Worker {
     pub(crate) hello: Hello,
     /// The worker's events are processed up to this number (P9).
     pub(crate) number: u64,
-    /// INVARIANT: between two inputs, a worker without a lease owns no unfinished attempt but sandboxes (P34): nothing
-    /// would ever end it.
+    /// Whether the worker's lease is valid. INVARIANT: between two inputs, a worker without a lease owns no unfinished
+    /// attempts except sandboxes (P34). Nothing would ever end such an attempt.
     pub(crate) alive: bool,
-    /// The worker's unfinished attempts, each with the event number from which on it must report them (P7).
+    /// The worker's unfinished attempts, each with an event number. Every heartbeat sent after that event must list the
+    /// attempt (P7).
     pub(crate) owned: BTreeMap<AttemptKey, u64>,
     /// The worker's finished attempts that have an open log, each with an event number as in `owned`.
     pub(crate) spooled: BTreeMap<AttemptKey, u64>,
@@ -215,7 +218,7 @@ impl JournalState {
         Some(AttemptKey { run: claim.run, step, attempt: claim.attempt })
     }
 
-    /// INVARIANT: a key names an existing attempt, and does not outlive its run.
+    /// Looks up an attempt. INVARIANT: a key names an existing attempt, and does not outlive its run.
     pub(crate) fn attempt(&self, key: AttemptKey) -> &AttemptState {
         let run = self.runs.get(&key.run).expect("a key's run is in memory");
         run.steps[key.step].attempt(key.attempt).expect("a key's attempt exists")
@@ -248,22 +251,22 @@ impl Run {
         self.executions.get_index_of(execution).or_else(|| self.rows.executions.get(execution).copied())
     }
 
-    /// The step of an entry that the state accepted.
+    /// The index of the step with this execution. The execution must come from an entry that the state has accepted.
     pub(crate) fn index(&self, execution: &ExecutionId) -> usize {
         self.find(execution).expect("the state accepted the entry, so its run has the step")
     }
 
-    /// The listed steps that are not hidden.
+    /// The pipeline's steps and the instances of computed matrices, without rebuilds and rows.
     pub(crate) fn users_steps(&self) -> impl Iterator<Item = usize> {
         (0..self.steps.listed.len()).filter(|step| self.steps[*step].rebuild_of.is_none())
     }
 
-    /// The number of listed steps that are not hidden.
+    /// The number of steps, not counting rebuilds and rows.
     pub(crate) fn users_count(&self) -> usize {
         self.steps.listed.len() - self.hidden
     }
 
-    /// The steps that are not settled, hidden ones and those of rows included.
+    /// The steps that are not settled, including rebuilds and the steps of rows.
     pub(crate) fn unsettled(&self) -> impl Iterator<Item = usize> {
         self.steps.iter().filter(|(_, step)| step.stage != Stage::Settled).map(|(index, _)| index)
     }
@@ -314,12 +317,12 @@ impl Run {
         self.ended_by().or_else(failed).unwrap_or(CancelledBy::User)
     }
 
-    /// For a hidden step, returns the pipeline step that it rebuilds. Any other step is returned unchanged.
+    /// For a rebuild, returns the pipeline step that it rebuilds. Any other step is returned unchanged.
     pub(crate) fn original(&self, step: usize) -> usize {
         self.steps[step].rebuild_of.unwrap_or(step)
     }
 
-    /// The step's definition in the pipeline. A hidden step has the definition of the step that it rebuilds.
+    /// The step's definition in the pipeline. A rebuild has the definition of the step that it rebuilds.
     pub(crate) fn planned(&self, step: usize) -> &CompactStep {
         let step = self.original(step);
         self.pipeline.steps.get(step).unwrap_or_else(|| &self.rows.planned[&step])
@@ -371,8 +374,8 @@ impl Run {
         self.outcome.is_some() && self.logs_open == 0
     }
 
-    /// The run's outcome, once every step is settled. A skipped step follows one that did not pass, or a false
-    /// condition, which does not count.
+    /// The run's outcome, once every step is settled. Skipped steps do not count: a step is skipped only because
+    /// another step did not pass, or because a condition is false.
     pub(crate) fn verdict(&self) -> RunOutcome {
         match self.tally {
             Tally { failed: 1.., .. } => RunOutcome::Failed,

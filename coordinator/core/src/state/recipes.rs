@@ -10,18 +10,18 @@ use super::evaluated::hash_of;
 /// What decides whether a step may take a cached result.
 #[derive(Default)]
 pub(crate) struct CacheIdentity {
-    /// The hash of the step's recipe, or `None` if it is not cached.
+    /// The step's recipe (its cache key without the image), or `None` if the step is not cached.
     pub(super) recipe: Option<Box<RecipeHash>>,
     /// See [`Common::seen_sources`](super::compact::Common::seen_sources).
     pub(super) seen_sources: Option<BlobHash>,
 }
 
-/// What a step's children inherit for their own recipes.
+/// What a step's children inherit for their own cache keys.
 struct Inherited {
     recipe: RecipeHash,
     /// The hash of the sources of the step and its ancestors.
     sources: BlobHash,
-    /// Whether the recipe leaves out the content of some of the sources.
+    /// Whether the cache key leaves out the content of some of the sources.
     omits_sources: bool,
     /// Whether `only_files` has moved the sources into the children, where they must still count as inherited.
     withholds_sources: bool,
@@ -30,8 +30,8 @@ struct Inherited {
 /// The cache identity of each step, in the pipeline's order.
 pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<CacheIdentity> {
     let steps = &pipeline.steps;
-    // A recipe depends on the recipes of all ancestors. Most pipelines have no cache key, so compute only the recipes
-    // that are needed.
+    // A recipe (a cache key without the image) depends on the recipes of all ancestors. Most pipelines have no cache
+    // key, so compute only the recipes that are needed.
     let mut wanted: Vec<bool> = steps.iter().map(PlannedStep::is_cached).collect();
     for step in (0..steps.len()).rev() {
         if let Some(parent) = graph.parent[step] {
@@ -55,8 +55,9 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
     identities
 }
 
-/// P36: a step's recipe has the sources that it inherits. The exception is a step with its own `key` or `files` that
-/// prepares files for children, because those get an update.
+/// Computes a step's recipe (its cache key without the image) from its parent's. P36: the recipe covers the sources
+/// that the step inherits. The exception is a step with children that has its own `cache.key` or `cache.files`, because
+/// the sources are brought up to date for its children.
 fn inherit(tenant: &str, step: &PlannedStep, parent: Option<&Inherited>, has_children: bool) -> Inherited {
     let mut recipe = recipe(tenant, step, parent.map(|parent| &parent.recipe));
     let mut omits_sources = step.is_cached_across_sources() && !step.sources.is_empty();

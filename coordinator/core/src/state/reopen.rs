@@ -63,7 +63,8 @@ impl JournalState {
 }
 
 impl Run {
-    /// INVARIANT: in a settled run no step needs another's files, and every step is settled.
+    /// Resets a settled step so that it runs again. INVARIANT: in a settled run no step needs another's files, and
+    /// every step is settled.
     fn reopen(&mut self, index: usize, at: Millis) {
         for dependent in self.unblocked_by(index) {
             self.steps[dependent].blockers += 1;
@@ -91,8 +92,8 @@ impl Run {
         self.hold_ancestors(parent);
     }
 
-    /// The reverse of [`Run::release_ancestors`]: a step without committed files needs its parent's, to be rebuilt from
-    /// them, even if that happens much later.
+    /// Keeps the ancestors' files again, reversing [`Run::release_ancestors`]. A step without committed files needs its
+    /// parent's files for a rebuild, even if the rebuild happens much later.
     fn hold_ancestors(&mut self, step: usize) {
         let mut at = Some(step);
         while let Some(step) = at {

@@ -15,7 +15,8 @@ impl Run {
 
     /// Whether the step `after` may run regardless of the outcome of the step `before`.
     pub(crate) fn only_waits(&self, before: usize, after: usize) -> bool {
-        // A matrix is computed once. From then on its placeholder only adds up its instances.
+        // A matrix is computed once. After that, the step that defines the matrix only combines the outcomes of its
+        // instances.
         if self.graph.instances.contains_key(&after) {
             return true;
         }
@@ -46,7 +47,7 @@ impl Run {
         self.dependents(step).filter(|after| !self.blocks(step, *after)).collect()
     }
 
-    /// Whether a step may continue with the files that this one fails or is cancelled with.
+    /// Whether some child could continue with this step's files even if this step fails or is cancelled.
     pub(crate) fn hands_over_failed_files(&self, step: usize) -> bool {
         let wants_them = |child: usize| {
             self.steps[child].stage != Stage::Settled

@@ -9,11 +9,12 @@ use super::rows::RowSet;
 use super::{AttemptState, Run, member_of};
 use crate::journal::{Earlier, RowCounts, Verdict};
 
-/// `33.3 % of 1000` must not miss 333 by a rounding error.
+/// The tolerance for checking `min_passed`, so that 333 of 1000 rows do not miss `33.3%` by a rounding error.
 const TOLERANCE: f64 = 1e-6;
 
 impl Run {
-    /// The outcome of a member none of whose rows is open, or will open.
+    /// The overall outcome of a step that runs once per row. Call this when no row is open and no further row will
+    /// open.
     pub(crate) fn outcome_of_rows(&self, member: usize) -> Outcome {
         let set = self.rows.set_of(member).expect("only a member has rows");
         let counts = &set.checkpoint.counts[set.place(member)];
@@ -83,7 +84,7 @@ fn judge(counts: &RowCounts, min_percent: f64) -> Outcome {
 }
 
 impl RowSet {
-    /// A lower bound on the number of rows that have one of these verdicts in some member.
+    /// A lower bound on the number of rows that have one of these verdicts in any of their steps.
     pub(crate) fn count(&self, verdicts: &[Verdict]) -> u64 {
         let of_member = |counts: &RowCounts| verdicts.iter().map(|verdict| counts.of(*verdict)).sum();
         self.checkpoint.counts.iter().map(of_member).max().unwrap_or(0)

@@ -1,7 +1,7 @@
 //! The steps that run once per row, and the rows that are open (P32).
 //!
-//! INVARIANT: a closed row has changed nothing in the state but its step's [`Checkpoint`]. So the entries of closed
-//! rows can leave the journal, and no check here may depend on them.
+//! INVARIANT: the only trace that a closed row leaves in the state is its step's [`Checkpoint`]. So the entries of
+//! closed rows can be deleted from the journal, and the checks here must not depend on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +22,9 @@ use crate::journal::{Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep,
 pub(crate) struct Rows {
     /// The row sets, by the index of their head (the step with `for_each`).
     pub(crate) sets: BTreeMap<usize, RowSet>,
-    /// The head of each member.
+    /// For each step that runs once per row (a member): the step that has its `for_each` (its head).
     heads: BTreeMap<usize, usize>,
-    /// The rows in memory, by the index of their head's instance.
+    /// The rows in memory, by the index of each row's first step.
     in_memory: BTreeMap<usize, OpenRow>,
     /// The rows in memory that are closed, until they are [forgotten](Run::forget_closed_rows).
     closed: Vec<usize>,
@@ -32,7 +32,7 @@ pub(crate) struct Rows {
     pub(super) planned: BTreeMap<usize, CompactStep>,
     /// The steps and rebuilds of the rows in memory.
     pub(super) executions: BTreeMap<ExecutionId, usize>,
-    /// How many rows are open, by the pool of their head. INVARIANT: no count is 0.
+    /// How many rows are open, by the pool of their `for_each` step. INVARIANT: no count is 0.
     pub(crate) open_in: BTreeMap<PoolName, usize>,
     /// The size of the open rows' JSON.
     pub(crate) open_bytes: usize,
@@ -42,13 +42,13 @@ pub(crate) struct Rows {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RowSet {
     pub(crate) for_each: ForEach,
-    /// The indices of the steps, ascending, so the head is first.
+    /// The indices of the steps in ascending order, so the step with `for_each` is first.
     pub(crate) members: Vec<usize>,
-    /// The parts of a row that the templates of the members may read.
+    /// The parts of a row that the templates of these steps can read.
     pub(crate) used_paths: BTreeSet<Vec<String>>,
     pub(crate) checkpoint: Checkpoint,
     pub(crate) open: u64,
-    /// The rows that the user's last retry covers.
+    /// The verdicts of the rows that the user's last retry covers.
     pub(crate) retried: Vec<Verdict>,
     /// Whether the last retry has asked for the failed rows, so that their cached failures are not reused.
     pub(crate) retries_failures: bool,
@@ -64,7 +64,7 @@ pub(crate) struct OpenRow {
     pub(crate) fields: BTreeMap<String, Value>,
     /// Represents the row in cache keys. Covers the row's content and repeat number, but not its position.
     pub(crate) hash: BlobHash,
-    /// The result before the user's retry, for each member.
+    /// The result before the user's retry, for each of the row's steps.
     pub(crate) earlier: Vec<Option<Earlier>>,
     /// The image that the row names, if that must be resolved.
     pub(super) image: Option<RunImage>,
@@ -94,17 +94,17 @@ impl Rows {
         rows
     }
 
-    /// The head of a listed step that stands for rows.
+    /// The step with the `for_each` whose rows a pipeline step runs for. `None` if the step has no rows.
     pub(crate) fn head_of(&self, member: usize) -> Option<usize> {
         self.heads.get(&member).copied()
     }
 
-    /// The set of a member, or of a row's step.
+    /// The [`RowSet`] that a step belongs to. The step can be a pipeline step with rows, or its instance for one row.
     pub(crate) fn set_of(&self, step: usize) -> Option<&RowSet> {
         Some(&self.sets[&self.head_of(if is_of_row(step) { member_of(step) } else { step })?])
     }
 
-    /// The index by which the row of a step is known.
+    /// The index that identifies a step's row, which is the index of the row's first step.
     pub(crate) fn row_index(&self, step: usize) -> usize {
         in_same_row(step, self.heads[&member_of(step)])
     }
@@ -131,7 +131,7 @@ impl RowSet {
         Some(self.for_each.data.as_ref()?.count.saturating_mul(self.for_each.repeat.into()))
     }
 
-    /// At least this many rows are still to open.
+    /// A lower bound on the number of rows that have yet to open.
     pub(crate) fn unopened(&self) -> u64 {
         let cursor = &self.checkpoint.cursor;
         self.total().unwrap_or(0).saturating_sub(cursor.begun) + cursor.retries_left
@@ -142,14 +142,14 @@ impl RowSet {
         self.total().is_some() && self.unopened() == 0 && self.checkpoint.cursor.retried.is_none()
     }
 
-    /// A member's place among the members.
+    /// A step's position in `members`.
     pub(crate) fn place(&self, member: usize) -> usize {
         self.members.binary_search(&member).expect("a set is asked for its own members")
     }
 }
 
 impl JournalState {
-    /// The set of a head that is ready for its rows.
+    /// The [`RowSet`] of a step with `for_each`. Fails unless the step is ready to run its rows.
     fn ready_set(&mut self, run: RunId, head: ExecutionId) -> Result<&mut RowSet, &'static str> {
         let (run, head) = self.of(run, head)?;
         let step = &run.steps[head];
@@ -206,7 +206,8 @@ impl JournalState {
         Ok(())
     }
 
-    /// The row is unknown if its own entries have left the journal.
+    /// Closes a row and stores the new checkpoint. On replay the row can be unknown, because its other entries were
+    /// deleted from the journal.
     pub(super) fn row_closed(
         &mut self,
         run: RunId,
@@ -234,13 +235,13 @@ impl JournalState {
 }
 
 impl Run {
-    /// The instances of all members in a step's row.
+    /// All steps that belong to the same row as `step`, including `step`.
     pub(crate) fn steps_of_row(&self, step: usize) -> impl Iterator<Item = usize> {
         let members = self.rows.set_of(step).into_iter().flat_map(|set| &set.members);
         members.map(move |member| in_same_row(step, *member))
     }
 
-    /// Whether a step's row is open, although all its steps are settled and all its logs closed.
+    /// Whether a step's row can be closed: it is still open, all its steps are settled, and all its logs are closed.
     pub(crate) fn may_close(&self, step: usize) -> bool {
         let is_done = |step: usize| {
             let step = &self.steps[step];

@@ -1,4 +1,5 @@
-//! Attempts that take the result of an equal step, and attempts that run only for such followers (P25, P26).
+//! Attempts that reuse the result of a step with the same cache key (*followers*), and attempts that keep running only
+//! for their followers (P25, P26).
 //!
 //! No check here looks at another run, so the entries of each run can be replayed and deleted by themselves.
 
@@ -15,8 +16,8 @@ use crate::journal::{CacheKey, End, Millis, Origin, SharedResult};
 impl Run {
     /// The key of a cached step that is ready, once its image is resolved.
     ///
-    /// A cached ancestor that ran again, after its `ttl` for example, has other files under the same recipe. So the key
-    /// says which execution of the nearest cached ancestor the step continues from.
+    /// A cached ancestor that ran again, after its `ttl` for example, has different files under the same cache key. So
+    /// the key says which execution of the nearest cached ancestor the step continues from.
     ///
     /// The key also covers the inputs, service images and build bases of the step and of its ancestors up to that
     /// cached ancestor. The files of a failed step have no key.
@@ -53,11 +54,12 @@ impl Run {
         Some(CacheKey::new(&recipe.of_attempt(ran, Attempt(0)), image))
     }
 
-    /// Adds what was not known at submission.
+    /// Extends a step's cache key with what was not known at submission: its row, its other images, and its evaluated
+    /// inputs and values.
     fn with_evaluation(&self, mut recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
         if let Some(row) = self.rows.row_of(step) {
-            // P25: if changing the limits reran only the failed rows, it would raise the score of a model with random
-            // output.
+            // P25: the limits are part of every row's key. If changing them reran only the failed rows, that would
+            // raise the score of a model with random output.
             let planned = self.planned(step);
             let spec = &planned.spec;
             let limits = (spec.timeout_ms, spec.resources, spec.features.disk_bytes, &planned.retry);
@@ -75,21 +77,25 @@ impl Run {
         }
     }
 
-    /// Whether a step with a key commits its files. The record of a test, or of a row of an evaluation, needs none.
+    /// Whether a cached step commits its files. The cache record of a test, or of a row of an evaluation, needs no
+    /// files.
     pub(crate) fn caches_files(&self, step: usize) -> bool {
         let planned = self.planned(step);
         self.graph.children[self.node(step)] > 0 || planned.has_cache_key || planned.snapshot == SnapshotRule::Always
     }
 
-    /// The name under which a worker looks for a step's cached files by itself, because the step has no key.
+    /// The name under which a worker looks for a step's cached files by itself, because the image is unresolved and the
+    /// coordinator therefore has no cache key.
     pub(crate) fn local_cache_name(&self, step: usize) -> Option<SnapshotId> {
         let planned = self.planned(step);
         let recipe = planned.cached.as_deref()?;
         let any_age = planned.cache_ttl_ms.is_none() && !self.pipeline.no_cache;
-        // A worker that finds files has no outputs and values to report.
+        // Pipelines with features added after 0.1.0 are excluded, because a worker that finds cached files has no
+        // outputs and values to report.
         (any_age && !self.pipeline.is_extended && self.resolved_image(step).is_none()).then(|| {
             match self.required_sources(step) {
-                // P36: without a record nothing says which sources a snapshot has, so its name must.
+                // P36: no cache record says which sources this snapshot has, so the snapshot's name must include their
+                // hash.
                 Some(sources) => SnapshotId::cached(&recipe.with(sources)),
                 None => SnapshotId::cached(recipe),
             }
@@ -118,7 +124,8 @@ impl Run {
 }
 
 impl Step {
-    /// Whether an attempt of this step is still running for its followers.
+    /// Whether an attempt of this step is still running after the step was cancelled, for other steps that will reuse
+    /// its result.
     pub(crate) fn runs_detached(&self) -> bool {
         self.attempts.iter().any(|attempt| attempt.detached && attempt.end.is_none())
     }

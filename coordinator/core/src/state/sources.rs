@@ -28,8 +28,8 @@ impl Run {
         Some(Box::new(TrackedSources { inherited, update, has_siblings, overwritten, completes_parent, survey }))
     }
 
-    /// P28: what a worker must be able to do for a step. A worker that cannot survey sources only causes a cache miss
-    /// later.
+    /// P28: the capabilities that a worker needs for a step. Recording how the step changed its sources (a survey) is
+    /// not required, because a missing survey only causes a later cache miss.
     pub(crate) fn capabilities_for(&self, step: usize) -> Capabilities {
         let updates = self.pending_update(step).is_some() || self.overwritten_updates(step).next().is_some();
         self.pipeline.needs.with_if(updates || self.completes_parent(step), Capability::SourceUpdates)
@@ -60,8 +60,8 @@ impl Run {
         planned.seen_sources.as_ref().filter(|_| files_are_used)
     }
 
-    /// Whether a step is a hit whose snapshot may have other sources, which nobody has compared because the run does
-    /// not use its files. Such a snapshot must not be shown as the step's.
+    /// Whether a step is a cache hit whose snapshot might contain another run's sources. The sources were not compared,
+    /// because this run does not use the step's files. Such a snapshot must not be shown as the step's files.
     pub(crate) fn has_uncompared_sources(&self, step: usize) -> bool {
         let Some(own) = &self.planned(step).seen_sources else { return false };
         let Some(last) = self.steps[step].attempts.last() else { return false };
@@ -76,12 +76,14 @@ impl Run {
         self.steps[step].attempts.last()?.follows.as_ref().map_or(Some(own), |follows| follows.sources.as_ref())
     }
 
-    /// The survey of the snapshot that a step starts from, if that needs an update.
+    /// If the snapshot that a step starts from has outdated sources, returns its survey (its list of sources and
+    /// changed paths).
     fn pending_update(&self, step: usize) -> Option<&Blob> {
         self.survey_of_outdated_files(self.parent(step)?)
     }
 
-    /// The survey of a step's snapshot, if that has the sources of another run. A rebuild has this run's sources.
+    /// If a step's snapshot has another run's sources, returns its survey (its list of sources and changed paths). A
+    /// rebuilt snapshot always has this run's sources.
     pub(crate) fn survey_of_outdated_files(&self, step: usize) -> Option<&Blob> {
         let state = &self.steps[step];
         let is_rebuilt = state.files.as_ref().is_some_and(|files| files.execution != state.execution);
@@ -99,7 +101,8 @@ impl Run {
         })
     }
 
-    /// The survey in a step's result, if that result is a hit with other sources.
+    /// If a step's result is a cache hit that was made with other sources, returns its survey (its list of sources and
+    /// changed paths).
     fn outdated_survey(&self, step: usize) -> Option<&Blob> {
         if self.sources_of_result(step)? == self.required_sources(step)? {
             return None;

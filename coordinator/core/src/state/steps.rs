@@ -1,15 +1,16 @@
 //! The steps of a run by their indices.
 //!
 //! The steps of the pipeline, of computed matrices and of their rebuilds are *listed*, and count from 0. The steps of
-//! rows come and go. Their index encodes their row and member, so it is never used twice, and a replay that skips
-//! closed rows gives the same indices:
+//! rows come and go. Their index encodes their row and their pipeline step (the *member*). So an index is never used
+//! twice, and a replay that skips closed rows gives the same indices:
 //!
 //! ```text
 //!   bit 62   bits 24 to 61             bits 8 to 23   bits 0 to 7
-//!   1        the how-manieth opening   the member     the rebuild, or 0
+//!   1        the n-th row to open      the member     the rebuild, or 0
 //! ```
 //!
-//! So the rows that opened first go first, and the rows of several models take turns.
+//! With this layout, the rows that opened first are sorted first, and the rows of several `for_each` steps (such as one
+//! per model) take turns.
 
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut};
@@ -29,18 +30,18 @@ pub(crate) fn is_of_row(index: usize) -> bool {
     index & OF_ROW != 0
 }
 
-/// The index of a member's instance in the n-th row that was opened.
+/// The index of a pipeline step's instance in the n-th row that was opened.
 pub(crate) fn of_opening(n: u64, member: usize) -> usize {
     let n = usize::try_from(n).expect("Longshore needs 64 bits");
     OF_ROW | n << OPENING_SHIFT | member << MEMBER_SHIFT
 }
 
-/// The listed step that a row's step is an instance of.
+/// The pipeline step that a row's step is an instance of.
 pub(crate) fn member_of(index: usize) -> usize {
     (index & MEMBER_MASK) >> MEMBER_SHIFT
 }
 
-/// Another member's instance in the same row.
+/// The index of the instance of the pipeline step `member` in the same row as `index`.
 pub(crate) fn in_same_row(index: usize, member: usize) -> usize {
     index & !(MEMBER_MASK | REBUILD_MASK) | member << MEMBER_SHIFT
 }
@@ -52,8 +53,8 @@ pub(super) fn of_rebuild(index: usize, n: usize) -> Option<usize> {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Steps {
-    /// INVARIANT: first the pipeline's steps in its order, then instances of computed matrices and hidden steps that
-    /// rebuild files (P20), as they were added.
+    /// All steps that belong to no row. INVARIANT: the pipeline's steps come first, in their order. Instances of
+    /// computed matrices and rebuilds (P20) follow in the order in which they were added.
     pub(crate) listed: Vec<Step>,
     pub(crate) of_rows: BTreeMap<usize, Step>,
 }

@@ -20,8 +20,8 @@ pub enum Waited<'a> {
 }
 
 impl Core {
-    /// The number of ready steps that are not dispatched, for each pool that has or had a worker. `None` counts those
-    /// of all other pools together, since pipeline files can name any.
+    /// The number of ready steps that are not dispatched, for each pool that has or had a worker. The entry `None` sums
+    /// up all other pools, since a pipeline file can name any pool.
     pub fn ready_by_pool(&self) -> Vec<(Option<PoolName>, usize)> {
         let mut waiting = self.ready.by_pool();
         for (run, step) in self.without_first_worker() {
@@ -47,7 +47,8 @@ impl Core {
         oldest
     }
 
-    /// Steps that need a first worker to resolve their image: a pool that scales from zero must see them.
+    /// The steps that cannot resolve their image until their pool has a worker. The metrics must count them, so that a
+    /// pool can scale up from zero.
     fn without_first_worker(&self) -> impl Iterator<Item = (&Run, usize)> {
         let stranded = self.stranded.iter().filter_map(|(id, step)| Some((self.state.runs.get(id)?, *step)));
         stranded.filter(|(run, step)| run.parent(*step).is_none() && run.steps[*step].stage != Stage::Settled)

@@ -17,7 +17,7 @@ pub struct LiveStep {
     pub waits: Option<WaitsFor>,
     /// Live workers of the step's pool.
     pub workers: u32,
-    /// The free slots of these workers, as last reported.
+    /// The free slots of the pool's live workers, as last reported.
     pub slots_free: u32,
     /// The number of unclaimed jobs ahead of the step's job in the queue.
     pub queue_before: Option<u64>,
@@ -29,7 +29,7 @@ pub struct LiveStep {
     pub lease_ticks: u64,
     /// P15: the step's output fills its share of the worker's disk.
     pub output_full: bool,
-    /// The step's worker has claimed it, and waits until other steps leave room.
+    /// The step's worker has claimed it, and waits until other steps free enough memory, CPUs or GPUs.
     pub needs_room: bool,
     /// P20: the step's parent's files are there, but no live worker can use or rebuild them.
     pub reach: Option<Reach>,
@@ -42,7 +42,7 @@ pub struct Reach {
     pub engine: EngineId,
     /// The worker that wrote the files.
     pub worker: WorkerId,
-    /// Whether that worker is alive, though it cannot help.
+    /// Whether the worker that wrote the files is alive, although it cannot run the step.
     pub alive: bool,
 }
 

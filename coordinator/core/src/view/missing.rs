@@ -36,7 +36,7 @@ impl Missing {
         }
     }
 
-    /// A sentence for people, without the `…` that marks it in a log.
+    /// A sentence that tells the user what is missing, without the `…` that marks it in a log.
     pub fn sentence(self) -> String {
         match self {
             Self::EndUnknown => "the worker was lost, so it is not known how much is missing here".to_owned(),

@@ -55,8 +55,8 @@ pub struct RunSummary {
     pub outcome: Option<RunOutcome>,
     /// Whether the run is being cancelled.
     pub cancelling: bool,
-    /// The run is settled, but a command of it still runs for equal steps of other runs (P26). Streams do not wait for
-    /// that.
+    /// The run is settled, but a command of it still runs because steps of other runs will reuse its result (P26).
+    /// Streams do not wait for that command.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detached: bool,
     /// The run is not settled, and the `longshore run` or `longshore up` that worked on it has ended.
@@ -113,7 +113,7 @@ pub struct StepView {
     /// Whether the step failed, and its `allow_failure` lets that count as a pass.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub failure_allowed: bool,
-    /// Whether the step passed with the result of an equal step.
+    /// Whether the step reused the result of a step with the same cache key.
     pub cached: bool,
     /// The files, values and summary that the step produced, once it is settled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -129,7 +129,7 @@ pub struct StepView {
 }
 
 impl StepView {
-    /// Whether the step failed by its own fault, and that is not allowed.
+    /// Whether the step failed by its own fault, and does not have `allow_failure`.
     pub fn fails_its_run(&self) -> bool {
         self.outcome.as_ref().is_some_and(Outcome::is_users_failure) && !self.failure_allowed
     }
@@ -208,7 +208,7 @@ pub struct AttemptView {
     pub tests: Option<Box<TestReport>>,
     /// Whether the attempt's log will not grow any more.
     pub log_closed: bool,
-    /// The equal step that ran the command instead of this attempt.
+    /// The step with the same cache key that ran the command instead of this attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
     /// For a row: where its container came from.
@@ -268,7 +268,7 @@ pub struct WorkerView {
     pub token_refused: bool,
 }
 
-/// A step whose attempt a worker has.
+/// A step that a worker has claimed and not finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RunningStep {
     /// The worker.
@@ -290,6 +290,6 @@ pub struct SnapshotView {
     pub snapshot: SnapshotId,
     /// The workers whose Engines have the snapshot.
     pub workers: Vec<WorkerId>,
-    /// Whether a step of an open run may still start from the snapshot.
+    /// Whether a step of an open run might still start from the snapshot.
     pub needed: bool,
 }

@@ -38,7 +38,7 @@ pub struct RowsView {
 /// One repeat of one row in one step, from when it begins.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RowView {
-    /// The step that stands for the rows.
+    /// The pipeline step that this row runs for.
     pub of: StepName,
     /// Which row.
     #[serde(flatten)]

@@ -22,7 +22,7 @@ impl Core {
         Some(RunView { summary: summary(run, state), steps })
     }
 
-    /// One step of a run, by its index. Hidden steps have no view, and the steps of rows have [their own
+    /// One step of a run, by its index. Rebuilds have no view of their own, and the steps of rows have [their own
     /// view](Self::row_view).
     pub fn step_view(&self, run: RunId, index: usize) -> Option<StepView> {
         let run = self.state.runs.get(&run)?;
@@ -234,7 +234,8 @@ fn attempt_view(number: u32, attempt: &AttemptState) -> AttemptView {
     }
 }
 
-/// The outputs that users see. The survey of the step's sources is omitted, because only the cache uses it.
+/// The outputs that users see. The survey (the record of how the step changed its sources) is omitted, because only the
+/// cache uses it.
 fn shown_outputs(outputs: &Outputs) -> Option<Box<Outputs>> {
     let shown = Outputs { survey: None, ..outputs.clone() };
     (outputs.survey.is_none() || shown != Outputs::default()).then(|| Box::new(shown))

@@ -35,7 +35,7 @@ pub enum WaitsFor {
         /// The worker that had the files last.
         worker: WorkerId,
     },
-    /// A host of the step's pool that has fetched the files that it starts from (P23).
+    /// The transfer of the step's starting files to a host of its pool (P23).
     Transfer,
     /// A worker's answer to the request to resolve the step's image (P24).
     Image {
@@ -85,7 +85,7 @@ pub enum WaitsFor {
     Room {
         /// What the step needs.
         size: Size,
-        /// The worker that keeps room for the step, if it is the first of those that wait.
+        /// The worker that reserves resources for the step, if the step is first in line.
         kept_by: Option<WorkerId>,
     },
     /// The step's turn: the queues that it could go to are full.
@@ -196,7 +196,7 @@ impl Core {
         (keeper.is_some() || fits_nowhere).then(|| WaitsFor::Room { size, kept_by: keeper.filter(is_own).cloned() })
     }
 
-    /// The step is ready, and another one goes first.
+    /// What a ready step is waiting for when other steps go first. `None` if the step is not waiting in line.
     fn waits_for_turn(&self, id: RunId, index: usize) -> Option<WaitsFor> {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);

@@ -62,7 +62,7 @@ pub struct TimelineEntry {
     /// The reason for the retry, if the entry is about a retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<RetryCause>,
-    /// A sentence for people.
+    /// The entry as a sentence for the user.
     pub text: String,
 }
 
@@ -108,8 +108,8 @@ pub enum Charge {
     Nobody,
 }
 
-/// Explains a step from its run's journal entries, each with its time, and from what the live core knows, if it was
-/// asked. `None` if the run has no such step.
+/// Explains a step's state. It uses the run's journal entries with their times, and the live core's view (`present`) if
+/// there is one. Returns `None` if the run has no such step.
 pub fn why<'a>(
     run: RunId,
     step: &StepName,

@@ -54,7 +54,7 @@ fn waiting(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Option<String
     })
 }
 
-/// The step is ready, but other steps go first.
+/// A sentence that explains why a ready step has not been dispatched yet.
 fn waits_for_turn(waits: &WaitsFor) -> Option<String> {
     Some(match waits {
         WaitsFor::Group { group, max, held_by, before } => {
@@ -111,7 +111,7 @@ fn no_worker(pool: &str) -> String {
     format!("no worker of pool {pool} is alive: start one, or name another pool")
 }
 
-/// P20: the files of its parent exist, but no live worker can use them.
+/// P20: a sentence that explains that the parent's files exist, but no live worker can use them.
 fn out_of_reach(timeline: &Timeline<'_>, Reach { engine, worker, alive }: &Reach) -> String {
     let parent = timeline.parent_name();
     let pool = timeline.pool();
@@ -157,7 +157,7 @@ fn queued(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
     now
 }
 
-/// A worker has claimed the attempt.
+/// Sentences about an attempt that a worker has claimed.
 fn at_worker(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
     let Some(attempt) = &timeline.attempt else { return Vec::new() };
     let owner = attempt.owner.map(words::worker).unwrap_or_default();
@@ -171,7 +171,8 @@ fn at_worker(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String>
     if present.needs_room && preparing {
         now.push("it waits there until other steps leave enough memory, processors or GPUs".to_owned());
     }
-    // Heartbeats come every few seconds. A shorter silence means nothing.
+    // Mention the silence only after a third of the lease. Heartbeats come every few seconds, so a shorter silence is
+    // normal.
     if present.owner_silent_ticks * 3 > present.lease_ticks {
         let left = present.lease_ticks.saturating_sub(present.owner_silent_ticks);
         now.push(format!(

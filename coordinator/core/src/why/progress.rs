@@ -37,7 +37,7 @@ impl<'a> RunProgress<'a> {
         progress
     }
 
-    /// From now on the step waits for these too.
+    /// Adds steps that this step waits for from now on.
     pub(super) fn wait_for(&mut self, steps: impl IntoIterator<Item = (ExecutionId, &'a StepName)>) {
         for (execution, name) in steps {
             self.needed.push(execution);
@@ -46,7 +46,7 @@ impl<'a> RunProgress<'a> {
         }
     }
 
-    /// Follows one journal entry.
+    /// Updates the progress from one journal entry.
     pub(super) fn follow(&mut self, entry: &'a Entry) {
         let (execution, phase) = match entry {
             Entry::Dispatched { execution, .. } => (execution, StepPhase::Queued),
@@ -76,7 +76,7 @@ impl<'a> RunProgress<'a> {
             }
             _ => return,
         };
-        // P26: a detached attempt goes on after its step is settled.
+        // P26: an attempt can keep running after its step is settled, if other steps are waiting to reuse its result.
         if !self.is_settled(*execution) {
             self.steps.entry(*execution).or_insert_with(Progress::none).phase = phase;
         }
@@ -90,7 +90,8 @@ impl<'a> RunProgress<'a> {
         self.of(execution).phase == StepPhase::Settled
     }
 
-    /// The needed steps that are not settled. A step that still waits does not need the others to pass.
+    /// The dependencies that are not settled yet. Settled ones are left out even if they failed: a step that is still
+    /// waiting does not need them to pass.
     pub(super) fn missing(&self) -> impl Iterator<Item = (&'a StepName, Progress<'a>)> {
         let missing = self.needed.iter().filter(|execution| !self.is_settled(**execution));
         missing.map(|execution| (self.names[execution], self.of(*execution)))

@@ -1,4 +1,4 @@
-//! Entries about what a step shares with others: its image, files that move, and the results of equal steps.
+//! Timeline entries about what a step shares with others: its image, transferred files, and cached results.
 
 use longshore_pipeline::Parent;
 

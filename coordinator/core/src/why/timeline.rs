@@ -35,7 +35,7 @@ pub(super) struct Timeline<'a> {
     pub(super) is_asking: bool,
     /// The user has cancelled the step's run.
     run_cancelled: bool,
-    /// The equal step that the step's current attempt follows.
+    /// The step with the same cache key whose result the current attempt is waiting to reuse.
     pub(super) follows: Option<&'a Origin>,
     no_cache: bool,
     /// Whether the step has rows.
@@ -55,7 +55,7 @@ pub(super) struct CurrentAttempt<'a> {
     not_updated: Option<&'a str>,
 }
 
-/// How often the step was retried, by whom.
+/// How often the step was retried after infrastructure failures (`fleet`), and by its `retry` rule (`user`).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Retries {
     pub(super) fleet: u32,

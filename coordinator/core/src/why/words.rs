@@ -1,4 +1,4 @@
-//! What things are called in a sentence.
+//! Formats durations, lists, names and outcomes for use in sentences.
 
 use longshore_protocol::{Outcome, WorkerId};
 
@@ -18,7 +18,7 @@ pub(super) fn time(ms: Millis) -> String {
 /// Formats a list as `a`, `a and b`, `a, b and c`. A longer list shows the first eight items and the number of
 /// remaining ones.
 pub(super) fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
-    /// This many names fill a line of a terminal.
+    /// The maximum number of names to show, which is enough to fill a terminal line.
     const NAMED: usize = 8;
     let mut names: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     let more = names.len().saturating_sub(NAMED);
@@ -30,8 +30,8 @@ pub(super) fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     if names.is_empty() { last } else { format!("{} and {last}", names.join(", ")) }
 }
 
-/// Names a worker as `worker NAME`. The worker of `longshore run` has a random id that nobody knows, so it gets other
-/// words.
+/// Names a worker as `worker NAME`. The worker of `longshore run` has a random id that nobody knows, so it is called
+/// "this machine's worker".
 pub(super) fn worker(id: &WorkerId) -> String {
     let text = id.as_str();
     let embedded = text.len() == 50 && text.starts_with('e') && text.as_bytes()[17] == b'-';

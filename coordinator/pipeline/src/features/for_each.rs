@@ -13,7 +13,7 @@ use crate::rows::{Entries, FileLayout, ForEach, RANGE_FIELD, REPEAT_MAX, ROWS_MA
 use crate::syntax::scalars::{Either, Scalar, Templated};
 use crate::syntax::tree::Node;
 
-/// The number of required fields is limited, because every row is searched for every field.
+/// The maximum number of required fields. There is a limit because every row is searched for every field.
 const FIELDS_MAX: usize = 1000;
 
 /// The maximum number of selected row keys, which is more than fits on a command line. The keys stay in memory with the
@@ -131,7 +131,7 @@ fn source(
     }
 }
 
-/// The percent sign is required, because `1` could mean all rows, or one in a hundred.
+/// Parses a percentage. The percent sign is required, because `1` could mean all rows, or one in a hundred.
 fn percent(text: &str) -> Result<f64, String> {
     let number = if text == "0" { Some(text) } else { text.strip_suffix('%') };
     let number = number.and_then(|number| number.trim_end().parse().ok()).filter(|it| (0.0..=100.0).contains(it));

@@ -16,7 +16,7 @@ use crate::syntax::tree::Node;
 
 const WORDS: [&str; 3] = ["none", "internet", "bridge"];
 
-/// The allow list is limited, because each connection is compared with every name in it.
+/// The maximum number of host names in an allow list. Each connection is compared with every name.
 const NAMES_MAX: usize = 200;
 
 #[derive(Debug, Deserialize)]

@@ -1,4 +1,4 @@
-//! `services`: containers beside a step.
+//! The key `services`: containers that run alongside a step.
 
 use indexmap::IndexMap;
 use longshore_protocol::features::{Probe, Service, Shape};

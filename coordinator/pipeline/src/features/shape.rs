@@ -115,7 +115,8 @@ impl Limits {
     }
 }
 
-/// Each layer overrides those before it, key by key.
+/// Reads `resources` from several layers, such as `defaults` and the step. Each layer overrides the earlier layers, key
+/// by key.
 pub(crate) fn read(
     reader: &mut impl Reader,
     layers: &[(&RawResources, Option<&Node>)],

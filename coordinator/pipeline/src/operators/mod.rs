@@ -30,7 +30,7 @@ const UNLESS_FALSE: &str = "_unless_false";
 /// The filter that turns the `none` from [`UNLESS_OFF`] back into the string `false`.
 const OR_FALSE: &str = "_or_false";
 
-/// The name of the filter [`listed`], the only expensive one of these filters.
+/// The name of the filter [`listed`], the only expensive one of the filters that rewritten expressions use.
 pub(super) const LISTED: &str = "_listed";
 
 /// Why an expression could give a different result from what its reader expects.

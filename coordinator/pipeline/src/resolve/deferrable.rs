@@ -1,5 +1,5 @@
-//! Checks a deferred expression early, while the file is read. A mistake that is found later would waste a run, and a
-//! comparison that is never true would silently skip a step.
+//! Checks a deferred expression (one that is evaluated during the run) as soon as the file is read. A mistake that is
+//! found later would waste a run, and a comparison that is never true would silently skip a step.
 
 use crate::deferred::{check_code, subject_of};
 use crate::expression;
@@ -7,7 +7,8 @@ use crate::scope::{FILTERS, OUTCOMES, TESTS};
 use crate::tokens::Token::{Quoted, Sign, Word};
 use crate::tokens::{Token, tokens};
 
-/// `names` are the expression's variables. The error has a message and a hint.
+/// Checks an expression that will be evaluated during the run. `names` are the expression's variables. The error has a
+/// message and a hint.
 pub(super) fn check_deferred(code: &str, names: &[String]) -> Result<(), (String, Option<String>)> {
     check_code(code).map_err(|message| (message, None))?;
     expression::references(code).map_err(|message| (message.to_owned(), None))?;

@@ -34,7 +34,8 @@ pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics
 }
 
 impl Resolver<'_> {
-    /// Returns the image's display name, and its build. In a computed matrix and with rows, the name may be deferred.
+    /// Returns the image's display name, and its build. In a computed matrix and with rows, the name can be a template
+    /// that is rendered during the run.
     pub(super) fn step_image(
         &mut self,
         image: &RawImage,

@@ -28,7 +28,8 @@ pub(super) struct Named {
 }
 
 impl Links {
-    /// The links that refer to a single instance of a matrix step if this step's own matrix values select one.
+    /// The dependencies that are matched by matrix values, which is all except `needs`. Each refers to a single
+    /// instance of a matrix step if this step's own values select one.
     pub(super) fn paired(&self) -> impl Iterator<Item = &Link> {
         let named = self.named.iter().map(|named| &named.link);
         self.parent.iter().chain(self.inputs.iter().flatten()).chain(named).chain(&self.rows)
@@ -39,7 +40,7 @@ impl Links {
     }
 }
 
-/// The links of every step.
+/// Finds the dependencies of every step.
 pub(super) fn of_steps(
     steps: &[RawStep],
     root: &Node,
@@ -102,8 +103,8 @@ fn in_condition(step: &RawStep, node: &Node) -> Vec<(Reference, Span)> {
     references.into_iter().map(|reference| (reference, node.place("when"))).collect()
 }
 
-/// A clean-up step without `from` and `needs` waits for all steps, except clean-up steps and the steps that depend on
-/// them.
+/// Adds the implicit dependencies of clean-up steps. A clean-up step without `from` and `needs` waits for all steps,
+/// except clean-up steps and the steps that depend on them.
 fn add_cleanups(steps: &[RawStep], nodes: &[Node], links: &mut [Links]) {
     let cleanups: Vec<usize> = (0..steps.len()).filter(|at| Condition::of(&steps[*at]).is_cleanup()).collect();
     let mut dependents = vec![Vec::new(); steps.len()];

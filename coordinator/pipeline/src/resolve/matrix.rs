@@ -20,7 +20,8 @@ use crate::syntax::tree::{Entry, Node, Value};
 /// The instances of a step.
 #[derive(Debug, Default)]
 pub(super) struct Expansion {
-    /// Empty after an error. If the step has no matrix, or a computed one, the instances hold only the parent's values.
+    /// The matrix values of each instance. Empty after an error. If the step has no matrix, or a computed one, the
+    /// instances hold only the parent's values.
     pub(super) instances: Vec<Values>,
     /// A matrix with a list that another step computes, and the known values that its expressions use.
     pub(super) computed: Option<(ComputedMatrix, Known)>,

@@ -49,7 +49,8 @@ use names::{Link, Names, Target};
 use resolver::Resolver;
 use template::Templates;
 
-/// Returns `None` only after reporting an error. Errors may also have been reported when a pipeline is returned.
+/// Resolves a parsed file to a pipeline. Returns `None` only after reporting an error. Errors may also have been
+/// reported when a pipeline is returned.
 pub(super) fn resolve(
     submission: &Submission,
     raw: &RawPipeline,

@@ -150,7 +150,8 @@ pub(super) fn order(steps: &[RawStep], links: &[Vec<Link>], diagnostics: &mut Di
     acyclic.then(|| sort(&graph))
 }
 
-/// Kahn's algorithm. Of the ready steps, it always takes the first one in the file.
+/// Sorts the steps topologically with Kahn's algorithm. Among the ready steps, it always takes the first one in the
+/// file.
 fn sort(graph: &DiGraph<(), Span>) -> Vec<usize> {
     let mut waiting: Vec<usize> =
         graph.node_indices().map(|step| graph.neighbors_directed(step, Outgoing).count()).collect();

@@ -33,7 +33,7 @@ pub(super) struct Resolver<'a> {
     pub(super) computed: Vec<String>,
     /// The named cases of the current step's matrix.
     pub(super) cases: &'a Cases,
-    /// The deferred parts of the current instance that have been collected so far.
+    /// The parts of the current instance that can be evaluated only during the run, as collected so far.
     pub(super) deferred: Deferred,
     /// Whether the current step runs once per row.
     pub(super) has_rows: bool,

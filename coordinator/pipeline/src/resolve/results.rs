@@ -127,7 +127,7 @@ impl Resolver<'_> {
         has_files
     }
 
-    /// Completes the deferred parts of the instance that was resolved last.
+    /// Completes and returns the parts of the current instance that can be evaluated only during the run.
     pub(super) fn take_deferred(&mut self, at: usize, links: &Links, values: &Values) -> Option<Deferred> {
         let mut deferred = std::mem::take(&mut self.deferred);
         for Named { reference, link, in_condition } in &links.named {

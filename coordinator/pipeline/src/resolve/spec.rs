@@ -20,10 +20,11 @@ use crate::row_limits::Limit;
 use crate::syntax::scalars::Scalar;
 use crate::syntax::tree::Node;
 
-/// An hour: long enough for most builds, short enough to notice a hung step on the same day.
+/// The default timeout of a step. An hour is long enough for most builds, and short enough to notice a hung step on the
+/// same day.
 const TIMEOUT_DEFAULT_MS: u64 = 3600 * 1000;
 
-/// The grace period is the same as that of `docker stop`.
+/// The time that a command gets to exit before it is killed. It is the same as for `docker stop`.
 const GRACE_MS: u64 = 10 * 1000;
 
 impl Resolver<'_> {

@@ -120,7 +120,8 @@ impl Templates {
         Ok(Template(parts))
     }
 
-    /// Rewrites dashed names, to give the form in which an expression is evaluated and stored.
+    /// Rewrites names with a dash, such as `matrix.python-version`, to use brackets. Expressions are evaluated and
+    /// stored in this form.
     pub(super) fn spelled(&self, code: &str, matrix: Matrix<'_>) -> String {
         expression::with_dashed_names(code, |group, name| match group {
             "matrix" => matrix.names().any(|it| it == name),

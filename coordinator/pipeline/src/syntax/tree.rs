@@ -11,7 +11,8 @@ use super::not_yaml;
 use crate::diagnostic::{Diagnostic, Diagnostics, Span};
 use crate::limits::FILE_BYTES_MAX;
 
-/// The schema has seven levels. Deeper nesting is a mistake, or an attempt to overflow the stack.
+/// The maximum nesting depth of a file. The schema has seven levels. Deeper nesting is a mistake, or an attempt to
+/// overflow the stack.
 const DEPTH_MAX: usize = 32;
 
 /// The memory limit for copies of aliased nodes, counted as their text plus 64 bytes for each node. The limit is
@@ -146,7 +147,7 @@ impl Node {
     }
 }
 
-/// Returns `None` only after reporting an error.
+/// Parses YAML or JSON into a tree. Returns `None` only after reporting an error.
 pub(crate) fn parse(text: &str, diagnostics: &mut Diagnostics) -> Option<Node> {
     if text.len() > FILE_BYTES_MAX {
         let message = format!("the file is too large: it has {} bytes, the limit is {FILE_BYTES_MAX}", text.len());
@@ -166,7 +167,7 @@ pub(crate) fn parse(text: &str, diagnostics: &mut Diagnostics) -> Option<Node> {
     root.map_err(|error| diagnostics.add(*error)).ok()
 }
 
-/// The error is boxed, because it is large and rare.
+/// The result of a parsing function. The error is boxed, because it is large and rare.
 type Read<T> = Result<T, Box<Diagnostic>>;
 
 struct Reader<'t> {

@@ -25,9 +25,9 @@ pub struct PathFilters {
 pub struct Baseline {
     /// The commit of the earlier run.
     pub commit: String,
-    /// The paths that differ between the baseline's commit and the new one.
+    /// The paths that differ between the earlier run's commit and the new one.
     pub changed: Vec<String>,
-    /// Whether each step is known to pass at the baseline's commit. A step that the run was not meant to execute is
+    /// Whether each step is known to pass at the earlier run's commit. A step that the run was not meant to execute is
     /// absent.
     pub passed: BTreeMap<StepName, bool>,
 }
@@ -38,9 +38,9 @@ impl PathFilters {
         self.of_steps.is_empty()
     }
 
-    /// Skips a step if none of its files are in `changed`, the `baselines` show that it passes, and no step that will
-    /// run needs it. A step without `paths` inherits the `paths` of the steps that it needs. `baselines` must be
-    /// ordered closest first.
+    /// Skips a step if none of its files are in `changed`, earlier runs (`baselines`) show that it passes, and no step
+    /// that will run needs it. A step without `paths` inherits the `paths` of the steps that it needs. `baselines` must
+    /// be ordered closest first.
     pub fn skip_unchanged(&self, pipeline: &mut Pipeline, changed: &[String], baselines: &[Baseline]) {
         let touched = self.touched_by(changed);
         let baselines: Vec<_> = self.comparable(baselines).map(|it| (it, self.touched_by(&it.changed))).collect();
@@ -85,7 +85,7 @@ impl PathFilters {
         enabled.all(|step| passed_at(step, baselines.iter().copied()).is_some())
     }
 
-    /// The baselines whose pipeline definition is the same as in the new commit.
+    /// The earlier runs whose pipeline definition is the same as in the new commit.
     fn comparable<'b>(&self, baselines: &'b [Baseline]) -> impl Iterator<Item = &'b Baseline> {
         baselines.iter().filter(|baseline| !baseline.changed.iter().any(|path| self.definitions.contains(path)))
     }
@@ -119,7 +119,7 @@ impl PlannedStep {
     }
 }
 
-/// Returns the commit at which the step is known to pass. The first baseline that has the step decides, so that an
+/// Returns the commit at which the step is known to pass. The closest earlier run that has the step decides, so that an
 /// older pass never hides a newer failure.
 fn passed_at<'b>(step: &PlannedStep, mut baselines: impl Iterator<Item = &'b Baseline>) -> Option<&'b str> {
     let (baseline, passed) = baselines.find_map(|baseline| Some((baseline, *baseline.passed.get(&step.name)?)))?;

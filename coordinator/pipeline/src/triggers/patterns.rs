@@ -5,11 +5,11 @@ use regex_automata::meta::Regex;
 
 use super::actions_syntax;
 
-/// Longer than any branch's name.
+/// The maximum length of a pattern, which is longer than any branch name.
 const PATTERN_BYTES_MAX: usize = 256;
 
-/// `*` stands for any text without a `/`, `**` for any parts of a path. A pattern that begins with `!` excludes what it
-/// matches. The last pattern that matches decides.
+/// A compiled list of patterns. `*` stands for any text without a `/`, `**` for any parts of a path. A pattern that
+/// begins with `!` excludes what it matches. The last pattern that matches decides.
 ///
 /// In a trigger filter, a pattern matches a name if it does so either as a glob or under the rules of GitHub Actions.
 #[derive(Clone, Debug)]
@@ -84,8 +84,9 @@ impl Patterns {
         })
     }
 
-    /// If the first pattern begins with `!`, everything matches unless it is excluded. A `text` that ends with `/`
-    /// represents unknown files in that directory, such as the files of a submodule.
+    /// Whether the patterns match `text`. If the first pattern begins with `!`, everything matches unless it is
+    /// excluded. A `text` that ends with `/` represents unknown files in that directory, such as the files of a
+    /// submodule.
     pub fn matches(&self, text: &str) -> bool {
         let last_glob = self.globs.matches(text).into_iter().max().map(|glob| self.glob_indices[glob]);
         let found = self.regexes.as_ref().and_then(|regexes| regexes.find(text));
@@ -98,7 +99,7 @@ impl Patterns {
     }
 }
 
-/// Whether a pattern may include a file in a directory, judged by the names before its first special character.
+/// Whether a pattern could match a file in a directory, judged by the names before its first special character.
 fn may_include_within(written: &str, directory: &str) -> bool {
     let pattern = trimmed(written);
     let plain = pattern.split(['*', '?', '+', '[', '{', '\\']).next().unwrap_or_default();

@@ -13,13 +13,13 @@ use crate::syntax::tree::Node;
 /// compared with each changed path.
 const PATTERNS_BYTES_MAX: usize = 16 * 1024;
 
-/// The number of schedules is limited, because all of them are checked whenever their repository is checked.
+/// The maximum number of schedules of a pipeline. All schedules are checked whenever their repository is checked.
 const SCHEDULES_MAX: usize = 20;
 
 /// The events that can be named without any settings.
 const WORDS: [&str; 3] = ["push", "pull_request", "manual"];
 
-/// `None` for a file without `on`.
+/// Reads a file's triggers. Returns `None` for a file without `on`.
 pub(crate) fn triggers(raw: &RawPipeline, root: &Node, diagnostics: &mut Diagnostics) -> Option<Triggers> {
     let Some((on, node)) = raw.on.as_ref().zip(root.get("on")) else {
         for entry in ["checkout", "statuses"].into_iter().filter_map(|key| root.entry(key)) {

@@ -7,7 +7,7 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A cron expression would have to list every minute to be longer than this.
+/// The maximum length of a cron expression. Only an expression that lists every minute could be longer.
 const CRON_BYTES_MAX: usize = 400;
 
 /// When a pipeline runs automatically.

@@ -1,6 +1,6 @@
 //! Prevents script injection. Untrusted users choose branch names and pull request titles, and a user who may start a
-//! pipeline on a branch is not necessarily allowed to change that branch. So in a file with `on`, neither these strings
-//! nor free-text parameters may appear where they could become code.
+//! pipeline on a branch is not necessarily allowed to change that branch. So in a file with `on`, these strings and
+//! free-text parameters are rejected where they could become code.
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::expression::{self, Piece};
@@ -11,7 +11,8 @@ use crate::tokens::tokens;
 /// The fields of `git` and `event` that are safe, because Longshore controls their format.
 const HARMLESS: [&str; 5] = ["commit", "name", "repository", "pull_request", "fork"];
 
-/// `place_of` finds a part of a value in the file.
+/// Reports each untrusted value that is used where it could become code. `place_of` finds a part of a value in the
+/// file.
 pub(crate) fn check(root: &Node, place_of: impl Fn(&str, &Node) -> std::ops::Range<usize>, found: &mut Diagnostics) {
     let steps = root.get("steps").map(Node::items).unwrap_or_default();
     let mut code = Vec::new();
