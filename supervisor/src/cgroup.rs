@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::mounts::{self, Mount};
 
-/// Where a count is: its controller, its file in cgroup version 1 and in version 2, and its line in both.
+/// The location of a cgroup counter: its controller, its file names in cgroup v1 and v2, and the name of its line.
 struct Counter {
     controller: &'static str,
     files: [&'static str; 2],
@@ -27,7 +27,8 @@ pub(crate) struct Groups {
 /// The counts since the container started. A count is 0 if the host does not provide it.
 #[derive(Clone, Copy)]
 pub(crate) struct Counts {
-    /// The kernel counts before it kills: once a process was reaped, its kill is counted.
+    /// The number of OOM kills. The kernel counts before it kills, so the number includes every victim that has been
+    /// reaped.
     pub(crate) oom_kills: u64,
     pub(crate) failed_forks: u64,
     /// Periods in which the container had used up its share of the CPUs.
@@ -73,7 +74,7 @@ impl Counter {
     }
 }
 
-/// `shmem` includes the files on a tmpfs.
+/// Adds up the anonymous and shared memory in the text of `memory.stat`. `shmem` includes the files on a tmpfs.
 fn used_bytes(stat: &str) -> Option<u64> {
     Some(counter(stat, "anon").or_else(|| counter(stat, "rss"))? + counter(stat, "shmem").unwrap_or(0))
 }

@@ -42,13 +42,14 @@ pub(crate) struct Source {
     /// `None` once the stream has ended.
     pub(crate) pipe: Option<OwnedFd>,
     pub(crate) ring: Ring,
-    /// Set if the command has secrets. They never get into the ring, so offsets count masked bytes.
+    /// Masks secrets, if the command has any. Output is masked before it enters the ring buffer, so offsets refer to
+    /// the masked output.
     masker: Option<Masker>,
 }
 
 impl Source {
-    /// How many bytes may be read. Once the command's processes are gone, there is no limit: a pipe holds little, and
-    /// the exit must not wait for a worker that waits for the exit.
+    /// How many bytes can be read from the pipe now. Once the command's processes are gone, there is no limit, because
+    /// a pipe holds little. A limit could then cause a deadlock with a worker that is waiting for the command's exit.
     pub(crate) fn room(&self, processes_gone: bool) -> usize {
         if processes_gone { usize::MAX } else { self.ring.room() }
     }
@@ -85,7 +86,7 @@ pub(crate) struct Command {
     by: EndedBy,
     /// Standard output, standard error.
     pub(crate) sources: [Source; 2],
-    /// How the command's first process ended. From then on all others are killed.
+    /// How the command's first process ended. Once this is set, all remaining processes are killed.
     main_status: Option<Status>,
     /// How long the first process ran.
     ran_ms: u64,
@@ -210,8 +211,8 @@ impl Command {
         match rustix::io::read(pipe, &mut scratch[..room]) {
             Ok(0) => source.end(),
             Ok(read) => source.push(&scratch[..read]),
-            // No writer is left: the pipe is still open because its other end lies in a socket's queue, perhaps for
-            // ever.
+            // No process is left to write. The pipe is still open only because its write end was sent over a socket and
+            // is still queued there, perhaps forever.
             Err(Errno::AGAIN) if self.processes_gone => source.end(),
             Err(Errno::AGAIN | Errno::INTR) => {}
             Err(_) => source.end(),
@@ -245,7 +246,7 @@ impl Command {
         self.kill_at_ms = Some(self.kill_at_ms.map_or(kill_at_ms, |known| known.min(kill_at_ms)));
     }
 
-    /// A child of the supervisor has ended: the command's first process, or one whose parent ended before it.
+    /// Records that a child of the supervisor has ended. The child is the command's first process or an adopted orphan.
     pub(crate) fn reaped(&mut self, pid: u32, status: Status, usage: Usage) {
         if self.exit.is_some() {
             return;
@@ -361,13 +362,13 @@ impl Command {
         }
     }
 
-    /// P17: when the container ends because the worker does nothing about a command that was ended by its limit or
-    /// lease.
+    /// P17: the time at which the container ends if the worker does not react. It is set only after the time limit or
+    /// the lease has ended the command.
     pub(crate) fn abandoned_at_ms(&self, orphan_ms: u64) -> Option<u64> {
         self.timed_out_ms.map(|at| at.saturating_add(orphan_ms))
     }
 
-    /// For a new connection: what was not acknowledged is sent again.
+    /// Prepares for a new connection, on which unacknowledged output and the exit are sent again.
     pub(crate) fn rewind(&mut self) {
         self.exit_sent = false;
         self.sources.iter_mut().for_each(|source| source.ring.rewind());

@@ -1,4 +1,4 @@
-//! Open directories of the container, found as a process in it finds them. What is missing can be made.
+//! Opens directories, resolving their paths as a process in the container would. Missing directories can be created.
 //!
 //! A path is opened one component at a time, so each directory's real path, without links, is known.
 
@@ -15,7 +15,7 @@ use rustix::process::{Gid, Uid};
 
 use crate::files;
 
-/// The user and group that own what is made.
+/// The user and group that own newly created files and directories.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Owner {
     pub(crate) uid: u32,
@@ -30,7 +30,7 @@ impl Owner {
 
 /// An open directory.
 pub(crate) struct Directory {
-    /// Absolute, and without links.
+    /// The directory's absolute path, with all symbolic links resolved.
     pub(crate) path: PathBuf,
     pub(crate) opened: OwnedFd,
 }
@@ -64,7 +64,7 @@ impl Directory {
             at = match files::open_dir(&at.opened, &name) {
                 Ok(opened) => Self { path, opened },
                 Err(Errno::NOENT) if owner.is_some() => Self { opened: at.make(&name, owner)?, path },
-                // `open` returns these errors for a symbolic link that it may not follow.
+                // `open` returns these errors for a symbolic link that it was told not to follow.
                 Err(Errno::NOTDIR | Errno::LOOP) => {
                     let Ok(to) = rustix::fs::readlinkat(&at.opened, &name, Vec::new()) else {
                         return Err(WalkError::NoDirectory(path));

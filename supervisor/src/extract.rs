@@ -12,7 +12,7 @@ use std::time::Duration;
 use longshore_supervisor::extraction::{Extract, Extracted, FileInfo, PackError, Packer, Pattern};
 use longshore_supervisor::injection::Kind;
 
-/// Large enough that the worker's work for each chunk is negligible.
+/// The size of a chunk of the tar. It is large enough to make the worker's overhead per chunk negligible.
 const CHUNK_BYTES: usize = 512 * 1024;
 
 /// What a search from `/` leaves out.
@@ -33,7 +33,8 @@ pub(crate) fn send(socket: &Path, key: &[u8], request: &Extract, patience: Durat
     worker.write_all(&[&0_u32.to_le_bytes()[..], &serde_json::to_vec(&extracted)?].concat())
 }
 
-/// Walks in the order of names. Only the links on the way to `base` are followed.
+/// Packs the files under `base` that the pattern selects, sorted by name. Symbolic links are followed only to reach
+/// `base`.
 fn pack(packer: &mut Packer<impl Write>, pattern: &Pattern, base: &Path) -> Result<(), PackError> {
     // Use an explicit stack, because recursing into deep directories could overflow the call stack.
     let mut ahead = vec![base.to_owned()];
@@ -69,7 +70,7 @@ fn pack(packer: &mut Packer<impl Write>, pattern: &Pattern, base: &Path) -> Resu
     Ok(())
 }
 
-/// `None` for sockets, pipes and devices.
+/// Returns an entry's kind, and opens the entry if it is a regular file. Returns `None` for sockets, pipes and devices.
 fn open(path: &Path, metadata: &Metadata) -> io::Result<Option<(Kind, Option<File>)>> {
     Ok(match metadata.file_type() {
         kind if kind.is_file() => Some((Kind::File, Some(File::open(path)?))),

@@ -12,10 +12,11 @@ use rustix::io::Errno;
 /// How many names of a directory are held at once: some tens of KiB.
 const NAMES_MAX: usize = 512;
 
-/// Set under another runtime: gVisor ignores `O_NOFOLLOW` in combination with `O_DIRECTORY`.
+/// Whether `open` might follow links despite `O_NOFOLLOW`. It is set under an alternative container runtime, because
+/// gVisor ignores `O_NOFOLLOW` in combination with `O_DIRECTORY`.
 pub(crate) static MAY_FOLLOW_LINKS: AtomicBool = AtomicBool::new(false);
 
-/// Opens a directory. The last component may not be a link.
+/// Opens a directory. The last component must not be a link.
 pub(crate) fn open_dir(at: impl AsFd, name: impl rustix::path::Arg) -> Result<OwnedFd, Errno> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     name.into_with_c_str(|name| {

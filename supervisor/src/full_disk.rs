@@ -1,7 +1,7 @@
 //! Says when a disk is so full that writes fail. A command that fails on such a disk is not to blame.
 //!
 //! The limits are above zero, because a file system refuses writes a little early, and a failing command deletes its
-//! temporary files. They are small, so that a real failure on a crowded disk stays the command's own.
+//! temporary files. They are small, so that a real failure on a crowded disk is still attributed to the command.
 
 const BYTES_MAX: u64 = 16 << 20;
 const INODES_MAX: u64 = 1024;

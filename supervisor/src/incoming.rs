@@ -9,8 +9,8 @@ use rustix::io::Errno;
 
 use crate::link::Link;
 
-/// How many other messages may come before the tar's end: acknowledgements of the last output. A worker never sends
-/// more.
+/// The most other messages that are queued while a tar is arriving. These messages acknowledge the last command's
+/// output, and a worker never sends more than this many.
 const DEFERRED_MAX: usize = 1024;
 
 /// A tar's bytes, as the worker sends them.

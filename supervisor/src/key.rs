@@ -1,4 +1,5 @@
-//! Under another runtime the supervisor authenticates with a key, and shows that the Engine sees what is written here.
+//! Under an alternative container runtime such as gVisor, the supervisor authenticates to the worker with a key. It
+//! also writes probe files, with which the worker checks that the Docker Engine sees the container's writes.
 
 use std::path::Path;
 use std::{fs, io};
@@ -12,7 +13,8 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    /// Call before the first connection: the worker then removes the file, before any command runs.
+    /// Reads the key and, if there is one, writes the probe files. This must be called before the first connection,
+    /// because the worker then deletes the key file before any command runs.
     pub(crate) fn read(socket: &Path) -> io::Result<Self> {
         let bytes = match fs::read(socket.with_file_name(KEY_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

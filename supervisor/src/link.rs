@@ -1,4 +1,5 @@
-//! The connection to the worker. It is made by path each time, because a socket that is bound again is a new file.
+//! The connection to the worker. Each reconnect looks up the socket's path again, because binding a socket anew creates
+//! a new file.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -13,14 +14,14 @@ use rustix::net::{
 use crate::clock;
 use crate::key::Key;
 
-/// A worker that restarts is back in some 100 ms.
+/// The shortest retry interval. A restarting worker is back within a few hundred milliseconds.
 const RETRY_MS_MIN: u64 = 20;
 /// The longest retry interval. If no worker returns, the supervisor makes about a thousand cheap attempts before the
 /// container ends as an orphan.
 const RETRY_MS_MAX: u64 = 500;
 
-/// How much is encoded before the socket takes it. The socket's own buffer is about 200 KiB: this is enough that
-/// neither side waits.
+/// The most output that is queued for the socket. Together with the socket's own buffer of about 200 KiB, this is
+/// enough that neither side waits.
 pub(crate) const AHEAD_BYTES_MAX: usize = 256 * 1024;
 
 /// If this many bytes of responses are waiting for the worker to read them, the supervisor stops reading requests.
@@ -64,7 +65,7 @@ pub(crate) struct Link {
     scratch: Vec<u8>,
 }
 
-/// A socket that never blocks: a listener that does not accept must not stop the supervisor.
+/// Connects a non-blocking socket, so that a listener that does not accept cannot block the supervisor.
 pub(crate) fn connect_to(path: &Path) -> io::Result<OwnedFd> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
@@ -119,12 +120,13 @@ impl Link {
         self.connection.as_ref().is_some_and(|connection| connection.greeted)
     }
 
-    /// Whether the supervisor has a key, which means that it runs under another runtime.
+    /// Whether the supervisor has a key, which means that it runs under an alternative container runtime such as
+    /// gVisor.
     pub(crate) fn has_key(&self) -> bool {
         !self.key.bytes().is_empty()
     }
 
-    /// The worker has sent its hello.
+    /// Records that the worker has sent its hello.
     pub(crate) fn greet(&mut self) {
         self.pause_ms = RETRY_MS_MIN;
         if let Some(connection) = &mut self.connection {
@@ -139,7 +141,7 @@ impl Link {
         Some((connection.socket.as_fd(), waiting < ANSWERS_BYTES_MAX, waiting > 0))
     }
 
-    /// Whether more may be encoded.
+    /// Whether the handshake is done and the send queue has room for more output.
     pub(crate) fn has_room(&self) -> bool {
         self.connection.as_ref().is_some_and(|c| c.greeted && c.out.len() - c.out_sent < AHEAD_BYTES_MAX)
     }
@@ -178,7 +180,7 @@ impl Link {
         Ok(())
     }
 
-    /// Reads once; [`Self::pop`] gives the messages. `false`: nothing was there.
+    /// Reads once from the socket, and returns whether any bytes arrived. [`Self::pop`] returns the decoded messages.
     pub(crate) fn read(&mut self) -> Result<bool, Lost> {
         let Some(connection) = &mut self.connection else { return Err(Lost::Closed) };
         match recv(&connection.socket, &mut self.scratch[..], RecvFlags::empty()) {

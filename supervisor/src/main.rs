@@ -48,7 +48,8 @@ const EXIT_SYSTEM: u8 = 71;
 /// P17: the container ended because it had no worker (`EX_TEMPFAIL`).
 const EXIT_ORPHANED: u8 = 75;
 
-/// The hard limit of open files may be a billion, and some programs loop over every possible descriptor.
+/// The highest value to which the soft limit of open files is raised. The hard limit of open files may be a billion,
+/// and some programs loop over every possible descriptor.
 const OPEN_FILES_RAISED_MAX: u64 = 1024 * 1024;
 
 fn main() -> ExitCode {
@@ -100,7 +101,7 @@ fn raise_open_files() {
     }
 }
 
-/// `probe HOST PORT [PATH]`
+/// Runs the subcommand `probe HOST PORT [PATH]`, which checks whether a service is ready.
 fn run_probe(arguments: &[String]) -> ExitCode {
     let (Some(host), Some(Ok(port))) = (arguments.first(), arguments.get(1).map(|port| port.parse())) else {
         eprintln!("usage: longshore-supervisor probe HOST PORT [PATH]");

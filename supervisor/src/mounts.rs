@@ -22,7 +22,7 @@ pub(crate) fn read() -> Vec<Mount> {
     text.split(|byte| *byte == b'\n').filter_map(parse).collect()
 }
 
-/// `id parent major:minor root at options optional* - kind source options`
+/// Parses a line of the form `id parent major:minor root at options optional* - kind source options`.
 fn parse(line: &[u8]) -> Option<Mount> {
     let mut fields = line.split(|byte| *byte == b' ');
     let root = path(fields.nth(3)?);

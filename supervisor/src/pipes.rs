@@ -9,14 +9,14 @@ use rustix::process::Uid;
 
 use crate::sys;
 
-/// The supervisor's end, which does not block, and the end that a command writes to.
+/// Creates an output pipe. Returns the supervisor's non-blocking end, and the end that the command writes to.
 pub(crate) fn for_output(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
     let (reader, writer) = of_user(uid)?;
     fcntl_setfl(&reader, OFlags::NONBLOCK)?;
     Ok((reader, writer))
 }
 
-/// The supervisor's end, which does not block, and the end that a command reads.
+/// Creates an input pipe. Returns the supervisor's non-blocking end, and the end that the command reads from.
 pub(crate) fn for_input(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
     let (reader, writer) = of_user(uid)?;
     fcntl_setfl(&writer, OFlags::NONBLOCK)?;

@@ -84,7 +84,8 @@ fn environment(given: &[(String, String)], home: &str) -> Vec<(String, String)> 
     env
 }
 
-/// The program in every directory of `PATH`; an empty one is the current directory, as in a shell.
+/// Returns the program's possible path in each directory of `PATH`. An empty entry means the current directory, as in a
+/// shell.
 fn candidates(program: &str, path: &str) -> Vec<String> {
     if program.is_empty() {
         return Vec::new();

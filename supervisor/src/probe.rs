@@ -1,11 +1,11 @@
-//! Asks once whether a service is ready. The worker starts this in the step's container, which is in the service's
-//! network, and whose image need not have any tool for it.
+//! Checks once whether a service is ready. The worker runs this probe in the step's container, which shares the
+//! service's network. So the image needs no tool of its own for the check.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// A service that takes longer for an answer is asked again.
+/// The timeout for connecting and for the response. A slower service is probed again.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
 /// Connects to a port of the loopback. With a path, the service must also answer a `GET` with a status below 400.

@@ -1,5 +1,5 @@
-//! What a command gets for as long as it runs: its secrets' files, its row, the files for its values and summary, and
-//! its caches.
+//! What a command gets for as long as it runs: its secrets' files, its data row, the files for its values and summary,
+//! and its caches.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -19,7 +19,8 @@ use crate::displaced::Displaced;
 /// The exit code of a step whose secret's file cannot be made, or taken away: a shell's code for "cannot execute".
 pub(crate) const SECRET_FAILED: u8 = 126;
 
-/// Dropping it unlocks the caches and removes the secrets.
+/// The cache locks and secret files of a running command. Dropping this value unlocks the caches and removes the
+/// secrets.
 #[derive(Default)]
 pub(crate) struct Provided {
     locks: Vec<File>,
@@ -60,7 +61,8 @@ impl Provided {
         Ok(provided)
     }
 
-    /// The file is in memory, where no commit finds it. Only the link is among the container's files.
+    /// Writes a secret to a file, and creates a symbolic link to it at `link`. The file is in memory, so no commit
+    /// includes it. Only the link is among the container's files.
     fn add_secret(&mut self, n: usize, value: &str, link: &Path, owner: Owner) -> io::Result<()> {
         let root = Directory::root()?;
         let name = format!("secret-{n}");

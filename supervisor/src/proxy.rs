@@ -13,8 +13,8 @@ use crate::link;
 use crate::relay::Relay;
 use crate::sys::Ready;
 
-/// Further connections wait. npm opens 15 for each host, uv 50. Each connection may hold two read buffers, which count
-/// as the step's memory.
+/// The most concurrent connections through the proxy. Further connections wait. npm opens 15 for each host, uv 50. Each
+/// connection may hold two read buffers, which count as the step's memory.
 const CONNECTIONS_MAX: usize = 256;
 
 pub(crate) struct Proxy {
@@ -30,7 +30,7 @@ impl Proxy {
         Ok(Self { listener, worker, connections: Vec::new() })
     }
 
-    /// What to poll for.
+    /// The proxy's sockets, each with the events to poll for.
     pub(crate) fn interest(&self) -> impl Iterator<Item = (BorrowedFd<'_>, PollFlags)> {
         let has_room = self.connections.len() < CONNECTIONS_MAX;
         let sockets = self.connections.iter().flat_map(Relay::interest);

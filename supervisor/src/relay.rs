@@ -21,13 +21,13 @@ struct Side {
 }
 
 impl Relay {
-    /// The first socket gets `greeting` before all else.
+    /// Creates a relay. `greeting` is sent to the first socket before any relayed bytes.
     pub(crate) fn new(first: OwnedFd, second: OwnedFd, greeting: Vec<u8>) -> Self {
         let side = |socket, unsent| Side { socket, unsent, is_complete: false };
         Self([side(first, greeting), side(second, Vec::new())])
     }
 
-    /// What to poll for.
+    /// The relay's sockets, each with the events to poll for.
     pub(crate) fn interest(&self) -> impl Iterator<Item = (BorrowedFd<'_>, PollFlags)> {
         let [a, b] = &self.0;
         [(a, b), (b, a)].into_iter().filter_map(|(own, other)| {
@@ -39,7 +39,7 @@ impl Relay {
         })
     }
 
-    /// Returns whether the relay is still open.
+    /// Forwards the available bytes in both directions. Returns whether the relay is still open.
     pub(crate) fn advance(&mut self, scratch: &mut [u8]) -> bool {
         let [a, b] = &mut self.0;
         pass(a, b, scratch).and_then(|()| pass(b, a, scratch)).is_ok() && !(a.is_complete && b.is_complete)

@@ -18,7 +18,7 @@ use crate::supervisor::{End, Supervisor};
 use crate::unpack;
 use crate::users;
 
-/// A reason names a path, which may be long.
+/// The length to which error messages are truncated. A message can contain a very long path.
 const REASON_BYTES_MAX: usize = 4096;
 
 impl Supervisor {
@@ -43,7 +43,7 @@ impl Supervisor {
         }
     }
 
-    /// The first message of a connection.
+    /// Handles the first message of a connection.
     fn handle_first(&mut self, message: &ToSupervisor) -> Result<(), Lost> {
         match message {
             ToSupervisor::Hello(hello) if hello.version == VERSION => {
@@ -95,7 +95,7 @@ impl Supervisor {
                 };
                 self.link.send(&answer);
             }
-            // The rest of a tar that has failed.
+            // Ignore the remaining frames of a tar whose unpacking has failed.
             ToSupervisor::InjectData(_) | ToSupervisor::InjectEnd => {}
             // An extraction blocks, which would keep the loop from ending the command in time.
             ToSupervisor::Extract(_) if self.is_busy() => {}
@@ -155,7 +155,8 @@ impl Supervisor {
             Err(mut cannot) => {
                 shorten(&mut cannot.reason);
                 self.link.send(&FromSupervisor::CannotStart(cannot.clone()));
-                // The worker asks again for a busy cache, also after a restart.
+                // A refusal because of a locked cache is not stored, since the worker retries such a start, even after
+                // a restart.
                 self.command = None;
                 self.refused = (cannot.fault != Fault::Busy).then_some(cannot);
             }
@@ -188,7 +189,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Blocks until the tar's end: nothing runs meanwhile.
+    /// Unpacks a tar from the worker. This blocks until the tar ends, which is safe because no command is running.
     fn inject(&mut self, inject: &Inject) -> Result<(), InjectFailed> {
         if self.is_busy() {
             return Err(InjectFailed { reason: "a command runs here".to_owned(), fault: Fault::Container });

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use longshore_supervisor::wire::OUTPUT_BYTES_MAX;
 
-/// The buffer size for each stream. The worker acknowledges whole lines, of at most 64 KiB and a line end: much more
-/// than one of them must fit, or a line would never end. When the buffer is full, the command blocks on its pipe, so a
-/// restart of the worker (some seconds) costs a chatty command a pause. The memory counts against the container's
-/// limit, so it is not larger.
+/// The buffer size for each stream. The worker acknowledges only whole lines, of at most 64 KiB plus a newline. The
+/// buffer must hold much more than one such line, or the line could never be completed. When the buffer is full, the
+/// command blocks on its pipe. So a command with much output pauses for the few seconds that a worker takes to restart.
+/// The buffer is no larger because it counts against the container's memory limit.
 pub(crate) const RING_BYTES_MAX: usize = 1 << 20;
 
 /// How many read timestamps are remembered. Beyond that, bytes get the time of the bytes before them. With one read a
@@ -22,7 +22,8 @@ struct Mark {
     at_ms: u64,
 }
 
-/// Holds the bytes from `from` to `have`. Those below `sent` were sent on this connection.
+/// A buffer with the output between the offsets `from` and `have`. The bytes before `sent` were sent on the current
+/// connection.
 #[derive(Default)]
 pub(crate) struct Ring {
     bytes: VecDeque<u8>,
@@ -84,7 +85,7 @@ impl Ring {
         }
     }
 
-    /// For a new connection: nothing was sent on it yet.
+    /// Marks all buffered bytes as unsent, so that a new connection sends them again.
     pub(crate) fn rewind(&mut self) {
         self.sent = self.from;
     }
@@ -109,7 +110,7 @@ impl Ring {
         Some(Piece { offset: self.sent, at_ms, parts })
     }
 
-    /// This many bytes of [`Self::next`] were sent.
+    /// Records that this many bytes of [`Self::next`] were sent.
     pub(crate) fn sent(&mut self, bytes: usize) {
         self.sent = (self.sent + bytes as u64).min(self.have());
     }

@@ -1,4 +1,5 @@
-//! The loop: one thread, one poll. What the worker asks for is in [`requests`](crate::requests).
+//! The supervisor's event loop, which has one thread and one `poll` call. The worker's requests are handled in
+//! [`requests`](crate::requests).
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,11 +19,12 @@ use crate::link::Link;
 use crate::proxy::Proxy;
 use crate::sys::{self, Ready, Reaped, Signals};
 
-/// Poll does not count the time that the host sleeps, and deadlines do. So the loop looks at the clock this often.
+/// The longest timeout for `poll`. Deadlines include the time that the host is suspended, but `poll` does not, so the
+/// loop checks the clock at least this often.
 const LOOK_MS_MAX: u64 = 60_000;
 
-/// How often to look for processes that are to die and are not our children (an `exec` through the Engine): nothing
-/// signals their end.
+/// How often to check whether killed processes have ended. A process from an `exec` through the Docker Engine is not
+/// our child, so no signal reports its end.
 const KILLING_MS: u64 = 10;
 
 /// The heartbeat interval, which is a tenth of the worker's timeout.
@@ -92,7 +94,7 @@ impl Supervisor {
                 break end;
             }
         };
-        // A failure can be reported to nobody: the container ends.
+        // The error is ignored, because the container is ending and there is nobody to report it to.
         let _ = self.baseline.restore_shared();
         sys::signal_all(libc::SIGKILL);
         end
@@ -227,8 +229,8 @@ impl Supervisor {
         self.alone_since_ms.get_or_insert_with(clock::boot_ms);
     }
 
-    /// Sends a heartbeat. Under another runtime a command can stop the supervisor, and so escape its limits. The worker
-    /// then notices the missing heartbeats.
+    /// Sends a heartbeat. Under an alternative container runtime such as gVisor, a command can stop the supervisor, and
+    /// so escape its limits. The worker then notices the missing heartbeats.
     fn show_life(&mut self, now_ms: u64) {
         if let Some(command) = self.command.as_ref().filter(|command| command.exit.is_none())
             && self.link.has_key()

@@ -259,7 +259,8 @@ impl Unpacker {
         }
     }
 
-    /// Set the owner first, because changing the owner clears the set-user-id bit and the file capability.
+    /// Sets a file's owner, mode and extended attributes. The owner comes first, because changing the owner clears the
+    /// set-user-id bit and the file capability.
     fn set_metadata(&self, file: impl AsFd, entry: &Entry<'_>) -> Result<(), Errno> {
         let (uid, gid) = self.owner.ids();
         rustix::fs::fchown(&file, uid, gid)?;
@@ -283,7 +284,7 @@ impl Unpacker {
     fn set_times(self) -> io::Result<()> {
         let root = Directory::root()?;
         for (path, mtime) in self.times {
-            // Another entry may have put something else there since.
+            // A later entry of the tar may have replaced the directory.
             let Ok(parent) = files::open_parent(&root.opened, &path) else { continue };
             let Some(directory) = path.file_name().and_then(|name| files::open_dir(&parent, name).ok()) else {
                 continue;

@@ -54,7 +54,8 @@ fn name_in(text: &str, id: u32) -> String {
     table(text).find(|fields| fields.get(2) == Some(&id.as_str())).map_or(id.clone(), |fields| fields[0].to_owned())
 }
 
-/// A missing file is an empty table. An earlier step may have put a pipe there: opening it must not block.
+/// Reads the passwd or group file. A missing file counts as empty. The file is opened without blocking, because an
+/// earlier step may have replaced it with a pipe.
 fn read(path: &str) -> String {
     let mut bytes = Vec::new();
     let opened = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(path);

@@ -9,7 +9,8 @@ use std::path::Path;
 
 use longshore_supervisor::wire::PRIVATE_DIR;
 
-/// Several times the size of a distribution's bundle. A copy counts towards the step's memory.
+/// The largest certificate file that is copied, which is several times the size of a distribution's bundle. A copy
+/// counts towards the step's memory.
 const ORIGINAL_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
 /// Reads only a regular file that everybody may read: a pipe would block the supervisor, and the copy is public.
@@ -19,7 +20,8 @@ pub(super) fn read_original(path: &Path) -> Option<Vec<u8>> {
     is_usable.then(|| fs::read(path).ok())?
 }
 
-/// Returns the file's path. Replaces it atomically, because a sandbox's other processes may be reading it.
+/// Writes a file into `PRIVATE_DIR` and returns its path. The file is replaced atomically, because a sandbox's other
+/// processes may be reading it.
 pub(super) fn write(name: &str, content: &[u8]) -> io::Result<String> {
     let path = format!("{PRIVATE_DIR}/{name}");
     if read_original(Path::new(&path)).is_none_or(|present| present != content) {
@@ -32,7 +34,7 @@ pub(super) fn write(name: &str, content: &[u8]) -> io::Result<String> {
     Ok(path)
 }
 
-/// A name that differs for each original.
+/// Returns a name for the copy of a file or certificate. The name contains a hash of `original`.
 pub(super) fn name_for(original: impl Hash) -> String {
     let mut hasher = DefaultHasher::new();
     original.hash(&mut hasher);

@@ -6,7 +6,7 @@ use std::{fs, io};
 use super::keystore::Keystore;
 use super::{Environment, copies, value};
 
-/// Every JVM reads this variable, and any other option overrides it.
+/// The variable from which every JVM reads options. Options given in any other way override it.
 const TOOL_OPTIONS: &str = "JAVA_TOOL_OPTIONS";
 
 /// The variables in which a user may name a store: those of the JVM, and those of common start scripts.
@@ -21,7 +21,7 @@ const JDK_STORES: [&str; 4] =
     ["lib/security/jssecacerts", "lib/security/cacerts", "jre/lib/security/jssecacerts", "jre/lib/security/cacerts"];
 
 pub(super) fn add_variables(env: &mut Environment, added: &[u8], system: &[u8]) -> io::Result<()> {
-    // Java reads PKCS #12 under both of these names, but under no other.
+    // Our trust store is in PKCS #12, which Java reads only if the configured store type is `jks` or `pkcs12`.
     let mut types = OPTIONS.iter().filter_map(|name| property(value(env, name)?, STORE_TYPE));
     if !types.all(|kind| kind.eq_ignore_ascii_case("jks") || kind.eq_ignore_ascii_case("pkcs12")) {
         return Ok(());
@@ -54,11 +54,11 @@ fn default_store(env: &Environment, added: &[u8], system: &[u8]) -> io::Result<S
     let mut stores: Vec<_> = homes.into_iter().flatten().filter_map(store_of).collect();
     stores.dedup();
     let store = extended(&stores, added).unwrap_or_else(|| Keystore::encode(&[added, system].map(Keystore::from_pem)));
-    // The rule for sudo has this name.
+    // The `sudoers` file refers to this file name.
     copies::write("ca-bundle.p12", &store)
 }
 
-/// Returns a store with all of these certificates, or `None` if no original can be read.
+/// Returns a trust store with the certificates of `originals` and `added`, or `None` if no original can be read.
 fn extended(originals: &[PathBuf], added: &[u8]) -> Option<Vec<u8>> {
     let read = |path: &PathBuf| Keystore::decode(&copies::read_original(path)?);
     let mut stores: Vec<_> = originals.iter().filter_map(read).collect();

@@ -18,7 +18,7 @@ use longshore_supervisor::wire::{CannotStart, Fault, HOST_CA_FILE, OPERATOR_CA_F
 
 use self::sudo::SudoRule;
 
-/// If two variables have the same name, the later one wins.
+/// A list of environment variables. If two variables have the same name, the later one wins.
 type Environment = Vec<(String, String)>;
 
 /// The operator's certificates. Dropping them removes the rule for sudo.
@@ -28,13 +28,14 @@ pub(crate) struct Authorities {
 }
 
 impl Authorities {
-    /// Returns `None` unless the worker has put certificates beside this file.
+    /// Looks for the operator's certificates in the directory of `file`. Returns `None` if the worker has put none
+    /// there.
     pub(crate) fn beside(file: &Path) -> Option<Self> {
         let operator_bundle = file.with_file_name(OPERATOR_CA_FILE);
         operator_bundle.exists().then(|| Self { operator_bundle, sudo: SudoRule::default() })
     }
 
-    /// Returns the command with the variables added.
+    /// Returns the command with the environment variables that make it trust the operator's certificates.
     pub(crate) fn trust(&self, mut start: StartCommand) -> Result<StartCommand, CannotStart> {
         if let Err(error) = self.add_variables(&mut start.env) {
             return Err(CannotStart { id: start.id, exit: None, reason: error.to_string(), fault: Fault::Container });

@@ -20,7 +20,8 @@ pub(crate) struct SudoRule {
 }
 
 impl SudoRule {
-    /// An image without sudo stays untouched, unless the command names sudo and so may install it.
+    /// Installs the sudo rule. An image without sudo stays untouched, unless the command mentions sudo and so might
+    /// install it.
     pub(super) fn install(&self, argv: &[String]) {
         if Path::new(DIRECTORY).is_dir() || argv.iter().any(|argument| argument.contains("sudo")) {
             self.is_wanted.set(true);
@@ -44,7 +45,7 @@ impl SudoRule {
         symlink(rule, LINK)
     }
 
-    /// Must be called before a snapshot is taken.
+    /// Removes the sudo rule from `/etc`. This must be called before a snapshot is taken.
     pub(crate) fn withdraw(&self) {
         if self.is_wanted.get() {
             let _ = fs::remove_file(LINK); // the command may have removed it

@@ -18,7 +18,8 @@ use super::{Authorities, Environment};
 const CANNOT_EXECUTE: u8 = 126;
 const NOT_FOUND: u8 = 127;
 
-/// Returns `None` if the arguments ask for something else.
+/// Runs this program as the wrapper. Returns `None` if the first argument selects neither `trust` nor `trust-service`,
+/// or if there are no certificates.
 pub(crate) fn run() -> Option<ExitCode> {
     let arguments: Vec<_> = env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
     let [own_path, first, rest @ ..] = &arguments[..] else { return None };

@@ -64,9 +64,9 @@ pub enum Call {
     Pause,
     /// Stops all processes for as long as this connection is open. Other calls wait meanwhile.
     Hold,
-    /// Answered with `Done` unless the sandbox is paused.
+    /// Checks that the sandbox is running. The reply is `Done` unless the sandbox is paused.
     Ping,
-    /// Answered with `Usage`.
+    /// Asks for the sandbox's resource usage. The reply is `Usage`.
     Usage,
     /// Starts a process and streams its output. A repeated call only streams the output.
     Start(Start),
@@ -77,7 +77,7 @@ pub enum Call {
         /// The offset of the first byte to send, counted over both streams.
         from: u64,
     },
-    /// Answered with `Processes`.
+    /// Lists the running processes. The reply is `Processes`.
     Processes,
     /// Writes to a process's standard input. The reply comes once the process has accepted all of the data.
     Input {
@@ -94,11 +94,11 @@ pub enum Call {
     Resize(Which, Size),
     /// A file operation. A separate process serves it, because a disk may be slow.
     File(Place, FileAction),
-    /// Answered with `Done`, then with `Changes` until the connection ends.
+    /// Streams the changes in a directory. The reply is `Done`, followed by `Changes` until the connection ends.
     Watch(Watch),
-    /// Answered with `Watcher`, which collects changes until it is removed.
+    /// Creates a watcher, which collects a directory's changes until it is removed. The reply is `Watcher`.
     AddWatcher(Watch),
-    /// Answered with the `Changes` since the last time.
+    /// Fetches the changes that a watcher has collected since the previous fetch. The reply is `Changes`.
     TakeChanges(u32),
     /// Ends a watcher.
     RemoveWatcher(u32),
@@ -112,12 +112,12 @@ pub enum Call {
 pub struct Settings {
     /// Environment variables that add to or override those of the image.
     pub env: BTreeMap<String, String>,
-    /// `name|uid[:group|gid]`
+    /// The user that commands run as, in the form `name|uid[:group|gid]`.
     pub user: Option<String>,
     /// The working directory. If the image sets none either, it is the user's home directory.
     pub workdir: Option<String>,
-    /// How many CPUs commands see. If this is not set, or the supervisor is too old to know it, they see all of the
-    /// host's CPUs.
+    /// How many CPUs commands see. If this field is not set, or the supervisor is too old to know it, commands see all
+    /// of the host's CPUs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub processors: Option<usize>,
 }
@@ -141,17 +141,17 @@ pub enum Reply {
     Gap(u64),
     /// The process has ended, and all its output was sent.
     Ended(Ended),
-    /// Those that run.
+    /// The running processes.
     Processes(Vec<Listed>),
     /// A file or a directory.
     Entry(Entry),
-    /// The running processes.
+    /// The id of the watcher that [`Call::AddWatcher`] has created.
     Watcher(u32),
     /// File changes, in the order in which they happened.
     Changes(Vec<Change>),
     /// Samples of resource usage, oldest first. The last sample is current.
     Usage(Vec<Sample>),
-    /// From the worker: the size of a snapshot's own layer.
+    /// A snapshot was taken. The worker sends this reply, with the size of the snapshot's own layer.
     Committed(u64),
 }
 
@@ -196,7 +196,7 @@ pub enum Cause {
     Denied,
     /// The disk is full.
     NoSpace,
-    /// The sandbox has too many of something.
+    /// The sandbox has reached a limit, for example on its processes or watchers.
     TooMany,
     /// Nothing listens at the port.
     Refused,

@@ -65,7 +65,7 @@ pub struct Listed {
     pub start: Start,
 }
 
-/// How a process has ended. What it has started in the background may live on.
+/// How a process has ended. Its background processes may still be running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ended {
     /// The exit status that the kernel reported.

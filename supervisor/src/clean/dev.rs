@@ -15,7 +15,8 @@ use crate::mounts::{self, Mount};
 
 /// What was in `/dev` before the first command.
 pub(super) struct DevNodes {
-    /// `None`: `/dev` is not a file system of its own, so its files are the image's.
+    /// The open `/dev` directory. It is `None` if `/dev` is not a separate file system, in which case its files belong
+    /// to the image.
     directory: Option<Directory>,
     nodes: BTreeMap<CString, Node>,
 }

@@ -1,4 +1,4 @@
-//! The three files that the Engine writes and mounts over the image's.
+//! Restores the three files in `/etc` that the Docker Engine writes and mounts over those of the image.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
@@ -9,8 +9,8 @@ use crate::mounts::{self, Mount};
 
 const FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
-/// The Engine's files have some hundred bytes; with ten thousand extra hosts, half of this. A longer file was changed
-/// by a command, and is cut to this length when it is compared.
+/// The most bytes that are read from each file. The Engine's files have a few hundred bytes, or half of this limit with
+/// ten thousand extra hosts. A longer file was changed by a command, and is truncated for the comparison.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The files as they were at the start. Files that are not mounts belong to the image, and are not restored.
@@ -29,11 +29,11 @@ impl Files {
         Self(mounted.filter_map(|path| Known::take(path).ok()).collect())
     }
 
-    /// The files are written in place: a mount cannot be replaced.
+    /// Restores the files. They are overwritten in place, because a mount point cannot be replaced.
     pub(super) fn restore(&self) -> Result<(), String> {
         let mut result = Ok(());
         for file in &self.0 {
-            // The others are restored even if one cannot be.
+            // If one file cannot be restored, the other files are still restored.
             result = result.and(file.restore().map_err(|error| format!("{}: {error}", file.path.display())));
         }
         result

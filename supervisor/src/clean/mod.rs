@@ -1,5 +1,5 @@
-//! Prepares a container for the next command. That command sees its parent's *files* and nothing else, as it would in a
-//! new container created from a snapshot.
+//! Prepares a container for the next command. That command sees the *files* of its parent step and nothing else, as it
+//! would in a new container created from a snapshot.
 
 mod dev;
 mod etc;
@@ -19,8 +19,8 @@ use crate::sys::{self, Reaped, Signals};
 /// How long killed processes may take to end. It takes longer only inside a system call that cannot be interrupted.
 const KILL_MS_MAX: u64 = 10_000;
 
-/// The kernel's clock for files is up to a tick of 10 ms behind. A much larger margin would count the files of a
-/// snapshot that was unpacked just before.
+/// The margin for comparing a file's ctime with the container's start. The kernel's clock for files lags by up to one
+/// tick of 10 ms. With a much larger margin, the files of a snapshot that was unpacked just before would count as new.
 const CTIME_BEHIND_MS: u64 = 20;
 
 /// How often to look for processes that are not our children (an `exec` through the Engine): nothing signals their end.
@@ -30,16 +30,18 @@ const LOOK_MS: i64 = 10;
 pub(crate) struct Baseline {
     dev: dev::DevNodes,
     etc: etc::Files,
-    /// Recorded when the first command arrives, because that command names the volumes.
+    /// The directories that no snapshot keeps, such as volumes. They are recorded when the first command arrives,
+    /// because that command names the volumes.
     scratch: Option<scratch::ScratchDirs>,
     /// When the container began, in milliseconds since the Unix epoch: the image's files are older.
     began: u64,
-    /// Nothing has run and nothing was unpacked since the last clean. A reset has three cleans in a row.
+    /// Whether nothing has run and nothing was unpacked since the last cleanup. This saves work, because resetting a
+    /// container takes three cleanups in a row.
     is_restored: bool,
 }
 
 impl Baseline {
-    /// Called at the supervisor's start.
+    /// Records the container's state. This is called when the supervisor starts.
     pub(crate) fn take() -> Self {
         let mounts = mounts::read();
         let began = clock::wall_ms().saturating_sub(CTIME_BEHIND_MS);
@@ -52,23 +54,26 @@ impl Baseline {
         }
     }
 
-    /// Called before each command; only the first call counts.
+    /// Records the state of the volumes and tmpfs mounts. This is called before each command, but only the first call
+    /// has an effect.
     pub(crate) fn note_scratch(&mut self, volumes: &[String]) {
         self.scratch.get_or_insert_with(|| scratch::ScratchDirs::take(volumes, &mounts::read()));
     }
 
-    /// Called before anything may write into the container.
+    /// Marks the container as needing a cleanup. This must be called before anything writes into the container.
     pub(crate) fn note_use(&mut self) {
         self.is_restored = false;
     }
 
-    /// Restores what other containers may share: in a joined network, these files belong to its first container.
+    /// Restores `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`, which other containers may share. In a shared
+    /// network namespace, these files belong to the namespace's first container.
     pub(crate) fn restore_shared(&self) -> Result<(), String> {
         self.etc.restore()
     }
 
-    /// Cleans everything. `Err` says why no other command may run here; even then, what can be removed is. `contents`
-    /// is set where all files were searched. `originals` is the file that [`Clean::undo`] reads from.
+    /// Cleans the whole container. An error says why the container must not run another command. Even then, as much as
+    /// possible is removed. `contents` is set if all files were searched for sockets. `originals` is the file that
+    /// [`Clean::undo`] reads from.
     pub(crate) fn restore(
         &mut self,
         clean: &Clean,

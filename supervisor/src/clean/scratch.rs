@@ -25,7 +25,7 @@ struct ScratchDir {
     directory: OwnedFd,
     stat: Stat,
     attributes: Option<Attributes>,
-    /// Why an empty directory is not what a new container would have there.
+    /// If set, the reason why emptying this directory would not give it the state that it has in a new container.
     not_restorable: Option<&'static str>,
 }
 
@@ -50,8 +50,8 @@ impl ScratchDirs {
     }
 }
 
-/// Whether this is a whole tmpfs of the container (not one that hides a file, as over `/proc/kcore`), or its message
-/// queues.
+/// Whether a mount must be emptied between commands. That applies to the message queues and to each whole tmpfs of the
+/// container, but not to a tmpfs that only hides a file such as `/proc/kcore`.
 fn is_scratch(mount: &Mount) -> bool {
     let allowed = !ENGINE_PATHS.iter().any(|other| mount.at.starts_with(other))
         && !NOT_SCRATCH.iter().any(|other| mount.at == Path::new(other));

@@ -31,7 +31,8 @@ pub(super) fn remove(clean: &Clean, began: u64, contents: &mut Option<Contents>)
     Ok(())
 }
 
-/// A path that is not a socket, or does not exist any more, is left alone: the worker only guessed.
+/// Removes one socket that the worker has listed. The list is only a guess, so a path that is missing or is not a
+/// socket is ignored.
 fn remove_listed(root: impl AsFd, path: &Path) -> Result<(), Errno> {
     let Some(name) = path.file_name() else { return Ok(()) };
     let found = files::open_parent(root, path).and_then(|parent| {
@@ -45,8 +46,8 @@ fn remove_listed(root: impl AsFd, path: &Path) -> Result<(), Errno> {
     }
 }
 
-/// Looks once into every directory of the root file system, and into no other mount. Nothing else runs, so a path that
-/// was made of directories leads through directories.
+/// Searches every directory of the root file system for sockets, and skips other mounts. No other process is running,
+/// so no directory can be replaced by a link during the search.
 fn search(root: impl AsFd, began: u64, contents: &mut Contents) -> Result<(), String> {
     let root = root.as_fd();
     // The free space includes the blocks reserved for root, because the Engine runs as root.
@@ -59,7 +60,7 @@ fn search(root: impl AsFd, began: u64, contents: &mut Contents) -> Result<(), St
         if !is_root && mounted.contains(&Path::new("/").join(path.strip_prefix(".").unwrap_or(&path))) {
             continue;
         }
-        // A path beyond the kernel's limit is an error too: nobody can know what is there.
+        // A path longer than the kernel's limit is an error too, because its contents cannot be checked.
         look_into(root, &path, began, &mut pending, contents)
             .map_err(|error| format!("{}: {error}", path.display()))?;
     }

@@ -1,4 +1,4 @@
-//! Undoes what a step did to its container's files. The worker finds the changes, but may not change the layers of a
+//! Undoes what a step did to its container's files. The worker finds the changes, but must not change the layers of a
 //! mounted overlay.
 
 use std::ffi::{CString, OsStr};
@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use crate::files;
 
-/// `originals` has the contents of the restored files.
+/// Applies the operations in `undo`. The file `originals` holds the contents of the files to restore.
 pub(super) fn apply(undo: &Undo, originals: &Path) -> Result<(), String> {
     let root = files::open_dir(CWD, "/").map_err(|error| format!("/: {error}"))?;
     let contents = (undo.content_bytes() > 0).then(|| File::open(originals)).transpose();
@@ -95,7 +95,8 @@ fn restore_directory(root: impl AsFd, path: &Path, original: &Original) -> io::R
     Ok(set_settings(directory, original)?)
 }
 
-/// The order matters: changing the owner clears file capabilities and the setuid bit, and an ACL changes the mode.
+/// Restores a file's owner, extended attributes and mode. The order matters: changing the owner clears file
+/// capabilities and the setuid bit, and an ACL changes the mode.
 fn set_settings(file: impl AsFd, original: &Original) -> Result<(), Errno> {
     let (user, group) = owner(original);
     fs::fchown(&file, user, group)?;

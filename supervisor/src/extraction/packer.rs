@@ -45,7 +45,8 @@ pub struct FileInfo {
     pub gid: u64,
 }
 
-/// Writes entries without times and owners unless they are asked for, so that equal files make an equal tar.
+/// Writes the tar of output files. Times and owners are omitted unless requested, so that identical files give an
+/// identical tar.
 pub struct Packer<W: Write> {
     tar: Builder<W>,
     bytes_left: u64,

@@ -10,7 +10,7 @@ use tar::{Archive, EntryType};
 use super::error::{InjectError, Refusal};
 use super::walk::WalkError;
 
-/// The kernel takes no longer path, and a tar may hold one of any length.
+/// The longest path that the kernel accepts. A tar can hold paths of any length.
 const NAME_BYTES_MAX: usize = 4096;
 
 /// The prefix of the PAX record for an extended attribute. The attribute's name follows it.
@@ -24,7 +24,7 @@ pub struct Entry<'a> {
     pub kind: Kind,
     /// Permission bits.
     pub mode: u32,
-    /// Seconds since the Unix epoch.
+    /// The modification time, in seconds since the Unix epoch.
     pub mtime: u64,
     /// Extended attributes, `security.capability` for instance. Only files and directories keep theirs.
     pub attributes: Vec<(String, Vec<u8>)>,
@@ -52,7 +52,7 @@ pub enum Kind {
     Fifo,
 }
 
-/// Checks a target, and returns its path without the leading `/`.
+/// Validates the directory that a tar is to be unpacked into, and returns its path without the leading `/`.
 pub fn check_target(target: &str) -> Result<PathBuf, InjectError> {
     let refuse = |why| InjectError::Target { target: target.to_owned(), why };
     if !target.starts_with('/') {
@@ -97,8 +97,8 @@ impl<R: Read> Read for Input<R> {
     }
 }
 
-/// Returns `None` for entries that create no file: the target's own directory, and headers that say something about
-/// later entries.
+/// Validates one entry of the tar. Returns `None` for entries that create no file: the target's own directory, and
+/// headers that say something about later entries.
 fn check<'a, R: Read>(entry: &'a mut tar::Entry<'_, R>) -> Result<Option<Entry<'a>>, InjectError> {
     let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
     let refuse = |why| InjectError::Entry { entry: name.clone(), why };
@@ -219,7 +219,8 @@ mod tests {
     const FILE: EntryType = EntryType::Regular;
     const LINK: EntryType = EntryType::Link;
 
-    /// A tar of raw entries (name, kind, content or link), names as they are, even those that a builder would refuse.
+    /// Builds a tar from raw entries (name, kind, and content or link target). Names are written unchanged, even those
+    /// that a tar builder would refuse.
     fn tar_of(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
         let mut builder = Builder::new(Vec::new());
         for (name, kind, data) in entries {

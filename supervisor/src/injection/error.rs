@@ -1,4 +1,4 @@
-//! Why files were not injected, in words for the step's author.
+//! The reasons why files were not injected, with error messages for the step's author.
 
 use std::io;
 use std::path::PathBuf;
@@ -39,7 +39,7 @@ pub enum Refusal {
     /// A target must begin with `/`.
     #[error("is not absolute")]
     NotAbsolute,
-    /// A target may not have `..`.
+    /// The target path contains `..`, which is not allowed.
     #[error("contains '..'")]
     ParentDir,
     /// An entry's name is absolute, or has `..`.
@@ -54,7 +54,7 @@ pub enum Refusal {
     /// The name contains a zero byte.
     #[error("has a zero byte in its name")]
     ZeroByte,
-    /// Steps get no devices.
+    /// The entry is a device node, which steps are not allowed to have.
     #[error("is a device")]
     Device,
     /// The entry has a type that does not occur in a source directory.
@@ -63,7 +63,7 @@ pub enum Refusal {
     /// A link, symbolic or hard, without a target.
     #[error("is a link to nothing")]
     EmptyLink,
-    /// A hard link may only name a file below the target.
+    /// A hard link points outside the target directory.
     #[error("is a hard link out of the target")]
     HardLinkOut,
     /// A hard link names something that is not there, or cannot be linked.
@@ -72,7 +72,7 @@ pub enum Refusal {
     /// The directory of the file that a hard link names cannot be found.
     #[error("is a hard link to nothing: {0}")]
     HardLinkToNothing(WalkError),
-    /// A link would replace all that the image has in that directory, its shell perhaps.
+    /// A link would replace a non-empty directory of the image, which might contain the image's shell.
     #[error("is a link, and {} a directory that is not empty", absolute(.0))]
     ReplacesDirectory(PathBuf),
     /// The directory of the entry or target cannot be resolved.

@@ -30,7 +30,7 @@ pub enum WalkError {
     /// The path has a loop, or more links than the kernel would follow.
     #[error("the link {} leads in a circle", absolute(.0))]
     Circle(PathBuf),
-    /// A tar does not unpack through the links that it makes.
+    /// The path leads through a symbolic link that the same tar created. Such links are never followed.
     #[error("{} is a symbolic link of the same tar", absolute(.0))]
     OwnLink(PathBuf),
     /// A name could not be looked up.

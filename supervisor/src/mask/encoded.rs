@@ -38,7 +38,8 @@ pub(super) fn base64_within(secret: &[u8]) -> Vec<String> {
     forms
 }
 
-/// Encoders differ in the case of their digits, in how they write a space, and in what they leave as it is.
+/// Returns the URL-encoded forms of a secret. Encoders differ in the case of hex digits, in how they write a space, and
+/// in which characters they leave unencoded.
 pub(super) fn url_forms(secret: &str) -> Vec<String> {
     let mut forms = Vec::new();
     for kept in ["-_.~", "-_.~/", "-_.~!*'()", "-_.*"] {

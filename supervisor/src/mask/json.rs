@@ -19,7 +19,7 @@ const PUBLIC_FIELDS: [&str; 8] = [
 /// A field with one of these in its name holds a credential.
 const CREDENTIAL_WORDS: [&str; 7] = ["key", "secret", "token", "pass", "pwd", "auth", "credential"];
 
-/// The length of a PIN.
+/// The shortest credential that is masked. This is the length of a PIN.
 const CREDENTIAL_BYTES_MIN: usize = 4;
 
 /// A text or a number inside a secret.

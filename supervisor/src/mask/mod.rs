@@ -1,4 +1,4 @@
-//! Replaces secrets in a stream of output by `***`, wherever the stream is cut.
+//! Replaces secrets in a stream of output with `***`, even if a secret is split across chunks.
 
 mod encoded;
 mod json;
@@ -11,7 +11,8 @@ use encoded::{base64_alone, base64_within, url_forms};
 /// What stands in place of a secret.
 const MASK: &[u8] = b"***";
 
-/// A shorter line or encoding of a secret says little about it, and would hide half of a log: `{`, `---`.
+/// The shortest line or encoding of a secret that is masked. A shorter one, such as `{` or `---`, reveals little, and
+/// masking it would hide half of a log.
 const PART_BYTES_MIN: usize = 6;
 
 /// This many values of a JSON secret are masked in every encoding, and the rest only as they are. A value has dozens of
@@ -186,7 +187,7 @@ mod tests {
 
     use super::*;
 
-    /// Checks that it does not matter where the stream is cut.
+    /// Masks a text, and checks that the result does not depend on how the text is split into chunks.
     fn masked(secrets: &[&str], text: &str) -> String {
         let in_pieces = |size: usize| {
             let mut masker = Masker::new(secrets.iter().copied());

@@ -74,7 +74,8 @@ fn utf16(c: char) -> String {
     c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect::<Vec<_>>().concat()
 }
 
-/// XML and HTML writers use different entities for double and single quotes.
+/// Escapes a character as an XML or HTML entity. XML and HTML writers use different entities for double and single
+/// quotes.
 fn entity(c: char, double: Option<&str>, single: Option<&str>) -> Option<String> {
     let name = match c {
         '&' => "amp",

@@ -1,4 +1,5 @@
-//! A container's upper directory while it has exactly its parent's files.
+//! Records the upper directory of a container's overlay at a time when the container has exactly the files of the
+//! parent step.
 
 use std::collections::HashMap;
 use std::fs;
@@ -12,34 +13,38 @@ use super::unfit::{Obstacle, Unfit};
 use super::walk;
 use crate::wire::FileTime;
 
-/// Each reset looks at all entries again, some microseconds each. With more entries than this, a container from the
-/// snapshot soon pays off: its upper directory starts empty.
+/// The most entries in a baseline. Each reset checks all of them, at a few microseconds each. With more entries, it is
+/// soon cheaper to create a container from the snapshot, because its upper directory starts empty.
 const ENTRIES_MAX: usize = 2_000;
 
-/// The kernel's clock for files advances every 10 ms or sooner. Two changes within one tick get the same time.
+/// The time after which the kernel's clock for files has certainly advanced. That clock advances
+/// every 10 ms or sooner. Two changes within one tick get the same time.
 const TICK_MAX: Duration = Duration::from_millis(20);
 
 /// The magic numbers of ext4, XFS and Btrfs. They also move a file's change time for a write through `mmap`; tmpfs may
 /// not.
 const EXACT_FILE_SYSTEMS: [i128; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 
-/// What a reset returns to: the image, and over it the upper directory as it was.
+/// The state that a reset restores: the image, plus the upper directory as it was recorded.
 #[derive(Debug)]
 pub struct Baseline {
     pub(super) overlay: Overlay,
     /// The entries, keyed by their paths relative to the upper directory. No other copy of these files exists.
     pub(super) entries: HashMap<PathBuf, Entry>,
-    /// Files that came into the upper directory later, and equal the image's for as long as they have these stamps.
+    /// Files that were copied into the upper directory after the baseline was taken. Each is identical to the image's
+    /// file as long as its [`Stamp`] (inode, size and ctime) is unchanged.
     pub(super) copies: HashMap<PathBuf, Stamp>,
     /// Whether the change times of the upper directory show every change.
     has_exact_times: bool,
-    /// See `IDLE_MAX` in [`diff`](super::diff).
+    /// How many unchanged entries all comparisons so far have checked, beyond `IDLE_FREE` each. See `IDLE_MAX` in
+    /// [`diff`](super::diff).
     pub(super) idle: usize,
     pub(super) commits_exactly: bool,
 }
 
 impl Baseline {
-    /// Notes the upper directory. `root` is the change time of `/`, as the container's supervisor sees it.
+    /// Records the state of the upper directory. `root` is the change time of `/`, as the container's supervisor sees
+    /// it.
     pub fn take(overlay: Overlay, root: Option<FileTime>) -> Result<Self, Unfit> {
         overlay.check_rights()?;
         overlay.check_seen()?;
@@ -78,7 +83,8 @@ impl Baseline {
         Ok(())
     }
 
-    /// With small inodes, ext4 keeps only seconds.
+    /// Whether ctimes on this file system are precise enough to reveal every change. With small inodes, ext4 keeps only
+    /// whole seconds.
     pub(super) fn times_show_changes(&self, sample: FileTime) -> bool {
         self.has_exact_times && sample.nanos != 0
     }
@@ -100,7 +106,7 @@ pub(super) fn until_tick(changed: FileTime) -> Duration {
     TICK_MAX.saturating_sub(age(changed).unwrap_or_default())
 }
 
-/// `None` for a time in the future.
+/// How long ago `time` was. Returns `None` for a time in the future.
 fn age(time: FileTime) -> Option<Duration> {
     let time = Duration::from_secs(time.secs.unsigned_abs()) + Duration::from_nanos(time.nanos.unsigned_abs());
     SystemTime::now().duration_since(UNIX_EPOCH + time).ok()

@@ -15,10 +15,10 @@ use super::unfit::{Obstacle, Unfit};
 use super::walk;
 use crate::wire::{FileTime, Original, Undo};
 
-/// Removing more files takes longer than starting a container.
+/// The most entries that one comparison examines. Removing more files takes longer than starting a container.
 const ENTRIES_MAX: usize = 10_000;
 
-/// Restoring more files or more bytes than these limits also takes longer than starting a container.
+/// The most files and bytes that one reset restores. Restoring more takes longer than starting a container.
 const RESTORED_MAX: usize = 1_000;
 const RESTORED_BYTES_MAX: u64 = 32 << 20;
 
@@ -30,11 +30,12 @@ const COMPARED_BYTES_MAX: u64 = 2 * RESTORED_BYTES_MAX;
 /// fit into one frame.
 const NAME_BYTES_MAX: usize = 512 * 1024;
 
-/// This many unchanged entries are free: checking them costs little compared with a comparison's two messages.
+/// This many unchanged entries per comparison do not count towards `IDLE_MAX`. Checking them costs little next to the
+/// comparison's two messages.
 const IDLE_FREE: usize = 100;
 
-/// Checking this many further unchanged entries, summed over all comparisons, takes as long as creating a container.
-/// The container is then replaced, which wastes at most twice as much time as the best choice would.
+/// The most unchanged entries to check, summed over all comparisons, before the container is replaced. Checking this
+/// many takes as long as creating a container. So this rule wastes at most twice as much time as the best choice would.
 const IDLE_MAX: usize = 40_000;
 
 /// How a container differs from its baseline.
@@ -42,8 +43,8 @@ const IDLE_MAX: usize = 40_000;
 pub struct Difference {
     /// The operations that restore the baseline.
     pub undo: Undo,
-    /// Whether a commit would lose nothing of the image's files that resets have restored. A commit writes those copies
-    /// too.
+    /// Whether a commit would keep all metadata of the image files that earlier resets restored. Restored files are
+    /// copies in the upper directory, so a commit writes them too.
     pub commits_exactly: bool,
     /// Whether a directory of the image was put back. Unlike in a new container, such a directory can be renamed.
     pub recreated_directory: bool,
@@ -104,7 +105,7 @@ pub(super) struct Diff {
     compared_bytes: u64,
 }
 
-/// A directory of the parent whose entries are not compared yet.
+/// A directory of the parent step's files whose entries have not been compared yet.
 struct Pending<'a> {
     path: PathBuf,
     /// The lower layers that showed through this directory in the parent's files.
@@ -162,7 +163,7 @@ impl Diff {
             let below = self.compare(baseline, &path.join(name), directory)?;
             pending.extend(below.map(|below| Pending { hides: below.hides || *hides, ..below }));
         }
-        // Undoing changes the time too.
+        // Undoing changes in a directory also updates its modification time, which must then be restored.
         if *now != Some(*modified) || changes(self) > changes_before {
             let path = self.encode(path)?;
             self.difference.undo.times.push((path, *modified));
@@ -170,7 +171,8 @@ impl Diff {
         Ok(())
     }
 
-    /// Compares one entry of a directory. Returns it if the parent had a directory there.
+    /// Compares one entry of a directory. If the entry was a directory in the parent step's files, returns it so that
+    /// its contents are compared later.
     fn compare<'a>(
         &mut self,
         baseline: &Baseline,

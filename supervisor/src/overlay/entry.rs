@@ -33,7 +33,7 @@ pub(super) enum Entry {
     File(Stamp),
 }
 
-/// Every change of a file's content, metadata or names updates `changed`.
+/// Identifies one version of a file. Every change of a file's content, metadata or names updates `changed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
     inode: u64,
@@ -52,7 +52,7 @@ pub(super) struct Directory {
 /// The metadata of a file, as a container sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Details {
-    /// What a supervisor can set.
+    /// The metadata that a supervisor can restore.
     pub(super) original: Original,
     pub(super) flags: u32,
     /// Whether the file has other hard links. This is always false for a directory.
@@ -60,7 +60,8 @@ pub(super) struct Details {
 }
 
 impl Entry {
-    /// `prefix` is that of the overlay's own attributes. `None` if there is nothing at the path.
+    /// Reads the entry at a path, or returns `None` if there is none. `prefix` is the name prefix of the overlay's own
+    /// extended attributes.
     pub(super) fn read(path: &Path, prefix: &str) -> Result<Option<Self>, Unfit> {
         let about = match fs::symlink_metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -176,7 +177,7 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Not every file system has flags.
+/// Returns a file's `chattr` flags, or 0 if its file system has none.
 fn flags(opened: &File) -> u32 {
     rustix::fs::ioctl_getflags(opened).map_or(0, |flags| flags.bits() & FLAGS)
 }

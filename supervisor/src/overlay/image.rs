@@ -1,4 +1,4 @@
-//! What a container's image has, by the overlay's rules for its lower layers.
+//! Looks up paths in a container's image, merging the lower layers as overlayfs does.
 
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use super::entry::{Details, Entry};
 use super::unfit::Unfit;
 
-/// Some of the lower layers, topmost first: those that are merged in a directory. INVARIANT: in each of them, that
-/// directory's path leads only through directories.
+/// The lower layers that contribute to one directory, topmost first. INVARIANT: in each of these layers, every
+/// component of the directory's path is a directory.
 pub(super) type Layers<'a> = Vec<&'a Path>;
 
 /// What an image has at a path.
@@ -20,7 +20,7 @@ pub(super) enum Found<'a> {
     File(PathBuf),
 }
 
-/// `layers` are those of the directory above `path`.
+/// Finds what the image has at `path`. `layers` are the layers that contribute to the parent directory of `path`.
 pub(super) fn look_up<'a>(path: &Path, layers: &[&'a Path], prefix: &str) -> Result<Option<Found<'a>>, Unfit> {
     let mut topmost = None;
     let mut merged = Vec::new();

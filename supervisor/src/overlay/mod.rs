@@ -1,9 +1,9 @@
 //! Finds what commands did to a container's files, in the directories of its overlay
 //! (`docs/internals/decisions/siblings.md`).
 //!
-//! `mount` finds these directories, `entry` reads one file in them, and `image` merges the lower ones. `baseline` notes
-//! the upper directory, and `diff` compares it with both later. A worker that may not read them delegates this work to
-//! a [`viewer`].
+//! `mount` finds these directories, `entry` reads one file in them, and `image` merges the lower ones. `baseline`
+//! records the upper directory, and `diff` later compares that directory with the record and the image. A worker
+//! without permission to read these directories delegates this work to a [`viewer`].
 //!
 //! All of this only reads, follows no link, blocks, and requires that nothing runs in the container. After any error
 //! the container cannot be reset.

@@ -16,7 +16,7 @@ const USER: &str = "user.overlay.";
 /// A mounted overlay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overlay {
-    /// All that the container has written.
+    /// The upper directory, which holds everything that the container has written.
     pub(super) upper: PathBuf,
     /// The layers of the container's image, topmost first.
     pub(super) lower: Vec<PathBuf>,
@@ -72,7 +72,8 @@ impl Overlay {
         Ok(())
     }
 
-    /// Lines are `id parent major:minor root at options optional* - kind source options`.
+    /// Finds the root overlay in the text of `mountinfo`, whose lines have the form
+    /// `id parent major:minor root at options optional* - kind source options`.
     fn parse(mounts: &str, upper: Option<&Path>) -> Option<Self> {
         let line = mounts.lines().rfind(|line| line.split(' ').skip(3).take(2).eq(["/", "/"]))?;
         let (_source, options) = line.split_once(" - overlay ")?.1.split_once(' ')?;

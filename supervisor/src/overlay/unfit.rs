@@ -37,7 +37,7 @@ impl Obstacle {
         Unfit { obstacle: self, because: because.to_owned() }
     }
 
-    /// `path` is relative to the container's root.
+    /// Builds an error about one file. `path` is relative to the container's root.
     pub(super) fn at(self, path: &Path, what: &str) -> Unfit {
         self.because(&format!("/{} {what}", path.display()))
     }

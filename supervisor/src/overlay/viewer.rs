@@ -1,5 +1,5 @@
-//! Keeps [`Baseline`]s for a worker that may not read the Engine's layers. The viewer (`src/bin/viewer.rs`) runs in a
-//! container that may read them.
+//! Keeps [`Baseline`]s for a worker that lacks permission to read the Docker Engine's layers. The viewer
+//! (`src/bin/viewer.rs`) is a helper program that runs in a container with that permission.
 //!
 //! Each baseline has a connection, and ends with it. The viewer keeps one spare connection waiting at the worker's
 //! socket, and ends when that connection is closed: so it never outlives its worker. Worker and viewer always have the

@@ -18,10 +18,12 @@ use crate::command::KILL;
 use crate::relay::Relay;
 use crate::sys;
 
-/// Each watcher uses one of the 128 inotify instances that the host's root may have.
+/// The most directory watchers in a sandbox. Each watcher uses one of the 128 inotify instances that the host's root
+/// may have.
 const WATCHERS_MAX: usize = 16;
 
-/// The loopback answers at once, unless the server has stopped accepting. Nothing else is served meanwhile.
+/// The timeout for connecting to a port of the sandbox. A loopback connection succeeds at once, unless the server has
+/// stopped accepting. The supervisor serves nothing else meanwhile.
 const CONNECT_MAX: Duration = Duration::from_millis(200);
 
 /// What becomes of a connection.
@@ -37,7 +39,7 @@ enum Next {
 }
 
 impl Sandbox {
-    /// Returns the caller unless it is done.
+    /// Advances one caller's call. Returns the caller if its connection still needs to be served.
     pub(super) fn serve(&mut self, mut caller: Caller, groups: &Groups, now_ms: u64) -> Option<Caller> {
         if matches!(&caller.stage, Stage::Waiting(call) if !self.life.is_held() || !needs_processes(call))
             && let Stage::Waiting(call) = std::mem::replace(&mut caller.stage, Stage::Answered)
@@ -149,7 +151,7 @@ impl Sandbox {
         )
     }
 
-    /// Adds to what a caller is sent. Returns whether more is ready.
+    /// Queues the next replies or output for a caller. Returns whether more is ready to be sent.
     fn continue_with(&mut self, caller: &mut Caller) -> bool {
         let last = match &mut caller.stage {
             // Output that the caller has not taken stays in the history, where it applies backpressure to its process.

@@ -21,7 +21,8 @@ pub(super) struct Caller {
 pub(super) enum Stage {
     /// The call has not arrived completely.
     Calling,
-    /// The call is waiting while the sandbox is held.
+    /// The call has arrived but has not been handled yet. It may have to wait while the sandbox is stopped for a
+    /// snapshot.
     Waiting(Box<Call>),
     /// The caller receives the output of a process, from this byte on.
     Following {
@@ -53,7 +54,8 @@ impl Caller {
         matches!(self.stage, Stage::Calling) && self.received.is_empty()
     }
 
-    /// The socket is always polled for reading, because that is how a disconnect is detected.
+    /// The descriptors to poll for this caller. The socket is always polled for reading, because that is how a
+    /// disconnect is detected.
     pub(super) fn interest<'a>(
         &'a self,
         processes: &'a Processes,

@@ -43,7 +43,7 @@ pub(super) struct Defaults {
     pub(super) authorities: Option<Rc<Authorities>>,
 }
 
-/// The files as one user finds them.
+/// The context in which one user's paths are resolved: the user's ids, home directory and working directory.
 pub(super) struct View {
     /// The user, as it was specified.
     user: String,
@@ -102,7 +102,8 @@ impl Defaults {
     }
 }
 
-/// An Engine that has set up no network leaves these files empty. If this fails, only the host's names are missing.
+/// Fills in `/etc/hosts` and `/etc/hostname`, which the Docker Engine leaves empty if it has set up no network. Errors
+/// are ignored, because they only leave the host names missing.
 fn write_names() {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let own = name.lines().next().map(|name| format!("127.0.0.1\t{name}\n")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Serves one call about files, in a process of its own. So it may block.
+//! Serves one file call. This code runs in a separate process, so it is allowed to block.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -59,8 +59,8 @@ impl FileCall {
         entry::of(path, &self.names).map(Reply::Entry)
     }
 
-    /// Links to directories are not entered. Entries that disappear meanwhile, or that cannot be read below the first
-    /// level, are omitted.
+    /// Sends the entries of a directory, down to `depth` levels. Links to directories are not entered. Entries that
+    /// disappear meanwhile, or that cannot be read below the first level, are omitted.
     fn list(&mut self, directory: &Path, depth: u32) -> io::Result<()> {
         let mut found: Vec<_> = fs::read_dir(directory)?.collect::<io::Result<_>>()?;
         found.sort_by_cached_key(fs::DirEntry::file_name);

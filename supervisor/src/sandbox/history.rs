@@ -1,4 +1,5 @@
-//! The last output of a process: both streams in the order in which they were read, with one count of bytes.
+//! The most recent output of a process. Stdout and stderr are kept in the order in which they were read, and share one
+//! sequence of byte offsets.
 
 use std::collections::VecDeque;
 

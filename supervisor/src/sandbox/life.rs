@@ -13,9 +13,9 @@ pub(super) struct Life {
     until_ms: Option<u64>,
     /// Whether the sandbox pauses instead of ending when it expires.
     pauses: bool,
-    /// Whether a caller is holding the sandbox for a snapshot.
+    /// Whether a caller is keeping the sandbox's processes stopped for a snapshot.
     is_held: bool,
-    /// INVARIANT: set while the sandbox is paused or held.
+    /// The record of the stopped processes. INVARIANT: set while the sandbox is paused or held.
     stopped: Option<Stopped>,
     /// The CA certificates' rule for sudo is withdrawn while the processes are stopped, which is when snapshots are
     /// taken.

@@ -103,7 +103,7 @@ impl Sandbox {
         }
     }
 
-    /// What to poll for.
+    /// The sandbox's descriptors, each with the events to poll for.
     pub(crate) fn interest(&self) -> impl Iterator<Item = (BorrowedFd<'_>, PollFlags)> {
         let callers = self.callers.iter().flat_map(|caller| caller.interest(&self.processes));
         let watchers = self.watchers.values().map(|watcher| (watcher.as_fd(), PollFlags::IN));
@@ -127,7 +127,7 @@ impl Sandbox {
         self.life.is_over(now_ms)
     }
 
-    /// A child of the supervisor has ended.
+    /// Records that a child of the supervisor has ended.
     pub(crate) fn reaped(&mut self, pid: u32, status: Status) {
         self.processes.reaped(pid, status);
     }

@@ -16,7 +16,8 @@ use super::tree;
 use crate::cgroup::Groups;
 use crate::{pipes, prepare, sys};
 
-/// What an ended process can have left in a stream: a pipe's largest size. Any further output comes from its children.
+/// The most bytes to read from a stream after its process has ended. This is a pipe's largest size, so any further
+/// output comes from the process's children.
 const LEFT_BYTES_MAX: usize = 1 << 20;
 
 pub(super) struct Process {

@@ -13,7 +13,7 @@ use super::process::Process;
 use crate::cgroup::Groups;
 use crate::sys::Ready;
 
-/// Each running process uses three of the supervisor's descriptors.
+/// The most processes that callers can run at once. Each running process uses three of the supervisor's descriptors.
 const RUNNING_MAX: usize = 512;
 
 /// How many ended processes can still be attached to, and how much of the sandbox's memory their output may take.
@@ -24,7 +24,7 @@ const ENDED_BYTES_MAX: usize = 8 << 20;
 /// than this in that time.
 const KEYS_MAX: usize = 16_384;
 
-/// A process blocks on its pipes while a follower is this many bytes behind.
+/// A process blocks on its pipes while a caller that streams its output is this many bytes behind.
 const BEHIND_BYTES_MAX: u64 = 256 * 1024;
 
 #[derive(Default)]
@@ -85,7 +85,8 @@ impl Processes {
         self.all.iter().filter_map(|it| it.kill_at_ms).min()
     }
 
-    /// What to poll for. `slowest` returns, for a process's key, the output offset of its slowest follower.
+    /// The output pipes to poll. Given a process's key, `slowest` returns the offset of the slowest caller that is
+    /// streaming its output.
     pub(super) fn interest(
         &self,
         slowest: impl Fn(u64) -> Option<u64>,
@@ -98,7 +99,7 @@ impl Processes {
         outputs.chain(self.unread.iter().map(OwnedFd::as_fd)).map(|output| (output, PollFlags::IN))
     }
 
-    /// Reads output, and ends what is due.
+    /// Reads output, kills processes whose timeout has expired, and records the processes that have ended.
     pub(super) fn advance(
         &mut self,
         ready: &Ready,

@@ -11,14 +11,15 @@ use std::os::unix::fs::MetadataExt as _;
 use super::tree::{self, TICK_MS};
 use crate::sys;
 
-/// The kernel counts idle time in ticks, so a shorter interval would mostly measure noise.
+/// How often the load of the CPUs is measured. The kernel counts idle time in ticks, so a shorter interval would mostly
+/// measure noise.
 const INTERVAL_MS: u64 = 500;
 
 /// A CPU that was idle for less than this share of an interval is exchanged for a free one.
 const BUSY_IDLE_PERCENT: u64 = 10;
 
-/// A CPU counts as free above this idle share, which is more than the half that each of two sandboxes gets of a shared
-/// CPU.
+/// A CPU counts as free if it was idle for at least this share of an interval. The share is above 50 %, because a
+/// sandbox that shares its CPU with one other already gets half.
 const FREE_IDLE_PERCENT: u64 = 60;
 
 #[derive(Default)]
@@ -37,12 +38,13 @@ impl Processors {
         self.count = count.filter(|count| (1..sys::affinity(0).len()).contains(count));
     }
 
-    /// The processes that `start` creates inherit the sandbox's mask.
+    /// Runs `start` so that the processes it creates inherit the sandbox's CPU affinity mask.
     pub(super) fn confine<T>(&mut self, start: impl FnOnce() -> T) -> T {
         let Some(count) = self.count else { return start() };
         let all = sys::affinity(0);
         if self.chosen.is_empty() || !sys::signal_all(0) {
-            // The kernel has just woken the supervisor, and prefers an idle CPU for that.
+            // Start with the supervisor's current CPU. The kernel has just woken the supervisor, and prefers an idle
+            // CPU for a waking process.
             let current = sys::current_processor();
             self.chosen = all.range(current..).chain(all.range(..current)).copied().take(count).collect();
             self.idle_ms.clear();
@@ -84,7 +86,8 @@ impl Processors {
     }
 }
 
-/// A thread that has set another mask for itself keeps that mask.
+/// Changes the affinity mask of all threads from `from` to `to`. A thread that has set another mask for itself keeps
+/// that mask.
 fn move_threads(from: &BTreeSet<usize>, to: &BTreeSet<usize>) {
     for entry in tree::pids().filter_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).ok()).flatten().flatten() {
         if let Some(thread) = entry.file_name().to_str().and_then(|name| name.parse().ok())

@@ -9,11 +9,13 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{clock, sys};
 
-/// A process in the middle of a write to a slow disk stops when that returns.
+/// How long to wait for all processes to stop. A process that is writing to a slow disk stops only when the write
+/// returns.
 const STOP_MS_MAX: u64 = 2000;
 const STOP_PAUSE: Duration = Duration::from_millis(1);
 
-/// Each round stops the processes that the previous round missed, so a fork bomb takes a few rounds.
+/// The most rounds of stopping a process tree before it is killed. Each round stops the processes that the previous
+/// round missed, so a fork bomb takes a few rounds.
 const ROUNDS_MAX: usize = 100;
 
 /// `USER_HZ` is 100 on every architecture that Longshore runs on.
@@ -49,7 +51,7 @@ fn stat(pid: u32) -> Option<Stat> {
     parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
 }
 
-/// A process may give itself any name, also one with spaces and brackets.
+/// Parses `/proc/PID/stat`. The process name in it can contain anything, including spaces and parentheses.
 fn parse(pid: u32, line: &str) -> Option<Stat> {
     let fields: Vec<&str> = line.rsplit_once(')')?.1.split_whitespace().collect();
     let id = |at: usize| fields.get(at)?.parse::<u32>().ok();
@@ -114,14 +116,15 @@ pub(super) fn cpu_ms() -> u64 {
     all().into_iter().chain(stat(1)).map(|it| it.ticks * TICK_MS).sum()
 }
 
-/// All processes are stopped. The Engine's freezer would stop the supervisor too, and with it every deadline.
+/// Records that all processes were stopped with SIGSTOP. The Docker Engine's freezer is not used, because it would also
+/// stop the supervisor, which enforces the deadlines.
 pub(super) struct Stopped {
     /// The processes that something else had already stopped.
     before: BTreeSet<u32>,
 }
 
 impl Stopped {
-    /// Parents stop first and resume last, so that no shell sees its job stop.
+    /// Stops all processes. Parents stop first and resume last, so that no shell sees its job stop.
     pub(super) fn all() -> Self {
         let found = all();
         for it in &found {

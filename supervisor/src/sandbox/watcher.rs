@@ -18,7 +18,7 @@ use crate::users::Names;
 /// The most directories to watch. The supervisor serves nothing else while it scans them.
 const DIRECTORIES_MAX: usize = 8192;
 
-/// This many changes fit into one frame, including their entries.
+/// The most changes that a watcher keeps. This many changes fit into one frame, including their entries.
 const CHANGES_MAX: usize = 10_000;
 
 /// The most inotify events that are read in one loop iteration.

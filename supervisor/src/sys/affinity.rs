@@ -9,7 +9,7 @@ const WORD_BITS: usize = usize::BITS as usize;
 
 type Mask = [usize; PROCESSORS_MAX / WORD_BITS];
 
-/// Returns an empty set if the thread has ended.
+/// Returns the CPUs on which a thread is allowed to run, or an empty set if the thread has ended.
 pub(crate) fn affinity(thread: u32) -> BTreeSet<usize> {
     let mut mask: Mask = [0; PROCESSORS_MAX / WORD_BITS];
     // SAFETY: the kernel writes at most the given number of bytes, which is the size of `mask`.
@@ -18,7 +18,7 @@ pub(crate) fn affinity(thread: u32) -> BTreeSet<usize> {
     (0..bits).filter(|processor| (mask[processor / WORD_BITS] >> (processor % WORD_BITS)) & 1 == 1).collect()
 }
 
-/// Restricts a thread, and the children that it starts later. After a failure the thread keeps its CPUs.
+/// Restricts a thread and its future children to the given CPUs. After a failure the thread keeps its CPUs.
 ///
 /// A container's root lacks `CAP_SYS_NICE`, so the caller's effective user must be the thread's user.
 pub(crate) fn set_affinity(thread: u32, processors: &BTreeSet<usize>) {

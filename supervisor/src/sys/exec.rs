@@ -1,5 +1,5 @@
-//! fork and exec. Everything that needs memory is prepared before: between the two, the child calls only what POSIX
-//! allows (async-signal-safe functions).
+//! Starts programs with `fork` and `exec`. All memory is allocated before the fork, because POSIX allows the child to
+//! call only async-signal-safe functions until the exec.
 
 use std::ffi::CString;
 use std::io;
@@ -139,7 +139,8 @@ unsafe fn become_program(child: &Child<'_>) -> ! {
     }
 }
 
-/// Returns only on a failure, with where it failed. `errno` has the reason.
+/// Sets up the child process and executes the program. Returns only on a failure, with the `AT_*` code of the stage
+/// that failed. `errno` has the reason.
 ///
 /// # Safety
 /// The requirements of [`become_program`] apply.
@@ -197,7 +198,8 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
     }
 }
 
-/// The command gets neither the parent's signal mask nor its dispositions (SIGPIPE is ignored there).
+/// Resets the signal mask and dispositions, so that the command does not inherit those of the supervisor, which ignores
+/// SIGPIPE.
 ///
 /// # Safety
 /// The requirements of [`become_program`] apply.
@@ -215,8 +217,8 @@ unsafe fn reset_signals() {
     }
 }
 
-/// The kernel's OOM killer must take a command before its supervisor, and before the host's worker and Engine. Every
-/// process may raise its score.
+/// Raises the OOM score, so that the kernel kills the command before the supervisor, the worker or the Docker Engine.
+/// Raising the score needs no privileges.
 ///
 /// # Safety
 /// The requirements of [`become_program`] apply.
@@ -233,7 +235,8 @@ unsafe fn raise_oom_score() -> libc::c_int {
     }
 }
 
-/// Changing the user clears the permitted and effective sets. Some runtimes leave an inheritable one.
+/// Drops the process's capabilities. Changing the user clears the permitted and effective sets, but some runtimes leave
+/// an inheritable set.
 ///
 /// # Safety
 /// The requirements of [`become_program`] apply.

@@ -96,8 +96,8 @@ fn millis(time: libc::timeval) -> u64 {
 /// Sends a signal to every process of the container but this one. Returns whether there was any, zombies included. The
 /// kernel signals all of them in one call: no fork escapes.
 pub(crate) fn signal_all(signal: libc::c_int) -> bool {
-    // SAFETY: kill takes numbers only. -1 means the own process id namespace, as this is its first process:
-    // `main` makes sure of that.
+    // SAFETY: `kill` takes only integers. The pid -1 reaches only the container's PID namespace, because `main` has
+    // checked that this is process 1.
     let sent = unsafe { libc::kill(-1, signal) };
     sent == 0 || io::Error::last_os_error().raw_os_error() != Some(libc::ESRCH)
 }

@@ -5,7 +5,7 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 
 use rustix::fs::{Mode, OFlags, open};
 
-/// The supervisor's end, which does not block, and the end that a process gets.
+/// Opens a pseudo-terminal. Returns the supervisor's non-blocking end, and the end for the process.
 pub(crate) fn open_terminal() -> io::Result<(OwnedFd, OwnedFd)> {
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let own = open("/dev/ptmx", flags | OFlags::NONBLOCK, Mode::empty())?;

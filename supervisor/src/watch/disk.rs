@@ -18,12 +18,13 @@ const RESERVE_BYTES_MAX: u64 = 1 << 30;
 /// A command that has written less than this is not blamed for a full disk.
 const FILLER_BYTES_MIN: u64 = 256 << 20;
 
-/// The reserve and the minimum for blame, in inodes. By default, ext4 has one for every 16 KiB.
+/// The equivalents of `RESERVE_BYTES_MAX` and `FILLER_BYTES_MIN` in inodes. By default, ext4 has one inode for every 16
+/// KiB.
 const RESERVE_INODES_MAX: u64 = RESERVE_BYTES_MAX >> 14;
 const FILLER_FILES_MIN: u64 = FILLER_BYTES_MIN >> 14;
 
-/// Deletions by other processes can hide the command's writes. So with a limit the files are measured this often in any
-/// case.
+/// How often the files of a command with a disk limit are measured regardless of the free space. Deletions by other
+/// processes can hide the command's writes.
 const MEASURE_EVERY_MS: u64 = 30_000;
 
 /// The time limit for the final measurement, during which the supervisor does nothing else.

@@ -1,5 +1,6 @@
-//! Watches a command's limits. The kernel enforces most, and [counts](crate::cgroup) when it does. Those that it does
-//! not know are polled: what the command has written to the [`disk`], and under another runtime its processes.
+//! Watches a command's limits. The kernel enforces most limits, and [counts](crate::cgroup) how often they are hit. The
+//! supervisor polls the rest: how much the command has written to the [`disk`] and, under a runtime such as gVisor, how
+//! many processes it has.
 
 mod disk;
 mod written;
@@ -25,7 +26,7 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Call before the command starts.
+    /// Starts watching the limits. This must be called before the command starts.
     pub(crate) fn begin(start: &StartCommand, groups: &Groups, now_ms: u64) -> Self {
         let before = groups.counts();
         let disk = Disk::begin(start);
@@ -38,7 +39,8 @@ impl Watch {
         if self.disk.is_measuring() { 0 } else { self.look_at_ms }
     }
 
-    /// Takes some milliseconds at most. After `true` the caller kills the command.
+    /// Checks the polled limits, and returns whether the caller must kill the command. This takes a few milliseconds at
+    /// most.
     pub(crate) fn must_kill(&mut self, now_ms: u64) -> bool {
         if now_ms >= self.look_at_ms {
             self.look_at_ms = now_ms + LOOK_MS;

@@ -13,10 +13,10 @@ use rustix::io::Errno;
 
 use crate::sys;
 
-/// About 2 ms of work.
+/// How many files one call of `advance` examines, which takes about 2 ms.
 const FILES_AT_ONCE: usize = 1000;
 
-/// An empty file takes an inode.
+/// The smallest size that is counted for a file, because even an empty file uses an inode.
 const FILE_BYTES_MIN: u64 = 256;
 
 /// The magic numbers of file systems that use memory instead of disk space: tmpfs, proc, sysfs, devpts, mqueue, cgroup
@@ -33,7 +33,7 @@ pub(super) struct Measuring {
     pub(super) bytes: u64,
     /// The number of files counted so far, including directories and links.
     pub(super) files: u64,
-    /// Whether a directory was left out: a tree can be deeper than this process may have descriptors.
+    /// Whether a directory was left out: each level of a tree needs a descriptor, and this process can run out of them.
     pub(super) is_partial: bool,
 }
 
@@ -73,7 +73,7 @@ impl Measuring {
     }
 }
 
-/// The fields of `stat` have different types on different architectures.
+/// Converts a field of `stat` to `u64`. The fields have different types on different architectures.
 fn whole(number: impl TryInto<u64>) -> u64 {
     number.try_into().unwrap_or(0)
 }
@@ -89,13 +89,14 @@ fn enter(parent: impl std::os::fd::AsFd, name: &CString) -> Result<Option<Dir>, 
     is_on_disk(rustix::fs::fstatfs(&dir)).then(|| Dir::new(dir)).transpose()
 }
 
-/// Files without a name take room too: `tmpfile(3)` makes them.
+/// Returns the disk space used by files that are deleted but still open, such as those from `tmpfile(3)`.
 fn deleted_but_open() -> u64 {
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
     for process in process_dirs() {
         let Ok(owner) = fs::metadata(&process) else { continue };
-        // Root may not look at the descriptors of others here: it lacks `CAP_SYS_PTRACE`.
+        // Act as the process's owner. The container's root lacks `CAP_SYS_PTRACE`, so it cannot read the descriptors of
+        // other users.
         sys::acting_as(owner.uid(), owner.gid(), || {
             for path in fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path()) {
                 if let Some(file) = fs::metadata(&path).ok().filter(fs::Metadata::is_file)

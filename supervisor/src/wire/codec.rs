@@ -144,7 +144,8 @@ fn framed(
     Ok(())
 }
 
-/// Decodes frames from pieces that are cut anywhere. Holds at most one frame, and what came with its end.
+/// Decodes frames from a stream that arrives in arbitrary chunks. It buffers at most one frame, plus the rest of the
+/// chunk that completed the frame.
 #[derive(Debug)]
 pub struct Decoder<M> {
     buffer: Vec<u8>,
@@ -271,7 +272,7 @@ impl Message for FromSupervisor {
             Self::Started(started) => json(kind::STARTED, started, out),
             Self::CannotStart(cannot) => json(kind::CANNOT_START, cannot, out),
             Self::Output(output) => {
-                // The same bytes as `encode_output`, without the head that the caller writes.
+                // The same bytes as `encode_output`, without the frame header that the caller writes.
                 let mut framed = Vec::with_capacity(HEAD_BYTES + 32 + output.id.len() + output.bytes.len());
                 let parts = [output.bytes.as_slice(), &[]];
                 encode_output(&output.id, output.stream, output.at_ms, output.offset, parts, &mut framed)?;
@@ -300,7 +301,7 @@ impl Message for FromSupervisor {
     }
 }
 
-/// `stream u8 | at_ms u64 LE | offset u64 LE | id length u8 | id | bytes`.
+/// Decodes an output payload: `stream u8 | at_ms u64 LE | offset u64 LE | id length u8 | id | bytes`.
 fn read_output(payload: &[u8]) -> Option<Output> {
     let (stream, rest) = payload.split_first()?;
     let stream = match stream {

@@ -6,15 +6,16 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// In a layer, `.wh.name` means that `name` was deleted. So no layer can hold a file of such a name.
+/// The name prefix of whiteout files. In a layer, `.wh.name` means that `name` was deleted. So no layer can hold a file
+/// of such a name.
 const RESERVED: &[u8] = b".wh.";
 
 /// The most files that are reported. This is enough to help find the others, and few enough for one frame and one log
 /// line.
 const FILES_MAX: usize = 5;
 
-/// Smaller holes are not reported: every database and core dump has some. Writing 64 MiB of zeros takes 0.4 s of a
-/// commit.
+/// A sparse file is reported only if its holes add up to this size, because every database and core dump has some
+/// holes. Writing 64 MiB of zeros takes 0.4 s of a commit.
 const HOLES_BYTES_MIN: u64 = 64 << 20;
 
 /// The files of a container's own layer, as a commit sees them.

@@ -9,9 +9,9 @@ pub const PROXY_PORT: u16 = 31280;
 /// The socket, next to the main socket, at which the worker accepts each connection to [`PROXY_PORT`].
 pub const PROXY_SOCKET: &str = "net";
 
-/// A file that exists next to the socket until the supervisor has connected for the first time. If it is there, each
-/// connection of the supervisor begins with its bytes: under another runtime, the kernel cannot tell the worker who
-/// connects.
+/// The file with the supervisor's key. It exists next to the socket until the supervisor has connected for the first
+/// time. If there is a key, the supervisor sends it at the start of each connection. Under a runtime such as gVisor,
+/// the kernel cannot tell the worker who is connecting.
 pub const KEY_FILE: &str = "key";
 
 /// The size of [`KEY_FILE`].
@@ -21,6 +21,7 @@ pub const KEY_BYTES: usize = 32;
 /// looks for them through the Engine: a runtime may hide a container's writes from the Engine.
 pub const PROBE_FILES: [&str; 2] = ["/.longshore-probe", "/tmp/.longshore-probe"];
 
+/// The restrictions that the supervisor enforces on a command. See
 /// [`StartCommand::guards`](super::StartCommand::guards).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -64,10 +64,10 @@ pub enum ToSupervisor {
     /// Starts a command. The response is `Started` or `CannotStart`. The worker may repeat it, and gets the same
     /// answer.
     Start(StartCommand),
-    /// Everything below these offsets is on the worker's disk. There is no response.
+    /// Acknowledges output: everything before these offsets is on the worker's disk. There is no response.
     Acked(Acked),
-    /// P18: extends the command's lease. There is no response. It is ignored if the command has ended or is being
-    /// ended, and if the time is earlier than the present one.
+    /// P18: extends the command's lease. There is no response. The message is ignored if the command has ended or is
+    /// being ended, or if it would shorten the lease.
     Extend(Extend),
     /// Sends TERM to every process now, and KILL after the grace. The only answer is `Exited`. It is ignored if that
     /// command does not run any more. A second stop may shorten the grace, and never lengthens it.
@@ -121,7 +121,7 @@ pub struct WorkerHello {
 /// The payload of [`ToSupervisor::Start`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartCommand {
-    /// The attempt's fence. At most 255 bytes.
+    /// The command's id, which is the fence (fencing token) of its attempt. It has at most 255 bytes.
     pub id: String,
     /// The program and its arguments. A program without a `/` is looked up in the `PATH` of `env`.
     pub argv: Vec<String>,
@@ -131,17 +131,19 @@ pub struct StartCommand {
     /// The working directory, or `None` for `/`. A missing directory is created, and belongs to the user.
     #[serde(default)]
     pub workdir: Option<String>,
-    /// `name|uid[:group|gid]`, looked up in the container's own tables. `None` or empty: root.
+    /// The user to run as, in the form `name|uid[:group|gid]`. Names are looked up in the container's `/etc/passwd` and
+    /// `/etc/group`. `None` or an empty string means root.
     #[serde(default)]
     pub user: Option<String>,
-    /// P17: the supervisor kills the command after this time: the step's timeout, its grace, and some more.
+    /// P17: the time after which the supervisor kills the command. It is the step's timeout, plus its grace period and
+    /// a margin.
     pub limit_ms: u64,
     /// P18: until when the command may run, unless the lease is [extended](ToSupervisor::Extend). After that time the
     /// command does not start.
     #[serde(default)]
     pub lease: Option<Lease>,
-    /// The VOLUMEs that the image declares, see [`Clean`]. They are looked at before the first command runs: later
-    /// nobody could tell what the image put there.
+    /// The VOLUMEs that the image declares (see [`Clean`]). The supervisor records their state before the first command
+    /// runs, because later it could not tell which files came from the image.
     #[serde(default)]
     pub volumes: Vec<String>,
     /// The command's secrets, which are masked in its output.
@@ -153,8 +155,9 @@ pub struct StartCommand {
     /// Whether the command gets an empty file at [`SUMMARY_PATH`]. A supervisor of 0.1.0 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub summary: bool,
-    /// The content of the file at [`ROW_PATH`]. An older supervisor would ignore this, but is never sent a row: a
-    /// parked container serves only its own run, all of whose steps ran on workers that know rows (P28).
+    /// The data row to write to [`ROW_PATH`]. An older supervisor would ignore this field, but is never sent a row. A
+    /// parked container serves only its own run, and all steps of a run with rows go to workers that support rows
+    /// (P28).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row: Option<String>,
     /// The caches, which are locked while the command runs. If one is in use, the answer is [`Fault::Busy`].
@@ -177,11 +180,11 @@ impl StartCommand {
     }
 }
 
-/// [`StartCommand::lease`], for commands of exclusive steps.
+/// The deadline for the command of an exclusive step. See [`StartCommand::lease`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// The time by which all of the command's processes must be dead, in ms of the host's `CLOCK_BOOTTIME`. This is a
-    /// time and not a duration, because a frame may wait for as long as its reader is stopped.
+    /// The time by which all of the command's processes must be dead, in ms of the host's `CLOCK_BOOTTIME`. The value
+    /// is an absolute time, because a duration would become wrong if the reader of the message were suspended.
     pub dead_by_ms: u64,
     /// The time from TERM to KILL. KILL comes at `dead_by_ms`.
     pub grace_ms: u64,
@@ -208,7 +211,8 @@ pub struct Offsets {
 pub struct Acked {
     /// The command's id. The acknowledgement is ignored for any other command.
     pub id: String,
-    /// The first byte of each stream that may still be asked for.
+    /// For each stream, the offset up to which the output is acknowledged. The supervisor can discard the bytes before
+    /// it.
     pub upto: Offsets,
 }
 
@@ -250,7 +254,7 @@ pub struct Clean {
     /// supervisor searches the root file system for them.
     #[serde(default)]
     pub sockets: Option<Vec<String>>,
-    /// Changes of files that are undone too.
+    /// The file changes to undo as part of the cleanup.
     #[serde(default, skip_serializing_if = "Undo::is_empty")]
     pub undo: Undo,
 }
@@ -366,7 +370,8 @@ pub enum Stream {
     Stderr,
 }
 
-/// [`FromSupervisor::Exited`]. It is not acknowledged: a `Clean` or `End` means that the worker has it on disk.
+/// The payload of [`FromSupervisor::Exited`]. There is no explicit acknowledgement: a later `Clean` or `End` implies
+/// that the worker has saved the exit to disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exited {
     /// The command's id, which is its attempt's fence.
@@ -392,7 +397,8 @@ pub struct Exit {
     pub offsets: Offsets,
     /// What ended the command.
     pub by: EndedBy,
-    /// Whether the file at [`SUMMARY_PATH`] has content. So most steps cost no [`ToSupervisor::Extract`].
+    /// Whether the file at [`SUMMARY_PATH`] has content. Most steps write no summary, and this flag saves them a
+    /// [`ToSupervisor::Extract`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wrote_summary: bool,
     /// The limits that the command hit.
@@ -420,7 +426,7 @@ impl Status {
     }
 }
 
-/// What the kernel counted.
+/// A command's resource usage, as the kernel counted it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// CPU time in user mode.
@@ -478,7 +484,7 @@ pub enum Fault {
 /// The payload of [`FromSupervisor::Cleaned`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cleaned {
-    /// Why no other command may run in this container; `None` if one may.
+    /// The reason why this container must not run another command, or `None` if it can be reused.
     pub unfit: Option<String>,
     /// The facts about the files that matter for a commit, if the root file system was searched ([`Clean::sockets`]).
     #[serde(default)]

@@ -4,16 +4,16 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The directory of the files that no snapshot may have. `/dev` is the container's own tmpfs.
+/// The directory of the files that must stay out of snapshots. `/dev` is the container's own tmpfs.
 pub const PRIVATE_DIR: &str = "/dev/longshore-step";
 
-/// The file to which a command appends its values.
+/// The file to which a command appends its output values.
 pub const VALUES_PATH: &str = "/dev/longshore-step/values";
 
 /// The file to which a command appends its summary.
 pub const SUMMARY_PATH: &str = "/dev/longshore-step/summary";
 
-/// The file with the row that a command runs.
+/// The file with the data row that a command processes.
 pub const ROW_PATH: &str = "/dev/longshore-step/row";
 
 /// The operator's CA certificates in PEM, beside the supervisor's socket. The file exists only if there are any.
@@ -45,6 +45,6 @@ impl fmt::Debug for Secret {
 pub struct CacheMount {
     /// The mount path in the container.
     pub path: String,
-    /// Whether no other command may use the cache meanwhile.
+    /// Whether the command locks the cache exclusively, so that no other command can use it meanwhile.
     pub exclusive: bool,
 }

@@ -1,4 +1,4 @@
-//! What a supervisor must undo, so that a container has its parent's files again
+//! What a supervisor must undo, so that a container has the files of the parent step again
 //! (`docs/internals/decisions/siblings.md`).
 
 use serde::{Deserialize, Serialize};
@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 /// would not fit into a frame, and in the supervisor's memory they would count towards the container's limit.
 pub const ORIGINALS_FILE: &str = "originals";
 
-/// [`Clean::undo`](super::Clean::undo), applied in the order of its fields. Paths are relative to the root, whose own
-/// path is empty. They are bytes, because names need not be UTF-8. No link is followed. Applying an undo is idempotent.
+/// The file operations of [`Clean::undo`](super::Clean::undo), which are applied in the order of the fields. Paths are
+/// relative to the root, whose own path is empty. They are bytes, because names need not be UTF-8. No link is followed.
+/// Applying an undo is idempotent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undo {
     /// What to remove, with everything below it.
@@ -32,7 +33,8 @@ impl Undo {
     }
 }
 
-/// A file or directory as the parent had it. A directory that exists keeps its entries; anything else is recreated.
+/// A file or directory as the parent step left it. A directory that exists keeps its entries; anything else is
+/// recreated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Original {
     /// The file's type and permissions, as in `st_mode`: a directory, a regular file, a symbolic link or a named pipe.
@@ -45,7 +47,7 @@ pub struct Original {
     pub bytes: u64,
     /// Where a link leads.
     pub target: Vec<u8>,
-    /// A directory gets its time from [`Undo::times`], after its entries.
+    /// The modification time. A directory instead gets its time from [`Undo::times`], after its entries are restored.
     pub modified: FileTime,
 }
 

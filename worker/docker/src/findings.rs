@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::notes::BOOT_ID;
 
-/// Findings are saved only if supervisors work. If they do not, the user may fix the cause at any time.
+/// The saved results of testing an Engine. They are saved only if supervisors work there, because the user could fix a
+/// failure at any time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Findings {
     pub(super) subject: Subject,
@@ -36,7 +37,8 @@ impl Subject {
 }
 
 impl Findings {
-    /// `None` if the file is missing or damaged, or describes another [`Subject`].
+    /// Reads the saved findings. Returns `None` if the file is missing or damaged, or if it is for another Engine, boot
+    /// or Longshore version (another [`Subject`]).
     pub(super) async fn read(file: &Path, subject: &Subject) -> Option<Self> {
         let json = tokio::fs::read(file).await.ok()?;
         serde_json::from_slice(&json).ok().filter(|findings: &Self| findings.subject == *subject)

@@ -53,7 +53,8 @@ use self::parts::Parts;
 #[derive(Clone)]
 pub struct DockerEngine {
     parts: Arc<Parts>,
-    /// Cancels [`Api::life`]. Background tasks have only the parts, or they would keep themselves alive.
+    /// Cancels [`Api::life`] when the last clone is dropped. Background tasks hold only `parts`, because holding this
+    /// guard would keep them alive forever.
     _life: Arc<DropGuard>,
 }
 
@@ -76,9 +77,9 @@ impl DockerEngine {
         Ok(Self { parts, _life: Arc::new(life.drop_guard()) })
     }
 
-    /// Removes what was made for dead workers themselves, the holders of their network namespaces for instance.
-    /// `is_dead` gets a worker, and whether the container has ended. To be called after the containers of their
-    /// attempts are gone ([`Containers::destroy`]).
+    /// Removes the helper objects of dead workers, such as the containers that hold their network namespaces. `is_dead`
+    /// receives a worker's id, and whether its helper container has ended. Call this after the containers of those
+    /// workers' attempts are gone ([`Containers::destroy`]).
     pub async fn remove_dead(&self, is_dead: impl Fn(&WorkerId, bool) -> bool) -> Result<(), EngineError> {
         traces::remove_dead(&self.parts, is_dead).await
     }

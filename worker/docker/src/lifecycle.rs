@@ -75,8 +75,9 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
     given
 }
 
-/// The Engine makes the missing directories above a mount with root as their owner. A user with a cache at
-/// `~/.cache/pip` could not write to `~/.cache` then.
+/// Makes the step's user the owner of the directories that were created above mounts. The Engine makes the missing
+/// directories above a mount with root as their owner. A user with a cache at `~/.cache/pip` could not write to
+/// `~/.cache` then.
 async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
     if containers::mount_points(&spec.shape).next().is_none() {
         return Ok(());

@@ -1,5 +1,5 @@
-//! Notes of writes that may not be on the Engine's disk yet. A note from an earlier boot of the host says what a power
-//! cut may have damaged.
+//! Notes of writes that might not be on the Engine's disk yet. A note from an earlier boot of the host says what a
+//! power cut may have damaged.
 //!
 //! Each note is an empty volume with a label. So it is on the Engine, where every worker and every local run finds it,
 //! whichever state directory they have.
@@ -41,7 +41,8 @@ pub(crate) enum Topic {
     Load,
     /// Containers may write to a cache.
     Cache { volume: String },
-    /// A power cut has interrupted a pull or load that began at `since_ms`, and its layers may still be here.
+    /// A power cut has interrupted a pull or load that began at `since_ms`, and its layers might still be on the
+    /// Engine's disk.
     Orphans { since_ms: u64 },
 }
 

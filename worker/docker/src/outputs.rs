@@ -10,7 +10,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 /// The timeout for extracting files. It equals the timeout for injecting them.
 const EXTRACT: Duration = Duration::from_mins(30);
 
-/// More than a tar adds to one file: its header and its padding.
+/// An upper bound on the bytes that a tar adds to one file for its header and padding.
 const FRAMING_BYTES: u64 = 1024;
 
 /// Limits the time of an extraction.

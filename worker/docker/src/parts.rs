@@ -33,7 +33,7 @@ pub(super) struct Parts {
 }
 
 impl Parts {
-    /// `config_dir` is the directory of Docker's own `config.json`.
+    /// Creates all components for one Engine. `config_dir` is the directory of Docker's own `config.json`.
     pub(super) fn new(api: Api, proxies: ProxyEnvironment, config_dir: PathBuf) -> Self {
         let proxies = Arc::new(proxies);
         let ipv6 = Arc::new(Ipv6::default());

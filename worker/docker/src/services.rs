@@ -22,17 +22,17 @@ use super::api::{Api, ProxyEnvironment, QUESTION, errors};
 use super::containers::{self, names_of};
 use super::supervised::{MOUNTED_AT, TrustWrapper};
 
-/// A probe that takes longer has failed. The Engine cannot kill a probe, so the probe runs until its container is
-/// removed.
+/// The timeout for a service's readiness probe. The Engine cannot kill a probe, so the probe runs until its container
+/// is removed.
 const PROBE: Duration = Duration::from_secs(10);
 
 /// How much of a probe's output explains its failure.
 const PROBE_BYTES_MAX: usize = 500;
 
-/// The Engine notes a probe's exit a moment after its output has ended.
+/// The interval for polling a probe's exit code, which the Engine records a moment after the output has ended.
 const EXIT_PAUSE: Duration = Duration::from_millis(5);
 
-/// The Engine keeps two files of this size of a service's output.
+/// The size of each of the two log files in which the Engine keeps a service's output.
 const LOG_FILE_SIZE: &str = "16m";
 
 pub(super) struct ServiceContainers {
@@ -153,7 +153,8 @@ impl ServiceContainers {
         bytes_max: usize,
     ) -> Result<Vec<u8>, EngineError> {
         let name = step.service(service);
-        // The Engine copies output at its own pace. It has all of it only once it says that the container has ended.
+        // Stop the service first. The Engine copies output asynchronously, so the log is complete only once the
+        // container has ended.
         containers::stop(&self.api, &name, Duration::ZERO).await?;
         let output = self.api.client().logs(&name, Some(LogsOptionsBuilder::new().stdout(true).stderr(true).build()));
         self.api.limited("logs", QUESTION, tail(output, bytes_max)).await.map_err(|error| errors::gone(error, &name))
@@ -174,7 +175,7 @@ impl ServiceContainers {
     }
 }
 
-/// A service has the rights of a step, unless it is privileged.
+/// Builds the configuration of a service's container. A service has the rights of a step, unless it is privileged.
 fn body(step: &ContainerName, service: &Service, proxies: &ProxyEnvironment) -> ContainerCreateBody {
     let rotation = [("max-size", LOG_FILE_SIZE), ("max-file", "2")].map(|(key, value)| (key.into(), value.into()));
     let mut host = HostConfig {
@@ -202,7 +203,8 @@ fn body(step: &ContainerName, service: &Service, proxies: &ProxyEnvironment) -> 
     }
 }
 
-/// Starts the service through the wrapper, which replaces itself with the image's entrypoint.
+/// Starts the service through the wrapper that provides the operator's CA certificates. The wrapper replaces itself
+/// with the image's entrypoint.
 fn wrap(body: &mut ContainerCreateBody, image: ImageConfig, wrapper: &TrustWrapper) {
     let entrypoint = image.entrypoint.filter(|words| words != &[""]).unwrap_or_default();
     let argv = [entrypoint, body.cmd.clone().or(image.cmd).unwrap_or_default()].concat();

@@ -1,6 +1,7 @@
-//! Prepares the Engine for a worker, and finds out whether supervisors work here: whether the Engine's containers see
-//! the worker's files, may execute them, and have process ids that the worker can tell apart. The first container that
-//! holds a network namespace tests all of these conditions, unless an earlier worker has left its [`Findings`].
+//! Prepares the Engine for a worker, and finds out whether supervisors work on it. For that, the Engine's containers
+//! must see the worker's files, be allowed to execute them, and have process ids that the worker can tell apart. The
+//! first container that holds a network namespace tests all of these conditions, unless an earlier worker has left its
+//! [`Findings`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,10 +24,12 @@ use super::parts::Parts;
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(3);
 
-/// A start may fail because of something else on the host, but not three times in a row.
+/// How many times to try starting the test container. An unrelated problem on the host can make a start fail, but not
+/// three times in a row.
 const TRIES: u32 = 3;
 
-/// A failure of the worker's disk is not an error here: the worker then runs without supervisors.
+/// Unpacks the supervisor, and starts a background task that tests whether supervisors work. A failure of the worker's
+/// disk is not an error here: the worker then runs without supervisors.
 pub(super) async fn begin(parts: &Arc<Parts>, duty: WorkerSetup) {
     let worker = duty.worker.clone();
     let refused = match parts.supervisors.begin(duty).await {
@@ -40,8 +43,8 @@ pub(super) async fn begin(parts: &Arc<Parts>, duty: WorkerSetup) {
     tokio::spawn(async move { Box::pin(life.run_until_cancelled(run(&parts, worker, refused))).await });
 }
 
-/// Under another runtime there is no direct mode, and no pooled namespace. If a test container fails, the worker exits
-/// now, because otherwise every step would fail.
+/// Prepares the Engine for an alternative runtime such as gVisor. Every container then needs a supervisor, and network
+/// namespaces are not pooled. If a test container fails, the worker exits now, because otherwise every step would fail.
 pub(super) async fn begin_under_runtime(parts: &Parts, duty: WorkerSetup) -> Result<(), EngineError> {
     let worker = duty.worker.clone();
     let runtime = duty.runtime.clone().unwrap_or_default();
@@ -75,8 +78,8 @@ pub(super) async fn begin_under_runtime(parts: &Parts, duty: WorkerSetup) -> Res
     Ok(())
 }
 
-/// Finds out how commands run here, and then pools network namespaces until the Engine is dropped. `refused` says why
-/// there are no supervisors, if that is known.
+/// Detects whether supervisors work on this Engine. If they do, keeps the pool of network namespaces filled until the
+/// Engine is dropped. `refused` is the reason against supervisors, if one is already known.
 async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
     let file = parts.supervisors.duty().and_then(|duty| duty.findings.as_deref());
     let shared = file.zip(parts.identity.get()).map(|(file, engine)| (file, Subject::now(engine)));
@@ -88,8 +91,8 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
         }
         drop(tokio::fs::remove_file(file).await);
     } else if let Err(error) = parts.snapshots.remove_unfinished(&worker).await {
-        // This cleanup runs before anything is created or adopted. Later, nobody could tell a new flattening from an
-        // unfinished one.
+        // This cleanup runs before anything is created or adopted. Later, it could mistake a snapshot that is being
+        // flattened for the leftover of a crash.
         tracing::debug!(%error, "unfinished snapshots could not be removed");
     }
     let tried = match refused {
@@ -114,8 +117,9 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
     Box::pin(parts.namespaces.fill()).await; // boxed: it is large, and there is one in a process
 }
 
-/// Lets steps start without a test container. Returns `true` when namespaces are wanted, and `false` when a container
-/// has failed, so that nobody knows how commands run here.
+/// Trusts an earlier worker's findings, so that steps can start without a test container. Returns `true` once pooling
+/// network namespaces becomes worthwhile. Returns `false` if a container fails first, in which case supervisors must be
+/// tested again.
 async fn rely_on(parts: &Parts, findings: &Findings) -> bool {
     parts.ipv6.set(findings.has_ipv6);
     if !findings.lowers_oom_score {

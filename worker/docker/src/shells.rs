@@ -13,10 +13,11 @@ use longshore_protocol::output::Stream;
 use super::api::{Api, QUESTION};
 use super::{DockerEngine, lifecycle};
 
-/// The Engine cannot signal an `exec`, so the shell leaves its process id where every user may write.
+/// The file with the debug shell's process id, in a directory that every user can write to. It is needed because the
+/// Engine cannot signal an `exec`.
 const PID_FILE: &str = "/dev/shm/.longshore-shell";
 
-/// The Engine may end the output a moment before it knows the exit code.
+/// The interval for polling a shell's exit code. The Engine may end the output a moment before it knows the exit code.
 const EXIT_PAUSE: Duration = Duration::from_millis(20);
 
 impl Shells for DockerEngine {
@@ -76,8 +77,8 @@ impl Shells for DockerEngine {
     }
 }
 
-/// The OOM killer should kill this process first, like a step's process. Its terminal gets its size here, because an
-/// Engine before 23 can only change that after the start.
+/// Wraps a shell's command in a script that records its pid, raises its OOM score to that of a step, and sets the
+/// terminal's size. An Engine before version 23 can set the size only after the start.
 fn wrapped(argv: &[String], terminal: Option<&Terminal>) -> Vec<String> {
     let size = terminal.map(|Terminal { size, .. }| format!("stty rows {} cols {};", size.rows, size.columns));
     let prepare = format!("echo 1000 > /proc/self/oom_score_adj; echo $$ > {PID_FILE}; {}", size.unwrap_or_default());

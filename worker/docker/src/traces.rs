@@ -12,11 +12,11 @@ use super::images::{EMPTY_IMAGE, ensure_empty_image};
 use super::parts::Parts;
 use super::{recovery, snapshots};
 
-/// The repository of marks: each is one more name of the empty image. It is not below `longshore/`, where snapshots are
-/// listed.
+/// The repository of the marks by which workers recognise their Engine. Each mark is a tag of the empty image. The
+/// repository is not below `longshore/`, where snapshots are listed.
 const MARKS: &str = "longshore-worker";
 
-/// Leaves a worker's mark.
+/// Marks the Engine as used by this worker, by tagging the empty image with the worker's id.
 pub(super) async fn mark(api: &Api, worker: &WorkerId) -> Result<(), EngineError> {
     if is_marked(api, worker).await? {
         return Ok(());
@@ -59,7 +59,8 @@ pub(super) async fn have_left(api: &Api, mut workers: Vec<WorkerId>) -> Result<B
     Ok(found)
 }
 
-/// Removes what was made for dead workers themselves, not for an attempt.
+/// Removes the helper containers and unfinished snapshots of dead workers. The containers of their attempts are not
+/// removed here.
 pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool) -> bool) -> Result<(), EngineError> {
     let mut workers = BTreeSet::new();
     for (name, ended) in containers(&parts.api).await? {

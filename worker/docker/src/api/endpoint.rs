@@ -19,7 +19,8 @@ use super::settings::Settings;
 /// Where Docker listens by default.
 const DEFAULT_ADDRESS: &str = "unix:///var/run/docker.sock";
 
-/// This name means no context: `DOCKER_HOST`, else Docker's own socket.
+/// The context name that stands for no context. It selects `DOCKER_HOST` if that is set, and otherwise Docker's default
+/// socket.
 const NO_CONTEXT: &str = "default";
 
 /// The HTTP client's timeout, which applies to all calls. [`Api::limited`](super::Api::limited) sets a shorter timeout
@@ -57,7 +58,7 @@ pub(crate) struct Endpoint {
     pub(crate) address: String,
     /// The Docker context from which the address comes, if any.
     pub(crate) context: Option<String>,
-    /// `None`: without TLS.
+    /// The TLS files, or `None` for a connection without TLS.
     tls: Option<Tls>,
 }
 
@@ -175,7 +176,8 @@ impl Endpoint {
         client.map_err(|error| self.unreachable(&error))
     }
 
-    /// The client looks for the socket's file before it connects, and its error says less than the kernel's.
+    /// Converts a connection error. A missing socket is reported as `ENOENT`, which is more informative than the HTTP
+    /// client's own error.
     fn unreachable(&self, error: &bollard::errors::Error) -> EngineError {
         match error {
             bollard::errors::Error::SocketNotFoundError(_) => {

@@ -31,13 +31,13 @@ pub(crate) fn refused(operation: &'static str, status: u16, reason: String) -> E
     }
 }
 
-/// The kernel's texts for ENOSPC and EDQUOT.
+/// Whether a message contains the kernel's text for ENOSPC or EDQUOT.
 fn is_disk_full(reason: &str) -> bool {
     let reason = reason.to_ascii_lowercase();
     reason.contains("no space left on device") || reason.contains("disk quota exceeded")
 }
 
-/// A 404 for a container means that it does not exist.
+/// Converts a 404 response about a container into [`EngineError::Gone`].
 pub(crate) fn gone(error: EngineError, container: &str) -> EngineError {
     match error {
         EngineError::Refused { status: 404, .. } => EngineError::Gone { name: container.to_owned() },
@@ -75,7 +75,8 @@ pub(crate) fn unreachable(address: &str, error: &(dyn StdError + 'static)) -> En
     EngineError::Unreachable { address: address.to_owned(), reason }
 }
 
-/// Why a start was refused: because of the command, with the exit code that a shell would give, or for another reason.
+/// Classifies the error of a container's start. If the command is at fault, the result is `CannotStart`, with the exit
+/// code that a shell would give.
 pub(crate) fn start_refused(error: EngineError, container: &impl ToString) -> EngineError {
     let EngineError::Refused { status, reason, operation } = error else { return error };
     if status == 404 && reason.contains("No such container") {

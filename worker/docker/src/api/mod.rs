@@ -50,7 +50,7 @@ pub(crate) struct DataRoot {
 #[derive(Clone)]
 pub(crate) struct Api {
     client: Client,
-    /// For error messages.
+    /// The Engine's address, for error messages.
     address: Arc<str>,
     /// Cancelled when nobody uses the Engine any more: background tasks end with it.
     life: CancellationToken,
@@ -64,7 +64,7 @@ impl Api {
     /// Connects, and agrees on a version of the API.
     pub(crate) async fn connect(endpoint: &Endpoint, life: CancellationToken) -> Result<Self, EngineError> {
         let address = endpoint.shown();
-        // The only request that names no version.
+        // This is the only request whose path contains no API version.
         let newest = *bollard::API_DEFAULT_VERSION;
         let client = endpoint.client(newest)?;
         let answer = match tokio::time::timeout(CONNECT, client.version()).await {

@@ -8,10 +8,11 @@ use bollard::models::SystemVersion;
 use bollard::{BollardRequest, ClientVersion, Docker};
 use longshore_engine::EngineError;
 
-/// Docker 20.10's version, the oldest that the tests run against. It has all that Longshore needs.
+/// The oldest supported API version. It belongs to Docker 20.10, the oldest Engine that the tests run against, and has
+/// all that Longshore needs.
 const OLDEST: ClientVersion = ClientVersion { major_version: 1, minor_version: 41 };
 
-/// Docker 23's version.
+/// The API version of Docker 23.
 const DOCKER_23: ClientVersion = ClientVersion { major_version: 1, minor_version: 42 };
 
 /// What Podman calls itself among the components of its version.

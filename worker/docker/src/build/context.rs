@@ -31,8 +31,8 @@ pub(super) struct Context {
 }
 
 impl Context {
-    /// `parents` maps the names of the builds that this build uses as bases to their image references. Does blocking
-    /// I/O.
+    /// Reads the Dockerfile from the tar, and finds its base images. `parents` maps the names of the builds that this
+    /// build uses as bases to their image references. Does blocking I/O.
     pub(super) fn read(tar: File, build: Build, parents: &BTreeMap<String, String>) -> io::Result<Self> {
         let Some(saved) = Dockerfile::bytes_in_tar(&tar, &build.file)? else {
             return Ok(Self { tar, build, dockerfile: None, is_as_packed: true, bases: Vec::new() });

@@ -63,7 +63,7 @@ impl Builds {
             Ok(_) if build.no_cache => {}
             found => return found,
         }
-        // The tar is read twice.
+        // Save the tar to a temporary file, because it is read twice.
         let scratch = supervisors.duty().map_or_else(std::env::temp_dir, |duty| duty.dir.clone());
         let tar = spool(packed, scratch).await?;
         let description = build.clone();
@@ -71,7 +71,7 @@ impl Builds {
         let prepared = blocking(move || Context::read(tar, description, &parents));
         let context = prepared.await.map_err(|error| disk(&error))?;
 
-        // A stage that is not built may name an image that cannot be pulled.
+        // A failed pull is not fatal yet, because the image might belong to a stage that is not built.
         let mut pull_failed = None;
         for base in &context.bases {
             if let Err(error) = self.images.ensure(&dockerfile::on_this_platform(base)).await {

@@ -9,7 +9,7 @@
 
 use std::collections::HashMap;
 
-/// A longer line is cut into several.
+/// The maximum length of a progress line. A longer line is split into several.
 const LINE_BYTES_MAX: usize = 16 * 1024;
 
 /// The instructions that have begun, by their digests.

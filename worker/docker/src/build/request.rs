@@ -21,7 +21,7 @@ use super::progress::Progress;
 use super::trust::as_written;
 use crate::api::{Api, errors};
 
-/// The HTTP client rejects URLs of 64 KiB or more.
+/// The maximum length of the request's path and query. The HTTP client rejects URLs of 64 KiB or more.
 const PATH_BYTES_MAX: usize = 60_000;
 
 /// The path of the call, with its query.
@@ -35,7 +35,8 @@ pub(super) fn path(reference: &str, build: &Build, file: &str, args: &BTreeMap<S
     format!("{}?{}", url.path(), url.query().unwrap_or_default())
 }
 
-/// Returns when the build has ended. There is no timeout: the Engine cancels the build when this future is dropped.
+/// Sends the build request, and forwards its progress to `lines` until the build has ended. There is no timeout: the
+/// Engine cancels the build when this future is dropped.
 pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sender<String>) -> Result<(), EngineError> {
     if path.len() > PATH_BYTES_MAX {
         return Err(EngineError::BuildFailed { reason: "its `args` are too long".to_owned() });

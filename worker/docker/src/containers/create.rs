@@ -16,18 +16,19 @@ use super::devices;
 use super::shape::{is_wrong_shape, with_shape};
 use crate::api::{Api, ProxyEnvironment};
 
-/// The Engine makes a layer's directories, which takes long on a slow disk.
+/// The timeout for creating a container. The Engine makes a layer's directories, which takes long on a slow disk.
 const CREATE: Duration = Duration::from_mins(1);
 
 /// The kernel's default period for CPU quotas.
 pub(crate) const CPU_PERIOD_US: i64 = 100_000;
 
-/// The most processes that a kernel can have. Without an explicit limit, a new container would get systemd's default
-/// under the systemd cgroup driver, and a reused container would get no limit. The Engine treats -1 as not set.
+/// The process limit that stands for "unlimited": the most processes that a kernel can have. Without an explicit limit,
+/// a new container would get systemd's default under the systemd cgroup driver, and a reused container would get no
+/// limit. The Engine treats -1 as not set.
 pub(crate) const NO_PIDS_LIMIT: i64 = 4 * 1024 * 1024;
 
-/// A host that is out of memory kills the processes of steps and services before its worker and its Engine. A
-/// supervisor gives its commands the same score.
+/// The OOM score of steps and services. With it, a host that is out of memory kills the processes of steps and services
+/// before its worker and its Engine. A supervisor gives its commands the same score.
 pub(crate) const OOM_SCORE_OF_STEPS: i64 = 1000;
 
 /// If this sysctl is `0`, a container's loopback interface has the address `::1`.
@@ -83,8 +84,9 @@ pub(crate) fn create_error(error: EngineError, spec: &ContainerSpec) -> EngineEr
     }
 }
 
-/// A container whose first process is the step's command. A commit keeps its environment. The new image's configuration
-/// has only the names, but its history also has the values: so passwords are left out.
+/// Builds the configuration of a container whose first process is the step's command. Proxies with passwords are left
+/// out, because a commit keeps the container's environment. The committed image's configuration has only the variables'
+/// names, but its history also has their values.
 pub(crate) fn direct_body(
     spec: &ContainerSpec,
     image: Option<&ImageConfig>,
@@ -105,8 +107,9 @@ pub(crate) fn direct_body(
     }
 }
 
-/// A container whose first process will be a supervisor. The configuration contains nothing about the step's command.
-/// `joined` is the network of another container, which also gives the new container its host name and its `/etc/hosts`.
+/// Builds the configuration of a container whose first process will be a supervisor. The configuration contains nothing
+/// about the step's command. `joined` is the network of another container, which also gives the new container its host
+/// name and its `/etc/hosts`.
 pub(crate) fn supervised_body(
     spec: &ContainerSpec,
     image: Option<&ImageConfig>,
@@ -122,7 +125,7 @@ pub(crate) fn supervised_body(
     }
 }
 
-/// A step's limits, shape and devices.
+/// Builds the host configuration with a step's limits, devices and shape (its mounts and ulimits).
 fn step_config(spec: &ContainerSpec) -> HostConfig {
     let device_requests = devices::requests(&spec.command.provided.devices);
     with_shape(HostConfig { device_requests, ..host_config(&spec.resources) }, &spec.shape, &spec.tenant)

@@ -14,7 +14,7 @@ use super::{create, stop};
 use crate::api::Api;
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 
-/// A runtime that cannot set the sysctl names this path.
+/// The path that appears in a runtime's error message if it cannot set the IPv6 sysctl.
 const SYSCTLS: &str = "/proc/sys/net/ipv6";
 
 /// A program that no image has.
@@ -75,8 +75,8 @@ impl Ipv6 {
         }
     }
 
-    /// Notes that there is no IPv6 if that is why a container did not start. Returns whether the container may start
-    /// now: its configuration has lost the sysctl.
+    /// If a container failed to start because the kernel has no IPv6, records that fact and removes the IPv6 sysctl
+    /// from `body`. Returns whether it did so, in which case the start is worth retrying.
     pub(crate) fn give_up(&self, error: &EngineError, body: &mut ContainerCreateBody) -> bool {
         let sysctls = body.host_config.as_mut().and_then(|host| host.sysctls.as_mut());
         let may_start = is_missing(error) && sysctls.is_some_and(|all| all.remove(create::LOOPBACK_SYSCTL).is_some());

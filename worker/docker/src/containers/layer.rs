@@ -14,8 +14,8 @@ pub(crate) fn layer_of(inspected: &ContainerInspectResponse) -> Option<PathBuf> 
     inspected.graph_driver.as_ref()?.data.get("UpperDir").map(PathBuf::from)
 }
 
-/// Whether this process can see what a container of this Engine has written, and so reset it for a sibling. A process
-/// that is not root can use a viewer container for that. Does blocking I/O.
+/// Whether this process can see what a container of this Engine has written, and so reset it for a sibling (another
+/// step with the same parent). A process that is not root can use a viewer container for that. Does blocking I/O.
 pub fn sees_layers(engine: &EngineInfo) -> bool {
     // The attributes of a rootless Engine need no capability.
     let is_rootless = || fs::metadata(&engine.data_root).is_ok_and(|dir| dir.uid() != 0);

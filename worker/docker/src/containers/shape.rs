@@ -1,4 +1,5 @@
-//! The settings that a container keeps for life: its caches, its directories in memory, and its ulimits.
+//! A container's *shape*: the settings that cannot change after its creation, such as its caches, tmpfs mounts and
+//! ulimits.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +13,8 @@ use crate::api::Api;
 /// The timeout for listing a container's changes, for which the Engine compares all of its files with the image.
 const CHANGES: Duration = Duration::from_mins(2);
 
-/// Adds a shape to a container's configuration. The Engine makes the volumes that are missing.
+/// Adds a shape (caches, tmpfs mounts and ulimits) to a container's configuration. The Engine makes the volumes that
+/// are missing.
 pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostConfig {
     if shape.is_empty() {
         return host;
@@ -66,7 +68,7 @@ pub(crate) async fn added_paths(api: &Api, container: &ContainerName) -> Result<
     Ok(added)
 }
 
-/// Whether the Engine has refused a container because of its shape.
+/// Whether the Engine has refused a container because of its mounts or ulimits.
 pub(crate) fn is_wrong_shape(reason: &str) -> bool {
     ["rlimit", "ulimit", "Duplicate mount point", "not a directory"].iter().any(|words| reason.contains(words))
 }

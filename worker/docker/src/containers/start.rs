@@ -6,10 +6,11 @@ use longshore_engine::EngineError;
 
 use crate::api::{Api, errors};
 
-/// A start takes 0.1 to 0.3 s, or several seconds on a host that is swapping.
+/// The timeout for starting a container. A start takes 0.1 to 0.3 s, or several seconds on a host that is swapping.
 const START: Duration = Duration::from_mins(2);
 
-/// A stall takes 30 s, and is rare. A host with two in a row has another problem.
+/// How many times a start is tried if containerd's shim stalls. A stall takes 30 s and is rare, so two in a row point
+/// to another problem on the host.
 const TRIES: u32 = 2;
 
 /// Starts a created container.

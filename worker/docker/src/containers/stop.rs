@@ -16,13 +16,15 @@ use crate::api::{Api, QUESTION};
 /// killed: then the host has a problem, and the caller must know.
 const KILLED: Duration = Duration::from_secs(30);
 
-/// Removing a large layer is a slow `rm -r` on the Engine's disk.
+/// The timeout for removing a container. Removing a large layer is a slow `rm -r` on the Engine's disk.
 const REMOVE: Duration = Duration::from_mins(2);
 
-/// How long to wait for a removal that somebody else has begun: about as long as one takes.
+/// The pause before checking again on a container that another client is removing. It is about as long as a removal
+/// takes.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 
-/// TERM, then KILL after `grace`. The API's own stop is not used: it sends the image's STOPSIGNAL.
+/// Stops a container with SIGTERM, followed by SIGKILL after `grace`. The API's stop call is not used, because it sends
+/// the image's STOPSIGNAL.
 pub(crate) async fn stop(api: &Api, container: &str, grace: Duration) -> Result<(), EngineError> {
     if !grace.is_zero() {
         if !signal(api, container, "SIGTERM").await? {
@@ -43,7 +45,7 @@ pub(crate) async fn stop(api: &Api, container: &str, grace: Duration) -> Result<
     }
 }
 
-/// Returns whether the container was running.
+/// Sends a signal to a container. Returns whether the container was running.
 async fn signal(api: &Api, container: &str, signal: &str) -> Result<bool, EngineError> {
     let options = KillContainerOptionsBuilder::new().signal(signal).build();
     let call = api.client().kill_container(container, Some(options));

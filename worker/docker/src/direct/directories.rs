@@ -20,13 +20,13 @@ pub(super) enum Found {
 /// A container that unpacks the tar which is written to it. Paths have no leading `/`, and only their last name may be
 /// a link.
 pub(super) trait Destination: Write {
-    /// What is at a path. A part of what was written may not be there yet.
+    /// Returns what is at a path in the container. Some entries that were already written might not be unpacked yet.
     fn look_up(&mut self, path: &Path) -> io::Result<Found>;
 
     /// Whether a directory is empty.
     fn is_empty(&mut self, path: &Path) -> io::Result<bool>;
 
-    /// The tar is complete. Returns when it is unpacked.
+    /// Ends the tar, and waits until it is unpacked.
     fn finish(&mut self) -> io::Result<()>;
 }
 
@@ -46,7 +46,8 @@ pub(super) struct Directories {
     known: HashMap<PathBuf, Directory>,
     /// Symbolic links that the tar made, by their paths in the container.
     links: HashSet<PathBuf>,
-    /// Directories that the tar has made or will make, by their paths in the container. They may not be there yet.
+    /// Directories that the tar has made or will make, by their paths in the container. They might not exist in the
+    /// container yet.
     made: HashSet<PathBuf>,
     /// Directories that must be made before the next entry, parents first.
     pub(super) missing: Vec<PathBuf>,
@@ -60,7 +61,7 @@ impl Directories {
         Ok(())
     }
 
-    /// Finds a directory by its name in the tar. Missing ones are noted.
+    /// Finds a directory by its name in the tar. Directories that do not exist yet are added to `missing`.
     pub(super) fn find(&mut self, container: &mut impl Destination, name: &Path) -> Result<Directory, WalkError> {
         if let Some(directory) = self.known.get(name) {
             return Ok(directory.clone());
@@ -139,7 +140,8 @@ impl Directories {
         }
     }
 
-    /// Finds the directory at `path`, seen from the directory `from`. Missing ones are noted.
+    /// Finds the directory at `path`, seen from the directory `from`. Directories that do not exist yet are added to
+    /// `missing`.
     fn enter(&mut self, container: &mut impl Destination, from: &Path, path: &Path) -> Result<Directory, WalkError> {
         let mut at = Directory { path: from.to_owned(), is_new: false };
         let mut walk = Walk::new(path);

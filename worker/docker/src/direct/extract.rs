@@ -19,10 +19,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::{Api, QUESTION};
 
-/// Large enough that handing a chunk from one thread to another takes negligible time.
+/// The size of a chunk of the tar. It is large enough that passing chunks between threads takes negligible time.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Enough that a short pause of one side does not stop the other.
+/// How many chunks can be queued between the threads. It is enough that a short pause on one side does not stall the
+/// other.
 const CHUNKS_MAX: usize = 4;
 
 pub(crate) async fn extract(
@@ -51,12 +52,13 @@ pub(crate) async fn extract(
     extracted.map_err(|error| error.downcast().unwrap_or_else(|error| api.lost(format!("its tar is broken: {error}"))))
 }
 
-/// A container's files, for a thread that may block.
+/// Reads a container's files through the Engine's API. The methods block.
 struct Source {
     api: Api,
     container: ContainerName,
     runtime: Handle,
-    /// The Engine locks the container while it sends, so reading must stop as soon as nobody wants the tar.
+    /// Cancelled when the caller gives up. The Engine locks the container while it sends, so reading must stop as soon
+    /// as nobody wants the tar.
     abandoned: CancellationToken,
 }
 
@@ -83,7 +85,7 @@ impl Source {
             };
             packer.add(&pattern.base().join(below), &kind, info_of(&entry)?, &mut entry)?;
         }
-        // The file's other name may not be among the outputs.
+        // Pack each hard link as a regular file, because the file that it links to might not be among the outputs.
         for below in hard_links {
             if let Some(entry) = self.download(&base.join(&below)).entries()?.next() {
                 let mut entry = entry?;
@@ -103,7 +105,7 @@ impl Source {
                 self.follow(Path::new(&found.link_target))
             }
             Ok(_) => Ok(Some(path.to_owned())),
-            // 500 is also the answer for a path below a file, and comes without a reason.
+            // The Engine also responds with 500, without a reason, if a parent of the path is a file.
             Err(EngineError::Refused { status: 404 | 500, .. }) => {
                 self.runtime.block_on(self.api.inspect(self.container.as_str())).map_err(io::Error::other)?;
                 Ok(None)

@@ -1,7 +1,7 @@
 //! Streams a tar into a created container, rewritten on the way, in constant memory.
 //!
 //! `input → (4 chunks) → a thread that rewrites it → `[`Uploads`]` → the Engine`, which unpacks it in the container's
-//! root. The thread asks the Engine what is in the container, so that links stay.
+//! root. The thread asks the Engine what is in the container, so that existing symbolic links are preserved.
 
 use std::io::{self, Read};
 use std::time::Duration;
@@ -17,7 +17,8 @@ use super::uploads::Uploads;
 use super::{owner, rewrite};
 use crate::api::Api;
 
-/// Half an hour moves some 10 GB over a slow line to a slow disk. Sources are smaller.
+/// The timeout for injecting a tar. Half an hour is enough for about 10 GB over a slow network to a slow disk, and
+/// source trees are smaller.
 const INJECT: Duration = Duration::from_mins(30);
 
 /// The buffer size for reading the input.

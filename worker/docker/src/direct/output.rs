@@ -16,9 +16,9 @@ use tokio::time::Instant;
 /// The most bytes in one piece of output, as [`Running::output`](longshore_engine::Running) promises.
 const PIECE_BYTES_MAX: usize = 64 * 1024;
 
-/// The Engine closes the output before it reports the exit, so the rest is in its memory. If nothing comes for this
-/// long, not even the end, the connection is dead. This is shorter than most steps' timeouts, which would count as the
-/// user's failure.
+/// How long to wait for more output after the command's exit. The Engine closes the output before it reports the exit,
+/// so it already has the rest in memory. This much silence therefore means that the connection is dead. The wait is
+/// shorter than most steps' timeouts, because a step's timeout would count as the user's failure.
 const REST: Duration = Duration::from_secs(20);
 
 /// After a command's end the Engine reads its pipes for two more seconds, and throws away what it could not pass on by
@@ -30,8 +30,9 @@ const ENGINE_PATIENCE: Duration = Duration::from_secs(2);
 /// `blockThreshold`). If less than this came after the exit, the Engine had read everything.
 const ENGINE_BUFFER_BYTES: usize = 1_000_000;
 
-/// What may be in the pipes when a command ends: 64 KiB in a pipe and 32 KiB in a copy for each stream, and room to
-/// spare. If so much was read in the last two seconds, the Engine has come to the end.
+/// The most output that can be in transit when a command ends. For each stream, that is 64 KiB in the pipe and 32 KiB
+/// in a copy buffer, plus a margin. If we read this much in the last two seconds, the Engine has reached the end of the
+/// output.
 const PIPES_BYTES_MAX: usize = 1024 * 1024;
 
 pub(super) type AttachedFrames = Pin<Box<dyn Frames<Item = Result<LogOutput, ClientError>> + Send>>;
@@ -48,7 +49,8 @@ pub(super) enum OutputEnd {
 /// Copies frames from the Engine to the reader of the output, and holds no more than one.
 pub(super) struct OutputCopy {
     frames: AttachedFrames,
-    /// Pieces that the reader has not read yet. They are kept here because a run may be cancelled at any await.
+    /// Pieces that the reader has not read yet. They are kept here because the `run` method can be cancelled at any
+    /// await.
     held: VecDeque<Piece>,
     /// How many bytes were read from the Engine, in buckets of a tenth of [`ENGINE_PATIENCE`].
     read: VecDeque<(Instant, usize)>,
@@ -65,7 +67,7 @@ impl OutputCopy {
         self.held.clear();
     }
 
-    /// Copies until the streams end. It may be dropped at any await and run again: nothing is lost.
+    /// Copies output until the streams end. This method is cancel-safe, and can be called again without losing output.
     pub(super) async fn run(&mut self, output: &mpsc::Sender<Piece>) -> OutputEnd {
         loop {
             if let Some(end) = self.hand_over(output).await {
@@ -82,7 +84,7 @@ impl OutputCopy {
     }
 
     /// Copies the rest when the command has ended. The end is [`Broken`](OutputEnd::Broken) if the Engine may have
-    /// thrown away the last of a stream, because this had not read it in time.
+    /// thrown away the last of a stream, because we did not read it in time.
     pub(super) async fn run_after_exit(&mut self, output: &mpsc::Sender<Piece>) -> OutputEnd {
         let exited = Instant::now();
         let read_in_time: usize =

@@ -35,7 +35,7 @@ pub(super) fn rewrite(
     rewriter.builder.into_inner().and_then(Destination::finish).map_err(InjectError::Container)
 }
 
-/// A tar of directories alone. They get this owner even if they exist.
+/// Builds a tar that contains only directories. Unpacking it sets their owner even if they already exist.
 pub(super) fn directories(paths: &[PathBuf], owner: Owner) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
     let appended = paths.iter().try_for_each(|path| {
@@ -224,7 +224,7 @@ mod tests {
         }
     }
 
-    /// A tar of files, directories and links, by name, kind, and content or link.
+    /// Builds a tar from entries, each given as its name, its kind, and its content or link target.
     fn tar_of(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
         let mut builder = Builder::new(Vec::new());
         for (name, kind, data) in entries {

@@ -25,8 +25,8 @@ use crate::containers;
 /// stream may never close.
 const REST_OF_THE_LOST: Duration = Duration::from_secs(1);
 
-/// The Engine learns of an OOM kill and of an exit separately, in either order. On a busy machine the OOM notice came
-/// up to 0.12 s after the exit.
+/// How long to wait for an OOM event after a command's exit. The Engine learns of an OOM kill and of an exit
+/// separately, in either order. On a busy machine the OOM notice came up to 0.12 s after the exit.
 const LATE_OOM: Duration = Duration::from_millis(2500);
 
 pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provided) -> Result<Running, EngineError> {
@@ -55,7 +55,7 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
 
     let (output_tx, output) = mpsc::channel(OUTPUT_PIECES_MAX);
     let (exit_tx, exit) = oneshot::channel();
-    // The Engine keeps no output, so it does not matter what is spooled.
+    // The Engine keeps no output that needs acknowledging, so nobody reads the spooled offsets.
     let (spooled, _) = watch::channel(Offsets::default());
     tokio::spawn(follow(api.clone(), container.clone(), attached.output, output_tx, exit_tx));
     Ok(Running { exit, output, spooled })
@@ -122,8 +122,8 @@ async fn follow(
     let _ = exit.send(answer);
 }
 
-/// An error if the output ended too early. What the command writes from then on is lost, so its exit code will not
-/// count: the caller must know at once.
+/// Returns an error if the output ended before the command did. Any further output is lost, which makes the exit code
+/// invalid, so the caller must learn of it at once.
 async fn check_output_end(api: &Api, container: &ContainerName, end: &OutputEnd) -> Result<(), EngineError> {
     match end {
         OutputEnd::Broken(reason) => Err(api.lost(reason.as_str())),
@@ -146,7 +146,8 @@ async fn exit_of(api: &Api, container: &ContainerName, code: u8, ran: Duration) 
     })
 }
 
-/// The exit code. Only `wait` tells a code of 0 from "not known".
+/// Waits for the container to end, and returns its exit code. Only the Engine's `wait` call distinguishes the code 0
+/// from an unknown code.
 async fn wait(api: &Api, container: &ContainerName) -> Result<u8, EngineError> {
     let options = WaitContainerOptionsBuilder::new().condition("not-running").build();
     // There is no time limit: the worker stops the container at the step's timeout.
@@ -189,7 +190,8 @@ async fn oom_killed(api: &Api, container: &ContainerName, code: u8) -> Result<bo
     }
 }
 
-/// Engine 20.10 sets `OOMKilled` only at the exit. A later OOM notice appears only in the Engine's events.
+/// Whether the Engine reports an OOM event for the container within [`LATE_OOM`]. Engine 20.10 sets `OOMKilled` only at
+/// the exit. A later OOM notice appears only in the Engine's events.
 async fn has_oom_event(api: &Api, id: &str) -> Result<bool, EngineError> {
     let filters = HashMap::from([("container", vec![id]), ("event", vec!["oom"])]);
     // Include all past events that the Engine has kept.

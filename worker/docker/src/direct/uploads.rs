@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::directories::{Destination, Found};
 use crate::api::{Api, QUESTION, errors};
 
-/// One upload may take as long as the whole injection.
+/// The timeout for one upload. It equals the timeout for the whole injection.
 const UPLOAD: Duration = Duration::from_mins(30);
 
 /// The size of the chunks that are sent to the Engine.
@@ -38,11 +38,11 @@ const HELD_BYTES_MAX: usize = 8 << 20;
 /// A tar ends in two blocks of zeros.
 const END_OF_TAR: [u8; 1024] = [0; 1024];
 
-/// Go's bits of a file's mode.
+/// The file type bits of Go's `FileMode`, which the Engine's API returns.
 const GO_DIRECTORY: u32 = 1 << 31;
 const GO_SYMLINK: u32 = 1 << 27;
 
-/// Every method blocks until the Engine answers.
+/// A writer that uploads a tar into a container. Every method blocks until the Engine responds.
 pub(super) struct Uploads {
     api: Api,
     container: ContainerName,
@@ -104,7 +104,7 @@ impl Uploads {
         words
     }
 
-    /// Ends the upload, so that the Engine answers questions.
+    /// Ends the current upload, so that the Engine responds to queries about the container again.
     fn pause(&mut self) -> io::Result<()> {
         if self.upload.is_some() {
             self.held.extend_from_slice(&END_OF_TAR);
@@ -186,7 +186,8 @@ async fn look_up(api: &Api, container: &ContainerName, path: &Path) -> Result<Fo
     Ok(found.pop().flatten().map_or(Found::Other, Found::Link))
 }
 
-/// The first entries of a path's tar: for each, where it points if it is a link.
+/// Reads up to `most` entries of the Engine's tar of a path. Returns each entry's link target, or `None` for an entry
+/// that is not a link.
 async fn entries(
     api: &Api,
     container: &ContainerName,

@@ -88,7 +88,8 @@ impl HostCaches for DockerEngine {
                     api.remove_volume(name).await?;
                     recovery::caches::forget(api, name).await
                 }
-                // By name and without force: an image that somebody has given another name only loses this one.
+                // Remove the image by name and without force. If somebody has given the image a second name, it then
+                // only loses ours.
                 HostCache::Image(_) | HostCache::Pulled(_) => {
                     let call = client.remove_image(name, None::<RemoveImageOptions>, None);
                     api.limited("remove", REMOVE_FILES, call).await.map(drop)

@@ -56,8 +56,8 @@ impl Layers for DockerEngine {
     }
 
     async fn layers_present(&self, layers: &[Digest], hints: &[String], route: Route) -> Result<Present, EngineError> {
-        // The mode becomes known only after the drafts of the worker's previous process are removed, so this waits for
-        // that removal. A power cut may have damaged the drafts' layers.
+        // Wait until the drafts (unfinished snapshots) of the worker's previous process are removed, because a power
+        // cut may have damaged their layers. `exec_mode` returns only after that removal.
         self.parts.supervisors.exec_mode().await;
         self.parts.storage.present(&self.parts.images, layers, hints, route).await
     }

@@ -19,13 +19,14 @@ use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// Credential helpers ask a keychain or a cloud's token service, some of them over the network.
+/// The timeout for a credential helper. Helpers query a keychain or a cloud's token service, sometimes over the
+/// network.
 const HELPER: Duration = Duration::from_secs(30);
 
 /// This variable has the same content as `config.json`: CI systems hand in credentials this way, without a file.
 const VARIABLE: &str = "DOCKER_AUTH_CONFIG";
 
-/// The name of Docker's default registry in these files.
+/// The name of Docker's default registry in `config.json`.
 const DEFAULT_REGISTRY_KEY: &str = "https://index.docker.io/v1/";
 
 /// The other names under which people and tools refer to the default registry.
@@ -93,8 +94,8 @@ struct HelperAnswer {
     secret: String,
 }
 
-/// Finds the credentials for a registry. Unreadable ones count as none, and the reason is logged: the pull may work
-/// without, and otherwise the registry's answer says that they are missing.
+/// Finds the credentials for a registry. If they cannot be read, logs the reason and returns `None`. The pull might
+/// work without them, and otherwise the registry reports that they are missing.
 pub(super) async fn find(config_dir: &Path, registry: &str) -> Option<Credentials> {
     find_in(std::env::var_os(VARIABLE).as_deref().map(OsStr::as_encoded_bytes), config_dir, registry).await
 }
@@ -154,7 +155,8 @@ fn from_file(config: &Config, key: &str) -> Option<Credentials> {
     (!is_empty).then_some(Credentials { username, password, identitytoken, serveraddress })
 }
 
-/// Older versions of `docker` wrote a URL where newer ones write the host.
+/// Finds a registry's entry by its exact key, or else by its host. Older versions of `docker` wrote a URL where newer
+/// ones write the host.
 fn entry_for<'a, T>(entries: &'a HashMap<String, T>, key: &str) -> Option<&'a T> {
     let others = entries.iter().filter(|(written, _)| host_of(written).eq_ignore_ascii_case(host_of(key)));
     // A hash map has no stable order, so choose the minimum to be deterministic.
@@ -268,7 +270,8 @@ mod tests {
         assert_eq!(found(pair_in(Some(&hub), &nothing, "docker.io").await).as_deref(), Some("hub"));
     }
 
-    /// Helpers are found by PATH, which all tests of a process share. So this one is called by its path.
+    /// Runs a script as a credential helper. The script is called by its full path, because all tests of a process
+    /// share `PATH`.
     async fn ask_script(script: &str) -> Result<Option<Credentials>, String> {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("docker-credential-test");

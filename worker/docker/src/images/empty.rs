@@ -7,7 +7,8 @@ use longshore_engine::EngineError;
 
 use crate::api::{Api, QUESTION};
 
-/// This name is not under `longshore/`, where snapshots are listed. Increase the tag when the image changes.
+/// The name of the empty image. It is not under `longshore/`, where snapshots are listed. Increase the tag when the
+/// image changes.
 pub(crate) const EMPTY_IMAGE: &str = "longshore-holder:1";
 
 /// A tar without entries: two blocks of zeros.

@@ -12,7 +12,8 @@ pub(super) fn describe(found: ImageInspect) -> Option<Image> {
     Some(Image { id: ImageId(found.id?), hash: ImageHash::of(content.to_string().as_bytes()) })
 }
 
-/// The configuration without neutral fields: one Engine writes an empty field where another leaves it out.
+/// Returns the configuration without fields that are empty or have their default value. Some Engines write such fields,
+/// and others omit them.
 fn normalized(config: &ImageConfig) -> Value {
     let mut config = serde_json::to_value(config).expect("what was read as JSON is JSON");
     if let Some(fields) = config.as_object_mut() {

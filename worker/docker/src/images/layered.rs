@@ -7,8 +7,8 @@ use serde_json::json;
 use super::hash;
 use super::reference::Reference;
 
-/// The configuration is written from the inspection, because only a whole `docker save` has the original. The copy
-/// gets another id and the same [hash].
+/// Describes an image by its layers and configuration. The configuration is rebuilt from the inspect response, because
+/// only a full `docker save` has the original. An image made from this description gets another id but the same [hash].
 pub(super) fn describe(found: ImageInspect, reference: Option<&Reference>) -> Option<Layered> {
     let mut digests = found.repo_digests.iter().flatten().filter_map(|text| Reference::parse(text).ok());
     let digest = digests.find(|known| reference.is_some_and(|asked| asked.name() == known.name()));

@@ -27,7 +27,7 @@ use crate::notes::{Note, Topic};
 /// but the Engine reports progress several times a second.
 const PULL_SILENCE: Duration = Duration::from_mins(5);
 
-/// All who ask for an image while it is pulled get the same answer, also if it is an error.
+/// A pull in progress. All callers that ask for the image meanwhile share its result, even an error.
 type Pull = Shared<BoxFuture<'static, Result<Image, EngineError>>>;
 
 /// What a pull does if the Engine has an image under the name.
@@ -181,7 +181,8 @@ impl Images {
             status: 500,
             reason: format!("{reference} was pulled and is not here: was it removed in the same moment?"),
         })?;
-        // This worker must not evict an image that somebody else has pulled.
+        // Record the image as pulled by this worker only if its content is new. The worker must not evict an image that
+        // somebody else has pulled.
         if before.is_none_or(|before| before.hash != image.hash) {
             if let Some(scratch) = scratch
                 && let Err(error) = Box::pin(verify(&self.api, &image.id.0, &scratch)).await

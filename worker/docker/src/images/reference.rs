@@ -7,9 +7,9 @@ use longshore_protocol::pull::{DEFAULT_REGISTRY, split_registry};
 /// A reference with all of its parts. It never means all tags of a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Reference {
-    /// `docker.io`, `registry.example:5000`.
+    /// The registry's host, such as `docker.io` or `registry.example:5000`.
     pub(super) registry: String,
-    /// `library/alpine`.
+    /// The repository, such as `library/alpine`.
     repository: String,
     version: Version,
 }
@@ -17,7 +17,7 @@ pub(super) struct Reference {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Version {
     Tag(String),
-    /// `sha256:…`. A tag beside it is ignored.
+    /// A digest such as `sha256:…`. If the reference also has a tag, the tag is ignored.
     Digest(String),
 }
 

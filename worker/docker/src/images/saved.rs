@@ -17,7 +17,8 @@ use serde::Deserialize;
 
 use crate::api::Api;
 
-/// The Engine copies the whole image before it sends a byte: 100 GB at 70 MB a second.
+/// How long to wait for the next bytes of `docker save`. The Engine copies the whole image before it sends anything,
+/// and this timeout allows for 100 GB at 70 MB a second.
 const SILENCE: Duration = Duration::from_mins(30);
 
 /// The layers of an image, lowest first. The containerd store keeps them compressed.

@@ -53,15 +53,16 @@ async fn open_file_system(api: &Api, image: &str) -> Result<Option<File>, Engine
     Ok(blocking(move || open_on_same_device(&root?)).await)
 }
 
-/// Only root may open `/var/lib/docker`, but `/var/lib` is usually on the same file system. Does blocking I/O.
+/// Opens `dir`, or its nearest readable ancestor on the same file system. Only root may open `/var/lib/docker`, but
+/// `/var/lib` is usually on the same file system. Does blocking I/O.
 fn open_on_same_device(dir: &Path) -> Option<File> {
     let device = fs::metadata(dir).ok()?.dev();
     let mut readable = dir.ancestors().filter_map(|ancestor| File::open(ancestor).ok());
     readable.find(|directory| directory.metadata().is_ok_and(|about| about.dev() == device))
 }
 
-/// Creates a container that never starts. The Engine mounts and unmounts its root for that, and Linux syncs the whole
-/// file system below an overlay that is unmounted.
+/// Makes the Engine sync its disk, by creating a container that never starts. The Engine mounts and unmounts its root
+/// for that, and Linux syncs the whole file system below an overlay that is unmounted.
 pub(crate) async fn sync_by_engine(api: &Api) -> Result<(), EngineError> {
     ensure_empty_image(api).await?;
     with_unstarted(api, EMPTY_IMAGE, Vec::new(), |_, _| async { Ok(()) }).await

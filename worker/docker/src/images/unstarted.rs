@@ -16,7 +16,8 @@ use uuid::Uuid;
 
 use crate::api::{Api, errors};
 
-/// A sync also writes what all other steps have left in the page cache: gigabytes, perhaps to a slow disk.
+/// The timeout for syncing the Engine's disk. A sync also writes what all other steps have left in the page cache:
+/// gigabytes, perhaps to a slow disk.
 pub(super) const SYNC: Duration = Duration::from_mins(10);
 
 /// The timeout for reading a tar. It allows for 100 GB at 30 MB a second.

@@ -1,6 +1,6 @@
-//! While the Engine may have damaged layers that no call removes, each new image is compared with its layers' tars
-//! before it is used. The containerd store keeps those tars, and syncs them. Other stores rebuild them, and fail if a
-//! file is wrong.
+//! Verifies new images after a power cut, which can leave damaged layers that no API call removes. While such layers
+//! might exist, each new image is compared with its layers' tars before it is used. The containerd store keeps those
+//! tars and syncs them. Other stores rebuild the tars, and fail if a file is wrong.
 
 use std::collections::HashMap;
 use std::io::{self, Read};
@@ -40,7 +40,8 @@ impl Verification {
         self.0.lock().is_some()
     }
 
-    /// Called before a pull or load. Returns the directory for [`verify`], if the image will need that.
+    /// Returns the temporary directory for [`verify`] if new images must still be verified. This is called before a
+    /// pull or load.
     pub(crate) async fn needed(&self, api: &Api) -> Result<Option<PathBuf>, EngineError> {
         if self.is_on() && Box::pin(are_orphans_gone(api)).await? {
             *self.0.lock() = None;

@@ -14,10 +14,12 @@ use tokio_util::task::AbortOnDropHandle;
 use super::request::Request;
 use crate::api::Api;
 
-/// How long after one load the next is expected. Meanwhile the Engine has one more idle process.
+/// How long a `docker load` request that was opened in advance stays open. Meanwhile the Engine has one more idle
+/// process.
 const OPEN_FOR: Duration = Duration::from_mins(5);
 
-/// The API of Engine 20.10, on which the gain was measured.
+/// The newest minor API version for which loads are opened in advance. It belongs to Engine 20.10, on which the gain
+/// was measured.
 const API_MINOR_MAX: usize = 41;
 
 /// Holds at most one `docker load` request that was opened in advance.
@@ -30,7 +32,7 @@ struct Waiting {
 }
 
 impl NextLoad {
-    /// Opens a call, unless one is open.
+    /// Opens a `docker load` request in advance, unless one is already open.
     pub(super) fn open(&self, api: &Api) {
         if api.client().client_version().minor_version > API_MINOR_MAX {
             return;
@@ -42,7 +44,7 @@ impl NextLoad {
         });
     }
 
-    /// The open call, unless it has expired or the Engine has ended it.
+    /// Takes the request that was opened in advance, unless it has expired or the Engine has ended it.
     pub(super) async fn take(&self) -> Option<Request> {
         let Waiting { wanted, task } = self.0.lock().take()?;
         wanted.cancel();

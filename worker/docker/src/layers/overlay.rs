@@ -59,7 +59,7 @@ struct Entry {
     kind: u8,
     #[serde(default)]
     name: String,
-    /// In base64, instead of a name that is not UTF-8.
+    /// The name in base64. It replaces `name` if the name is not UTF-8.
     name_raw: Option<String>,
     #[serde(default)]
     size: u64,
@@ -73,7 +73,8 @@ const FILE: u8 = 1;
 struct Assembly {
     files: PathBuf,
     split: PathBuf,
-    /// Opened at the first read: most layers of an image are never read.
+    /// The lines of the tar-split file. The file is opened at the first read, because most layers of an image are never
+    /// read.
     entries: Option<Lines<BufReader<GzDecoder<File>>>>,
     current: LayerReader,
 }

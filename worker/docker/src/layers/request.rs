@@ -16,7 +16,7 @@ use crate::api::{Api, errors};
 /// The timeout for a load, including the download. It allows for 100 GB at 30 MB a second.
 const LOAD: Duration = Duration::from_hours(1);
 
-/// One piece is sent while the next one waits.
+/// How many chunks of the archive can be queued. One chunk is sent while the next one waits.
 const PIECES_MAX: usize = 2;
 
 const BLOCK: u16 = 512;

@@ -14,7 +14,8 @@ use super::overlay::Overlay;
 use crate::api::{Api, QUESTION, errors, uses_containerd_store};
 use crate::images::{Images, saved};
 
-/// The layout changes only when the Engine restarts with other settings.
+/// How long the Engine's storage layout is cached. The layout changes only when the Engine restarts with other
+/// settings.
 const LAYOUT_FOR: Duration = Duration::from_mins(1);
 
 /// An Engine's image store.
@@ -28,7 +29,7 @@ struct Layout {
     /// The Engine's data directory, unless it is on another host.
     root: Option<PathBuf>,
     overlay: Option<Overlay>,
-    /// The containerd store refuses an archive that lacks a layer.
+    /// Whether an archive for `docker load` must contain all layers, as the containerd store requires.
     needs_whole: bool,
 }
 
@@ -81,7 +82,8 @@ impl Storage {
                 return Ok(Present { count, ..Present::default() });
             }
         }
-        // moby#49473. Only the containerd store needs a whole archive at the first try.
+        // A load can break later pulls in the containerd store (moby#49473). That store is the only one that needs a
+        // whole archive at the first try, which identifies it here.
         let mut best = Present { spoils_pulls: needs_whole && route == Route::Quick, ..Present::default() };
         for hint in hints {
             let found = match images.find(hint).await {

@@ -15,7 +15,7 @@ use crate::containers::{self, Ipv6, names_of};
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 use crate::supervised::Supervisors;
 
-/// The supervisor is the only process, and starts none.
+/// The process limit of a holder container. Its supervisor is the only process, and starts no others.
 const PIDS_MAX: u32 = 8;
 
 pub(super) struct Holder {
@@ -25,7 +25,7 @@ pub(super) struct Holder {
     pub(super) process: Process,
     /// The sockets that are in its namespace while nobody uses it: the supervisor's connection, and the Engine's own.
     pub(super) own: Sockets,
-    /// The tenant of the containers that have used it. `None`: nobody has.
+    /// The tenant whose containers have used the namespace, or `None` if it was never used.
     pub(super) tenant: Option<String>,
     pub(super) usage: Use,
 }
@@ -120,7 +120,8 @@ impl Holders {
         }
     }
 
-    /// Adopts a holder of an earlier incarnation. If it cannot be used, its [`Use`] says why.
+    /// Adopts a holder container from an earlier process of this worker. If the holder cannot be used, its [`Use`] says
+    /// why.
     pub(super) async fn adopt(&self, worker: &WorkerId, found: Found) -> Holder {
         let name = name(worker, found.number);
         let discarded = |because| Holder {

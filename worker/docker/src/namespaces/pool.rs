@@ -32,9 +32,10 @@ pub(crate) struct Namespaces {
 
 #[derive(Default)]
 pub(super) struct PoolState {
-    /// The holders, keyed by their numbers.
+    /// The containers that hold the namespaces, keyed by their numbers.
     pub(super) holders: BTreeMap<u32, Holder>,
-    /// The directory of the records. `None` before the worker has begun, and after its end.
+    /// The directory of the files that record which namespaces are empty. It is `None` before the worker has started
+    /// and after it has stopped.
     pub(super) records: Option<PathBuf>,
     /// Whether the worker has stopped. After that no namespaces are created, even if the test of supervisors is still
     /// running.
@@ -69,7 +70,7 @@ impl Namespaces {
     /// [`give_back`](Self::give_back).
     pub(crate) async fn take(&self, tenant: &str, container: &ContainerName) -> Option<String> {
         self.asked.send_modify(|asked| *asked += 1);
-        // A holder may have died unnoticed. Then the next one is tried.
+        // The container that holds a namespace may have died unnoticed. In that case, try the next namespace.
         loop {
             let Some((number, process, records)) = self.choose(tenant, container) else {
                 metrics::counter!(ASKED, "result" => "none").increment(1);
@@ -126,8 +127,9 @@ impl Namespaces {
         self.state().holders.values().any(|holder| holder.usage == used)
     }
 
-    /// Takes back the namespace of a removed container, if it had one. `in_order`: nothing ran in the container when it
-    /// was removed, and what it shares with the holder besides the network (`/etc/hosts` and its like) was restored.
+    /// Takes back the namespace of a removed container, if it had one. `in_order` means that the container was cleaned
+    /// before its removal. Then nothing was running in it, and the files that it shares with the namespace's holder
+    /// container, such as `/etc/hosts`, were restored.
     pub(crate) async fn give_back(&self, container: &ContainerName, in_order: bool) {
         let Some(returned) = self.take_back(container, in_order) else { return };
         let Returned { number, id, process, own, records, tenant } = returned;
@@ -147,7 +149,8 @@ impl Namespaces {
         self.count();
     }
 
-    /// `None` if the container had no pooled namespace, or it cannot be used again.
+    /// Marks a container's namespace as being checked for leftover sockets, and returns it. Returns `None` if the
+    /// container had no pooled namespace, or if the namespace cannot be reused.
     fn take_back(&self, container: &ContainerName, in_order: bool) -> Option<Returned> {
         let used = Use::By(container.to_string());
         let mut state = self.state();

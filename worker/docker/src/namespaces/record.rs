@@ -1,8 +1,8 @@
 //! A record on the worker's disk says that a pooled namespace is empty, and which tenant has used it.
 //!
 //! A record exists only while nobody uses the namespace: it is removed before a container joins, and written again when
-//! the last one has left no sockets. So there is never a record of a namespace in doubt, whenever the worker is killed.
-//! Nothing is synced: a crash of the machine ends the namespaces too.
+//! the last one has left no sockets. So a record always proves that its namespace is empty, no matter when the worker
+//! was killed. Nothing is synced: a crash of the machine ends the namespaces too.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -39,7 +39,8 @@ pub(super) fn erase_all(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// The tenant of a namespace that is known to be empty; the inner `None`: nobody has used it. Does blocking I/O.
+/// Reads a namespace's record, and returns its tenant. Returns `Some(None)` if the namespace was never used, and `None`
+/// if there is no valid record. Does blocking I/O.
 #[expect(clippy::option_option, reason = "`unknown` and `known to be unused` are two answers")]
 pub(super) fn read(dir: &Path, number: u32, id: &str) -> Option<Option<String>> {
     let text = fs::read_to_string(path(dir, number)).ok()?;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use longshore_protocol::process::blocking;
 use tokio::time::{Instant, sleep};
 
-/// The kernel removes sockets some time after their processes' end, and a task closes the worker's own end of a
-/// supervisor's connection: this takes some milliseconds on a machine that is not busy. A namespace that is not empty
-/// after two seconds is given up.
+/// How long to wait for a namespace to become empty before it is discarded. The kernel removes sockets shortly after
+/// their processes end, and a background task closes the worker's end of a supervisor's connection. Both take a few
+/// milliseconds on a machine that is not busy.
 const SETTLE: Duration = Duration::from_secs(2);
 /// The pause between the first and the second check. It doubles after each check.
 const SETTLE_STEP: Duration = Duration::from_millis(10);
@@ -24,11 +24,12 @@ const EMPTY: [&str; 13] = [
 /// Every kernel has these tables. If one is missing, something else is wrong.
 const SURE: [&str; 2] = ["tcp", "udp"];
 
-/// For these tables the kernel walks the connections of the whole machine, up to half a million buckets: 5 ms each, and
-/// all the others together take 0.3 ms. They are not read if [`Counts`] shows that they must be empty.
+/// The socket tables that are slow to read. For these, the kernel walks the connections of the whole machine, in up to
+/// half a million buckets. Each takes 5 ms, while all other tables together take 0.3 ms. They are skipped if [`Counts`]
+/// shows that they must be empty.
 const LARGE: [&str; 2] = ["tcp", "tcp6"];
 
-/// A process. When it has ended, another one may get its number.
+/// Identifies a process by its pid and its start time, because pids are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Process {
     pid: u32,
@@ -93,7 +94,8 @@ fn directory(pid: u32) -> PathBuf {
     PathBuf::from(format!("/proc/{pid}"))
 }
 
-/// When a process started: the 22nd field, counted after the name, which may contain anything.
+/// Reads a process's start time, which is the 22nd field of `/proc/PID/stat`. Fields are located from the end of the
+/// process name, because the name can contain anything.
 fn started(process: &Path) -> io::Result<u64> {
     let stat = fs::read_to_string(process.join("stat"))?;
     let mut fields = stat.rsplit(')').next().unwrap_or_default().split_ascii_whitespace();
@@ -105,11 +107,11 @@ fn started(process: &Path) -> io::Result<u64> {
 }
 
 fn sockets(net: &Path) -> io::Result<Sockets> {
-    // The counts are read first. Nothing runs here that could open a socket, so later there are only fewer. If a
-    // counted one is not in the cheap tables, the large ones are read.
+    // Read the counters first. No process in the namespace can open a socket, so the numbers can only fall afterwards.
+    // The slow TCP tables are read only if the cheap tables do not account for every counted socket.
     let counts = Counts::read(net)?;
     let unix = fs::read_to_string(net.join("unix"))?;
-    // An abstract name stays taken in its namespace.
+    // A leftover abstract unix socket would keep its name occupied for the namespace's next user.
     if unix.lines().skip(1).any(|line| line.split_ascii_whitespace().nth(7).is_some_and(|path| path.starts_with('@'))) {
         return Err(io::Error::other("there is an abstract local socket"));
     }
@@ -128,8 +130,9 @@ fn sockets(net: &Path) -> io::Result<Sockets> {
 
 /// The socket counters that the kernel can report without walking a table.
 struct Counts {
-    /// Sockets of every kind, even without a table. Of TCP, these are all that hold a port, except `TIME_WAIT`; a
-    /// request that was not accepted counts through its listener, which it keeps open.
+    /// The number of sockets of every kind, including kinds without a table. It covers all TCP sockets that hold a
+    /// port, except those in `TIME_WAIT`. A connection that was not accepted yet is counted through its listener, which
+    /// it keeps open.
     used: u64,
     /// The TCP sockets that hold a port, including those in `TIME_WAIT`.
     tcp: u64,
@@ -157,8 +160,8 @@ fn count(text: &str, line: &str, name: &str) -> Option<u64> {
     words.next()?.parse().ok()
 }
 
-/// The netlink sockets of processes: an Engine keeps one in each namespace that it makes. The kernel's own have the
-/// number 0, and it does not count them as used.
+/// Counts the netlink sockets that belong to processes. The Engine keeps one in each namespace that it creates. The
+/// kernel's own netlink sockets have the port id 0, and are not counted as used.
 fn netlink(net: &Path) -> io::Result<u64> {
     let table = fs::read_to_string(net.join("netlink"))?;
     let ports = table.lines().skip(1).filter_map(|line| line.split_ascii_whitespace().nth(2));

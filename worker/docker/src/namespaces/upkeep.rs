@@ -23,7 +23,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(30);
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
-/// The pauses of a stopping worker before it asks again for a removal that failed. They are short: somebody waits.
+/// The pauses before a stopping worker retries a failed removal. They are short because somebody is waiting for the
+/// worker to exit.
 const END_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(500)];
 
 impl Namespaces {

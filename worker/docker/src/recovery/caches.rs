@@ -1,5 +1,6 @@
-//! No step waits until its cache directories are on the disk. A worker notes each cache that it uses, and syncs them
-//! when it stops. A cache with a note from an earlier boot is dropped before its next use.
+//! Protects against caches that a power cut has damaged. Steps do not wait for their caches to be synced to disk.
+//! Instead, a worker leaves a note (a marker on the Engine) for each cache that it uses, and syncs the caches when it
+//! stops. A cache with a note from an earlier boot is deleted before its next use.
 
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
 use longshore_engine::{ContainerName, ContainerSpec, EngineError, HostCache};
@@ -9,7 +10,8 @@ use crate::containers::{self, names_of};
 use crate::images::sync_volumes;
 use crate::notes::{Note, Topic};
 
-/// Called before a container is created.
+/// Deletes those caches of a step that a power cut may have damaged, and opens a note that marks each cache as
+/// unsynced. This is called before the step's container is created.
 pub(crate) async fn prepare(api: &Api, spec: &ContainerSpec) -> Result<(), EngineError> {
     // Without this lock, one step could delete a cache that another step has just recreated.
     static PREPARING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -46,8 +48,8 @@ pub(crate) async fn forget(api: &Api, volume: &str) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Syncs the caches among `ended` and closes their notes, unless a container has outlived its worker, as a sandbox
-/// does.
+/// Syncs the caches that the notes in `ended` refer to, and closes those notes. A note stays open while a container of
+/// its worker is still using the cache, as a sandbox can after the worker has stopped.
 pub(super) async fn settle(api: &Api, ended: &[&Note]) -> Result<(), EngineError> {
     let mut unused = Vec::new();
     for note in ended {

@@ -17,7 +17,8 @@ use crate::images::{EMPTY_IMAGE, discard, ensure_empty_image, read_tar, verify, 
 use crate::layers::load_present;
 use crate::parts::Parts;
 
-/// The clock may have been set back between a note and its layers.
+/// The tolerance for comparing a layer's time with the start of an interrupted pull or load. The clock may have been
+/// set back in between.
 const CLOCK_SLACK_MS: u64 = 60 * 60 * 1000;
 
 /// What the Engine has in `layerdb/sha256/<chain id>/`.

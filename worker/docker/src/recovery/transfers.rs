@@ -11,7 +11,7 @@ use crate::images::{discard, sync_by_engine};
 use crate::notes::{Note, Topic};
 use crate::parts::Parts;
 
-/// Called before a worker uses any image.
+/// Removes what interrupted pulls and loads have left behind. This is called before a worker uses any image.
 pub(crate) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineError> {
     let api = &parts.api;
     let mut notes = Note::list(api).await?;
@@ -20,7 +20,8 @@ pub(crate) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineE
         // An Engine on another host may have lost power while the worker's host kept running.
         remove_image_of(parts, note).await?;
     }
-    // The sync needs room, and a worker must start on a full disk to clean it.
+    // A failure is only logged. The sync needs disk space, and a worker must be able to start on a full disk in order
+    // to free some.
     if let Err(error) = settle(parts, &own, &notes).await {
         tracing::warn!(%error, "the notes of interrupted pulls and loads stay");
     }
@@ -71,7 +72,7 @@ fn orphans_since(note: &Note) -> Option<u64> {
     if let Topic::Orphans { since_ms } = note.topic { Some(since_ms) } else { None }
 }
 
-/// Returns whether the orphaned layers are gone.
+/// Tries to remove the layers that belong to no image. Returns whether they are gone.
 async fn remove_orphans(parts: &Parts, since_ms: u64, scratch: &Path) -> Result<bool, EngineError> {
     let info = parts.api.limited("info", QUESTION, parts.api.client().info()).await?;
     if uses_containerd_store(&info) {

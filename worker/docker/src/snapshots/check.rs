@@ -20,7 +20,8 @@ use crate::api::{Api, errors};
 use crate::containers::layer_of;
 use crate::supervised::Supervisors;
 
-/// With this storage driver, only a step makes files named `.wh.…`. Others mark deletions that way on disk.
+/// The storage driver in whose layers a file named `.wh.…` can come only from a step. Other drivers use such files on
+/// disk to mark deletions.
 const PLAIN_LAYERS: &str = "overlay2";
 
 /// What is known of a container that can be committed.
@@ -51,7 +52,8 @@ pub(super) async fn check(
     Ok(Checked { note: assess(&contents)?, bytes, free: contents.free })
 }
 
-/// The container's own layer, if the names in it can be trusted.
+/// Returns the directory of the container's own layer, unless the storage driver might put `.wh.…` files of its own
+/// there.
 fn plain_layer(inspected: &ContainerInspectResponse) -> Option<PathBuf> {
     let driver = inspected.graph_driver.as_ref()?;
     (driver.name == PLAIN_LAYERS).then(|| layer_of(inspected)).flatten()
@@ -74,7 +76,8 @@ fn search(layer: &Path) -> io::Result<Contents> {
     Ok(contents)
 }
 
-/// The Engine's own list of changes, for layers that nobody else can read: it has names and no sizes.
+/// Asks the Engine for the container's changed files, if neither the worker nor the supervisor has searched them. The
+/// response has names but no sizes.
 async fn changed(api: &Api, container: &ContainerName) -> Result<Contents, EngineError> {
     let call = api.client().container_changes(container.as_str());
     let changes = api.limited("list changes", time_limit::AT_LEAST, call).await;

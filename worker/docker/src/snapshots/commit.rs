@@ -10,7 +10,8 @@ use super::{check, config, flatten};
 use crate::api::errors;
 use crate::supervised::Supervisors;
 
-/// The containerd store counts only an image's compressed layers, and also keeps the unpacked files.
+/// The driver name of the containerd store. That store reports only the size of an image's compressed layers, although
+/// it also keeps the unpacked files.
 const COMPRESSING_DRIVER: &str = "overlayfs";
 
 impl Snapshots {

@@ -24,8 +24,8 @@ pub(super) async fn commit(
     limit: Duration,
 ) -> Result<String, EngineError> {
     let options = CommitContainerOptionsBuilder::new().container(name).repo(repository).tag(tag);
-    // No process writes in the container. A waiting supervisor has only files in a mount: its binary and its socket.
-    // Freezing it would cost 10 ms, and stop its answers.
+    // Do not pause the container, because no process is writing in it. The idle supervisor uses only its binary and its
+    // socket, which are in a mount. Pausing would cost 10 ms, and keep the supervisor from responding.
     let options = options.pause(false).build();
     let call = api.client().commit_container(options, restored(image, container));
     api.limited("commit", limit, call).await.map(|made| made.id)
@@ -34,11 +34,11 @@ pub(super) async fn commit(
 /// The configuration that restores the image's own one in a commit.
 ///
 /// The Engine merges it with what the *container* was created with: an empty field takes the container's value, and
-/// maps and environments are united. So every field says what it must become.
+/// maps and environments are combined. So every field is set explicitly.
 fn restored(image: ImageConfig, container: &ContainerConfig) -> ContainerConfig {
     let own = |image: Option<String>, container: Option<&String>, neutral: &str| {
         let image = image.filter(|value| !value.is_empty());
-        // "None" cannot be sent if the container has a value. A neutral value has the same effect.
+        // An unset field would inherit the container's value. So send an explicit value that behaves like an unset one.
         image.or_else(|| container.filter(|value| !value.is_empty()).map(|_| neutral.to_owned()))
     };
     ContainerConfig {
@@ -59,8 +59,9 @@ fn restored(image: ImageConfig, container: &ContainerConfig) -> ContainerConfig 
     }
 }
 
-/// The image's environment, and the names that the step added *without a value*. This keeps the Engine from adding name
-/// and value, and means "not set" when a container of the image starts.
+/// Returns the image's environment, plus the bare name of each variable that the step added. A bare name keeps the
+/// Engine from copying the step's value into the image. When a container of the image starts, such a variable is not
+/// set.
 fn environment(image: Vec<String>, container: &[String]) -> Vec<String> {
     let name_of = |entry: &str| entry.split('=').next().unwrap_or_default().to_owned();
     let known: HashSet<String> = image.iter().map(|entry| name_of(entry)).collect();

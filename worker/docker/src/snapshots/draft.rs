@@ -28,8 +28,8 @@ impl Snapshots {
         Draft { snapshots: self, name, is_removed: false }
     }
 
-    /// Removes the drafts that these workers have abandoned. The Engine would reuse a damaged layer of one for a
-    /// snapshot with the same content.
+    /// Removes the drafts (unfinished snapshots) that the selected workers have abandoned. Otherwise the Engine could
+    /// reuse a draft's damaged layer for a snapshot with the same content.
     pub(crate) async fn remove_drafts(&self, of_worker: impl Fn(&WorkerId) -> bool) -> Result<(), EngineError> {
         for name in self.abandoned_drafts(of_worker).await? {
             self.remove_image(&name).await?;
@@ -70,14 +70,15 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Returns the id of the image that had the name before.
+    /// Syncs the draft to disk, and tags it with the snapshot's name. Returns the id of the image that had the name
+    /// before.
     async fn sync_and_name(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
         let api = &self.snapshots.api;
         sync_image(api, &self.name).await?;
         let _name = self.snapshots.names.lock(vec![snapshot.clone()]).await;
         let replaced = self.snapshots.image_id(snapshot).await?;
         match api.tag_image(&self.name, snapshot.as_str()).await {
-            // Somebody has pruned the image. With this status the caller makes it again.
+            // Somebody has pruned the image. Report status 500, so that the caller retries and creates the image again.
             Err(EngineError::Refused { status: 404, reason, .. }) => Err(errors::refused("tag", 500, reason)),
             tagged => tagged.map(|()| replaced),
         }
@@ -102,7 +103,7 @@ impl Drop for Draft<'_> {
     }
 }
 
-/// `None` if the name is not a draft's.
+/// Returns the worker that a draft's name refers to, or `None` if this is not the name of a draft.
 fn owner(name: &str) -> Option<WorkerId> {
     let (worker, _random) = name.strip_prefix(DRAFTS)?.strip_prefix(':')?.split_once('.')?;
     worker.parse().ok()

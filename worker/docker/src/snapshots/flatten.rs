@@ -42,8 +42,9 @@ pub(super) fn is_needed(image: &ImageInspect) -> bool {
 }
 
 impl Snapshots {
-    /// Commits a container as one layer, and returns the image's id and the size of its files. `free` is the room that
-    /// the supervisor has seen. After an error, [`remove_unfinished`](Self::remove_unfinished) finds what is left.
+    /// Commits a container as one layer, and returns the image's id and the size of its files. `free` is the free disk
+    /// space that the supervisor has seen. After an error, [`remove_unfinished`](Self::remove_unfinished) finds what is
+    /// left.
     pub(super) async fn commit_flat(
         &self,
         container: &ContainerName,
@@ -144,7 +145,7 @@ struct Tree {
     created: u64,
 }
 
-/// Refuses if the Engine's disk is seen to have no room for the tree.
+/// Measures the container's files, and fails if the Engine's disk is known to be too full for a flattened copy.
 async fn check_room(api: &Api, container: &ContainerName, free: Option<u64>) -> Result<Tree, EngineError> {
     let options = InspectContainerOptionsBuilder::new().size(true).build();
     let call = api.client().inspect_container(container.as_str(), Some(options));
@@ -256,7 +257,7 @@ impl<F: FnMut(Entry<'_>) -> bool> Export<F> {
 }
 
 /// Whether the Engine made this entry when it created the container, as a mount point. A commit does not have such
-/// files. Those of an image or a step look different, or are older than the container.
+/// files. Files that an image or a step put at the same paths have other metadata, or are older than the container.
 fn is_engines_own(entry: &Entry<'_>, created: u64) -> bool {
     let form = match entry.path {
         b".dockerenv" | b"dev/console" | b"etc/hostname" | b"etc/hosts" | b"etc/resolv.conf" => {

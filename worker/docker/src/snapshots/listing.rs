@@ -17,11 +17,12 @@ use tokio::sync::mpsc;
 
 use crate::api::Api;
 
-/// Enough for four thousand images in the containerd store. Other stores answer in milliseconds.
+/// The timeout for listing images. It is enough for four thousand images in the containerd store. Other stores answer
+/// in milliseconds.
 const LISTING: Duration = Duration::from_mins(5);
 
-/// The containerd store answers 404 when an image is removed during a listing: that happens to half of all listings
-/// when 20 images a second are removed.
+/// How many times a listing is tried. The containerd store answers 404 when an image is removed during a listing: that
+/// happens to half of all listings when 20 images a second are removed.
 const LISTING_TRIES: u32 = 10;
 
 /// The events that change an image's names. A commit with a name is a `tag`.
@@ -30,10 +31,11 @@ const ACTIONS: [&str; 4] = ["tag", "untag", "delete", "load"];
 /// The most events that are handled in one batch. It is enough for the removal of a whole chain of snapshots.
 const EVENTS_MAX: usize = 64;
 
-/// The events begin a little before the listing, because the two clocks may differ. Repeated events change nothing.
+/// How long before the listing the requested events begin, because the clocks of the worker and the Engine can differ.
+/// Repeated events change nothing.
 const CLOCKS_APART: Duration = Duration::from_secs(2);
 
-/// How long a watch lasts. A TCP connection can be dead without any sign of it.
+/// How long the Engine's events are followed before a new listing is needed. A TCP connection can die without any sign.
 const WATCH: Duration = Duration::from_hours(1);
 
 type Events = BoxStream<'static, Vec<Result<EventMessage, ClientError>>>;
@@ -147,7 +149,8 @@ impl Names {
         (here, names)
     }
 
-    /// Notes an image's present names; `None` if it is not here any more.
+    /// Records an image's current names, and returns the resulting snapshot changes. `image` is `None` if the image no
+    /// longer exists.
     fn update(&mut self, id: &str, image: Option<ImageInspect>) -> Vec<SnapshotChange> {
         let now: Vec<SnapshotId> = snapshots(image.and_then(|image| image.repo_tags).unwrap_or_default()).collect();
         let gone = self.0.extract_if(|snapshot, known| known == id && !now.contains(snapshot));

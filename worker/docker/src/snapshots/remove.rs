@@ -17,15 +17,16 @@ use super::listing;
 use super::time_limit::TimeLimit;
 use crate::api::{Api, errors};
 
-/// Removing an image removes its layers from the disk.
+/// The timeout for removing an image, which includes deleting its layers from the disk.
 const REMOVE: Duration = Duration::from_mins(2);
 
 /// The repository of removed snapshots that a container still uses. No snapshot has such a name, so nobody finds them
 /// but [`Snapshots::remove_unused`].
 const REMOVED: &str = "longshore-removed";
 
-/// The removal of a container may delete a [`REMOVED`] name too early, before the snapshot has lost its original name
-/// (seen with tests side by side). That will not happen this many times in a row.
+/// How many times to try renaming a snapshot that is in use. A concurrent removal of a container can delete the
+/// [`REMOVED`] name before the snapshot has lost its original name, as parallel tests have shown. That will not happen
+/// this many times in a row.
 const RENAME_TRIES: u32 = 5;
 
 /// How often the Engine is asked for removed snapshots that this process does not know. Such snapshots belong to
@@ -47,12 +48,13 @@ pub(crate) struct Snapshots {
 #[derive(Default)]
 pub(super) struct Removed {
     pub(super) names: BTreeSet<String>,
-    /// The drafts that this process is still writing. All other drafts of its worker are abandoned.
+    /// The drafts (unfinished snapshots) that this process is still writing. All other drafts of its worker are
+    /// abandoned.
     pub(super) open_drafts: BTreeSet<String>,
     listed: Option<Instant>,
-    /// For each retired container, the name that its image gets when the snapshot is removed. Deleting that image is
-    /// not attempted while the container exists, which may be an hour, because the attempts would cost every step an
-    /// API call.
+    /// For each retired (stopped but kept) container, the name that its image gets when the snapshot is removed.
+    /// Deleting that image is not attempted while the container exists, which may be an hour, because the attempts
+    /// would cost every step an API call.
     held: BTreeMap<ContainerName, String>,
 }
 
@@ -92,7 +94,8 @@ impl Snapshots {
         let _name = self.names.lock(vec![snapshot.clone()]).await;
         for _ in 0..RENAME_TRIES {
             match self.remove_image(snapshot.as_str()).await {
-                // The last container may have ended before the image had its other name.
+                // The image's last container may have been removed before the image got its `REMOVED` name, so try
+                // deleting the image now.
                 Ok(()) => return self.remove_unused().await,
                 Err(EngineError::Refused { status: 409, .. }) => {} // a container uses it
                 Err(error) => return Err(error),
@@ -129,9 +132,9 @@ impl Snapshots {
         }
     }
 
-    /// Deletes the images of removed snapshots that nothing uses any more. Called when a container or a snapshot is
-    /// gone, which may have been the last to use one. Those whose worker has died are found by a listing: at the first
-    /// call of each process, then once a minute, and at its [`end`](Self::end).
+    /// Deletes the images of removed snapshots that nothing uses any more. This is called after a container or a
+    /// snapshot is removed, since it may have been an image's last user. Images whose worker has died are found by a
+    /// listing: at the first call of each process, then once a minute, and at its [`end`](Self::end).
     pub(crate) async fn remove_unused(&self) -> Result<(), EngineError> {
         let is_listing_due = self.removed().is_listing_due();
         if is_listing_due {
@@ -152,9 +155,9 @@ impl Snapshots {
         Ok(())
     }
 
-    /// The last [`remove_unused`](Self::remove_unused) of a process, with a listing. Another worker of this Engine may
-    /// have removed a snapshot that one of our containers used, and stopped since: then nobody else would come back for
-    /// it.
+    /// Runs [`remove_unused`](Self::remove_unused) one last time, with a fresh listing. Another worker of this Engine
+    /// may have removed a snapshot that one of our containers was using, and may have stopped since. Nobody else would
+    /// then delete that image.
     pub(crate) async fn end(&self) {
         self.removed().listed = None;
         if let Err(error) = self.remove_unused().await {
@@ -162,7 +165,8 @@ impl Snapshots {
         }
     }
 
-    /// Removes an image that has no name any more. If it is in use it gets a name: else nobody would ever remove it.
+    /// Deletes an image if it has no name. If the image is still in use, it gets a [`REMOVED`] name instead, so that it
+    /// is deleted later.
     pub(crate) async fn remove_if_unnamed(&self, image_id: &str) -> Result<(), EngineError> {
         let Some(image) = self.api.inspect_image(image_id).await? else { return Ok(()) };
         if image.repo_tags.is_some_and(|tags| !tags.is_empty()) {
@@ -186,7 +190,8 @@ impl Snapshots {
         }
     }
 
-    /// Returns what the Engine did: nothing if there is no such image.
+    /// Deletes an image reference. Returns the Engine's list of untagged and deleted items, which is empty if there is
+    /// no such image.
     async fn delete(&self, reference: &str) -> Result<Vec<ImageDeleteResponseItem>, EngineError> {
         let options = RemoveImageOptionsBuilder::new().force(false).noprune(false).build();
         let call = self.api.client().remove_image(reference, Some(options), None);

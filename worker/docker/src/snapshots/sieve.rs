@@ -15,18 +15,18 @@ const RECORDS_BYTES_MAX: u64 = 1 << 20;
 /// Two blocks of zeros end a tar.
 const END_BLOCKS: u8 = 2;
 
-/// The parts of a header that a decision needs.
+/// The fields of a tar header that are needed to decide whether to remove its entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry<'a> {
     /// The path as in the tar, without a `/` at the end.
     pub(super) path: &'a [u8],
-    /// `b'0'` a file, `b'2'` a symbolic link, `b'5'` a directory, …
+    /// The tar type flag, such as `b'0'` for a file, `b'2'` for a symbolic link or `b'5'` for a directory.
     pub(super) kind: u8,
     pub(super) size: u64,
     pub(super) link: &'a [u8],
     /// Permission bits.
     pub(super) mode: u64,
-    /// Seconds since the Unix epoch.
+    /// The modification time, in seconds since the Unix epoch.
     pub(super) mtime: u64,
 }
 
@@ -54,11 +54,12 @@ enum At {
     Records(u64),
 }
 
-/// Asks `drop` for each entry whether to remove it. An entry whose name is in a record of its own is kept.
+/// A filter for a tar stream, which calls `drop` to decide whether to remove each entry. An entry whose name is in an
+/// extended (PAX or GNU) record is always kept.
 #[derive(Debug)]
 pub(super) struct Sieve<F> {
     at: At,
-    /// Records and their headers, until the header comes that they belong to.
+    /// Extended records and their headers, buffered until the entry that they describe arrives.
     pending: BytesMut,
     /// Where the last records begin in `pending`.
     records_from: usize,
@@ -123,7 +124,7 @@ impl<F: FnMut(Entry<'_>) -> bool> Sieve<F> {
         Ok(output)
     }
 
-    /// The input has ended. An error if the tar was not complete.
+    /// Checks that the tar was complete. Call this when the input has ended.
     pub(super) fn finish(&self) -> Result<(), SieveError> {
         if self.zeros == END_BLOCKS { Ok(()) } else { Err(SieveError::Short) }
     }
@@ -187,7 +188,7 @@ impl<F: FnMut(Entry<'_>) -> bool> Sieve<F> {
         let end = self.records_from + usize::try_from(size).map_err(|_| SieveError::Number)?;
         let mut rest = &self.pending[self.records_from..end];
         while !rest.is_empty() {
-            // "<length of all of it> <key>=<value>\n"
+            // A PAX record has the form "<length of the whole record> <key>=<value>\n".
             let space = rest.iter().position(|byte| *byte == b' ').ok_or(SieveError::Number)?;
             let len = decimal(&rest[..space])?;
             let len = usize::try_from(len).ok().filter(|len| (space + 1..=rest.len()).contains(len));
@@ -235,7 +236,7 @@ fn number(field: &[u8]) -> Result<u64, SieveError> {
     sane(u64::from_str_radix(digits, 8).map_err(|_| SieveError::Number)?)
 }
 
-/// No file is larger than the kernel can address, so sums of these numbers cannot overflow.
+/// Rejects numbers above `i64::MAX`, so that sums cannot overflow. The kernel supports no larger file.
 fn sane(value: u64) -> Result<u64, SieveError> {
     i64::try_from(value).map(|_| value).map_err(|_| SieveError::Number)
 }

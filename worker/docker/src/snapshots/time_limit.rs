@@ -10,14 +10,15 @@ use parking_lot::Mutex;
 /// The time limit for a small snapshot, or one of unknown size. An Engine that hangs must not block a slot for longer.
 pub(super) const AT_LEAST: Duration = Duration::from_mins(10);
 
-/// A host that commits several containers at once is several times slower than was measured.
+/// The factor by which the time limit exceeds the expected time. A host that commits several containers at once is
+/// several times slower than was measured.
 const MARGIN: u32 = 10;
 
 /// The time per megabyte that is assumed until a large snapshot has been measured. Both stores are faster on the
 /// reference machine.
 const PER_MB_UNMEASURED: Duration = Duration::from_millis(50);
 
-/// The time of a smaller snapshot says little about the speed.
+/// The smallest snapshot that is used to measure the speed. The time for a smaller snapshot says little about it.
 const MEASURED_MB_MIN: u32 = 100;
 
 /// The average time for a megabyte of a snapshot. Clones share it.
@@ -33,7 +34,7 @@ impl TimeLimit {
         AT_LEAST.max(per_mb.saturating_mul(megabytes(bytes)).saturating_mul(MARGIN))
     }
 
-    /// Counts a snapshot that was written.
+    /// Updates the average speed with the time that a snapshot took to write.
     pub(super) fn record(&self, bytes: Option<u64>, took: Duration) {
         if megabytes(bytes) >= MEASURED_MB_MIN {
             let mut per_mb = self.per_mb.lock();

@@ -20,7 +20,7 @@ impl Snapshots {
         }
     }
 
-    /// Least recently used first.
+    /// Lists the snapshots with their times of last use, least recently used first.
     pub(crate) async fn describe(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
         let mut found = Vec::new();
         for listed in listing::images(&self.api, "longshore/*").await? {
@@ -39,7 +39,8 @@ impl Snapshots {
     }
 }
 
-/// `None` also for the year 1, which means never.
+/// Parses a timestamp into ms since the Unix epoch. Returns `None` if it is invalid or in the year 1, which the Engine
+/// uses for "never".
 fn unix_ms(time: &str) -> Option<u64> {
     u64::try_from(time.parse::<jiff::Timestamp>().ok()?.as_millisecond()).ok()
 }

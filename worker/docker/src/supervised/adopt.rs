@@ -41,14 +41,15 @@ impl Supervisors {
             if host.runtime.as_deref() != Some(runtime) {
                 return Err(broken(name, &format!("it does not run under {runtime}")));
             }
-            // The last incarnation may have died before it had removed the key and seen the probes.
+            // The worker's previous process may have died before it had checked the supervisor's probe files and
+            // deleted the key file.
             if begun.files.dir(name).join(KEY_FILE).exists() {
                 return Err(broken(name, "it was not created to the end"));
             }
             resources = runtime::inner(resources);
         } else if host.oom_score_adj == Some(OOM_SCORE_OF_STEPS) {
-            // Only `runtime::apply` configures a supervisor's container like this. The container's process id would be
-            // that of the whole step.
+            // Only `runtime::apply` gives a supervisor's container this OOM score. Under such a runtime, all of the
+            // step's processes share the container's pid on the host, so the pid cannot identify the supervisor.
             return Err(broken(name, "it runs under another runtime than this worker's"));
         }
         let (connected, adopted) = self.take_over(begun, name, have).await?;

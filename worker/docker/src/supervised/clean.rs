@@ -14,10 +14,12 @@ use tokio::time::timeout;
 use super::link::Request;
 use super::supervisors::{Supervised, Supervisors};
 
-/// The supervisor removes what a step left in volumes and memory: at worst a slow `rm -r`.
+/// The timeout for cleaning a container. The supervisor removes what a step left in volumes and memory: at worst a slow
+/// `rm -r`.
 const CLEAN: Duration = Duration::from_mins(2);
 
-/// This many socket paths fit into a frame, and no step leaves more.
+/// The most socket paths that are sent to the supervisor. This many fit into a frame. If there are more, the supervisor
+/// searches for them itself.
 const SOCKETS_MAX: usize = 500;
 
 impl Supervisors {

@@ -18,7 +18,8 @@ use super::supervisors::{ImageDefaults, Supervisors};
 use crate::api::ProxyEnvironment;
 use crate::{containers, outputs};
 
-/// A start takes less than a millisecond. A program on a slow disk takes as long as that disk.
+/// The timeout for starting a command. A start takes less than a millisecond. A program on a slow disk takes as long as
+/// that disk.
 const START: Duration = Duration::from_mins(2);
 
 /// How long killed processes may take to end, as when the Engine kills them.
@@ -108,9 +109,10 @@ impl Supervisors {
     }
 }
 
-/// The image's settings, then the user's proxies, and then the step's settings, which replace both.
+/// Builds the message that starts a command. The user's proxy variables override the image's settings, and the step's
+/// settings override both.
 fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironment) -> StartCommand {
-    // A sandbox's user can read its environment.
+    // Leave out proxies with passwords, because a sandbox's user can read its environment.
     let without_passwords = command.provided.sandbox.then(|| proxies.without_passwords());
     let proxies = without_passwords.as_ref().unwrap_or(proxies);
     StartCommand {

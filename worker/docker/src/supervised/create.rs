@@ -23,9 +23,9 @@ use super::start::{Begun, MOUNTED_AT};
 use super::supervisors::{ImageDefaults, Supervised, Supervisors};
 use crate::containers::{self, layer_of};
 
-/// With this score the kernel's OOM killer ends the step's processes before the supervisor, which raises the score for
-/// all that it starts. If the Engine cannot set it, a supervisor of 1 MB is still the last to be killed in a container
-/// whose memory something else has filled.
+/// The supervisor's OOM score. The supervisor raises the score of everything that it starts, so the kernel kills the
+/// step's processes first. Even if the Engine cannot set this score, the supervisor is killed last, because it uses
+/// only 1 MB.
 pub(super) const OOM_SCORE_ADJ: i64 = -999;
 
 impl Supervisors {
@@ -41,8 +41,8 @@ impl Supervisors {
         let image = ImageDefaults::of(image).without_caches(body.host_config.as_ref());
         // The future is boxed because it holds three large request bodies.
         match Box::pin(self.create_once(name, body.clone(), image.clone(), resources)).await {
-            // The first container tells whether the kernel has IPv6. A worker that adopts its network namespaces starts
-            // none before the first step's.
+            // Retry without IPv6 if the kernel lacks it. The first container that a worker starts reveals that. It can
+            // be a step's container, if the worker has adopted its network namespaces.
             Err(error) if self.ipv6.give_up(&error, &mut body) => {
                 tracing::debug!(%error, "the kernel has no IPv6: containers do without it");
                 Box::pin(self.create_once(name, body, image, resources)).await
@@ -154,7 +154,7 @@ impl Supervisors {
 }
 
 impl Begun {
-    /// Lets only a container's supervisor through. `pid` is its first process.
+    /// Wraps a listener so that it accepts only the container's supervisor. `pid` is the container's first process.
     pub(super) fn door(&self, container: &str, pid: i32, listener: UnixListener) -> Door {
         Door::new(listener, self.files.key(container).map_or(Proof::Process(pid), Proof::Key))
     }

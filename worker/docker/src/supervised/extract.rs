@@ -16,10 +16,11 @@ use super::supervisors::Supervisors;
 /// A supervisor normally connects at once. This timeout allows for a host that is swapping.
 const CONNECT: Duration = Duration::from_secs(30);
 
-/// As large as the supervisor's chunks.
+/// The size of the read buffer, which matches the supervisor's chunks.
 const READ_BYTES: usize = 512 * 1024;
 
-/// The answer names patterns, which came in one frame.
+/// The size limit for the JSON result that follows the tar. The result lists patterns from the request, which fitted
+/// into one frame.
 const ANSWER_BYTES_MAX: u64 = 2 * longshore_supervisor::wire::FRAME_BYTES_MAX as u64;
 
 impl Supervisors {

@@ -27,7 +27,7 @@ use longshore_protocol::tls;
 use longshore_supervisor::wire::{EXTRACT_SOCKET, HOST_CA_FILE, KEY_FILE, OPERATOR_CA_FILE, PROXY_SOCKET};
 use uuid::Uuid;
 
-/// A static program for this machine's architecture, built by `build.rs`.
+/// The supervisor's static binary for this machine's architecture, built by `build.rs`.
 static BINARY: &[u8] = include_bytes!(env!("LONGSHORE_SUPERVISOR"));
 
 /// The binary's file name, with a hash of its content. `build.rs` computes that too: reading the whole binary at each
@@ -37,16 +37,16 @@ const NAME: &str = env!("LONGSHORE_SUPERVISOR_NAME");
 /// The static binary of the [viewer](super::viewer), also built by `build.rs`.
 static VIEWER: &[u8] = include_bytes!(env!("LONGSHORE_VIEWER"));
 
-/// Everybody may execute the binary: in a user namespace, a container's root is another user.
+/// The mode of the binary. Everybody can execute it, because in a user namespace a container's root is another user.
 const EXECUTABLE: u32 = 0o555;
 
-/// A container's directory: everybody can read it, and only the worker changes it.
+/// The mode of a container's directory. Everybody can read it, and only the worker can change it.
 const OWN: u32 = 0o755;
 
 /// The mode of the parent of the containers' directories. No container needs to list it.
 const ALL: u32 = 0o711;
 
-/// Everybody may connect: the kernel tells who it is (`SO_PEERCRED`).
+/// The mode of a socket. Everybody can connect, and the kernel tells the worker who the peer is (`SO_PEERCRED`).
 const SOCKET: u32 = 0o666;
 
 /// Encodes certificates as PEM, whose lines hold 48 bytes each.
@@ -64,7 +64,7 @@ fn pem(certificates: &[Vec<u8>]) -> String {
 pub(super) struct Files {
     binary: PathBuf,
     containers: PathBuf,
-    /// Set if supervisors authenticate with keys.
+    /// The secret from which each container's key is derived. It is set if supervisors authenticate with keys.
     keys: Option<[u8; 32]>,
     /// The names of the files with CA certificates that each container gets.
     ca_bundles: &'static [&'static str],
@@ -91,7 +91,8 @@ impl Files {
     pub(super) fn with_keys(self) -> io::Result<Self> {
         fs::create_dir_all(self.empty_dir())?;
         let path = self.containers.with_file_name("keys");
-        // With new keys no container can be adopted, which is right after a crash of the host.
+        // If the file is missing or damaged, create a new secret. Existing containers then cannot be adopted, which is
+        // correct after a crash of the host.
         let keys = if let Some(keys) = fs::read(&path).ok().and_then(|bytes| bytes.try_into().ok()) {
             keys
         } else {
@@ -242,8 +243,8 @@ fn short(container: &str) -> &str {
     container.splitn(3, '.').nth(2).unwrap_or(container)
 }
 
-/// Creates a file that only the worker and a container's root may read: it may have files of a private image. Does
-/// blocking I/O.
+/// Creates a file that only the worker and a container's root can read, because it might hold data from a private
+/// image. Does blocking I/O.
 pub(super) fn create_private(path: &Path) -> io::Result<File> {
     File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
 }

@@ -15,7 +15,8 @@ use tokio::time::timeout;
 use super::link::{Link, Request};
 use super::supervisors::Supervised;
 
-/// Half an hour moves some 10 GB over a slow line to a slow disk. Sources are smaller.
+/// The timeout for injecting a tar. Half an hour is enough for about 10 GB over a slow network to a slow disk, and
+/// source trees are smaller.
 const INJECT: Duration = Duration::from_mins(30);
 
 /// The buffer size for reading the input. Each buffer is sent as one frame.
@@ -57,7 +58,7 @@ async fn send(
         None => unpacked.await,
     };
     match read {
-        // An error of the input comes first: a reader that checks a hash fails only at the very end, when all is
+        // An input error takes precedence, because a reader that checks a hash fails only after everything has been
         // unpacked.
         Err(Unread::Input(error)) => Err(EngineError::Input { reason: error.to_string() }),
         Err(Unread::Link(error)) => Err(error),

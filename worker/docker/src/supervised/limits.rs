@@ -8,12 +8,12 @@ use super::supervisors::Supervisors;
 use crate::api::{QUESTION, errors};
 use crate::containers::{CPU_PERIOD_US, NO_PIDS_LIMIT, cpu_quota};
 
-/// More memory than any machine has. The Engine cannot remove a memory limit: 0 means "no change" to it, and so does -1
-/// for swap.
+/// The memory limit that stands for "unlimited": more than any machine has. The Engine cannot remove a memory limit: 0
+/// means "no change" to it, and so does -1 for swap.
 const NO_LIMIT_BYTES: i64 = 1 << 60;
 
-/// Memory and swap together. On cgroup v2 the runtime subtracts the memory limit to get the swap limit, so
-/// [`NO_LIMIT_BYTES`] here would turn swap off.
+/// The combined limit for memory and swap that stands for "unlimited". On cgroup v2 the runtime subtracts the memory
+/// limit to get the swap limit, so [`NO_LIMIT_BYTES`] here would turn swap off.
 const NO_LIMIT_WITH_SWAP_BYTES: i64 = 2 * NO_LIMIT_BYTES;
 
 /// This removes a CPU quota.
@@ -44,8 +44,8 @@ impl Supervisors {
     }
 }
 
-/// Why a limit could not be changed. Older workers set `NanoCpus`, which no quota can replace: another try changes
-/// nothing, but a new container for the step gets the limit.
+/// Classifies the error from changing a limit. Older workers set `NanoCpus`, which a CPU quota cannot replace. Retrying
+/// would not help then, so the error tells the caller to use a new container.
 fn refused(error: EngineError, container: &ContainerName) -> EngineError {
     match errors::gone(error, container.as_str()) {
         EngineError::Refused { operation, reason, .. } if reason.contains("NanoCPUs has already been set") => {
@@ -63,7 +63,7 @@ fn change(from: &Resources, to: &Resources) -> ContainerUpdateBody {
     if from.memory_bytes.is_some() || to.memory_bytes.is_some() {
         let memory = to.memory_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         change.memory = Some(memory.unwrap_or(NO_LIMIT_BYTES));
-        // Memory and swap together, as when a container is created.
+        // `memory_swap` limits memory and swap together, as it does when a container is created.
         change.memory_swap = Some(memory.unwrap_or(NO_LIMIT_WITH_SWAP_BYTES));
     }
     if from.cpus != to.cpus {

@@ -1,5 +1,5 @@
-//! Resets a container to its parent's files, for the next sibling (`docs/internals/decisions/siblings.md`). Only the
-//! start of the [viewer](super::viewer) calls the Engine.
+//! Resets a container to the files of the parent step, so that the next step with the same parent can reuse it
+//! (`docs/internals/decisions/siblings.md`). Only the start of the [viewer](super::viewer) calls the Engine.
 
 use std::fs;
 use std::io;
@@ -23,8 +23,8 @@ enum Failure {
 }
 
 impl Supervisors {
-    /// Records the files of a clean container as its baseline. Returns the reason if the container cannot be reset to
-    /// them.
+    /// Records the files of a clean container as its baseline, the state that later resets restore. Returns the reason
+    /// if the container cannot be reset to them.
     pub(crate) async fn set_baseline(
         &self,
         container: &ContainerName,
@@ -60,7 +60,8 @@ impl Supervisors {
         self.require(container).await?.clean(Some(Vec::new()), Undo::default()).await.map(drop)
     }
 
-    /// From now on a viewer is started if one is needed.
+    /// Announces that containers will be reset. From now on, the viewer (a helper container that reads the Engine's
+    /// layers) is started when it is needed.
     pub(crate) fn expect_resets(&self) {
         self.viewer.want();
     }
@@ -96,7 +97,8 @@ impl Supervisors {
     }
 }
 
-/// Layers that cannot be read for a baseline are not readable at all.
+/// Converts an error from taking a baseline. A read error at this stage means that the worker cannot read the layers at
+/// all.
 fn no_layers(error: impl Into<Unfit>) -> Failure {
     match error.into() {
         Unfit { obstacle: Obstacle::Unreadable, because } => Failure::Unfit(ContainerUse::NoLayers, because),
@@ -104,7 +106,8 @@ fn no_layers(error: impl Into<Unfit>) -> Failure {
     }
 }
 
-/// After an error, the file `originals` is deleted together with the container.
+/// Undoes the changes to a container's files since its baseline, and verifies the result. After an error, the file
+/// `originals` is deleted together with the container.
 async fn reset(supervised: &Supervised, originals: &Path) -> Result<Reset, Failure> {
     let no_baseline = || Failure::Unfit(ContainerUse::NoLayers, "it has no baseline".to_owned());
     let notes = supervised.baseline.as_ref().ok_or_else(no_baseline)?;
@@ -122,8 +125,9 @@ async fn reset(supervised: &Supervised, originals: &Path) -> Result<Reset, Failu
     }
 }
 
-/// Returns what is left to undo, and leaves its contents at `originals`. The clean comes first: then no process can
-/// change what is being compared.
+/// Cleans the container, applies `undo`, and compares the files with the baseline. Returns what is left to undo, and
+/// writes the contents of the files to restore to `originals`. Cleaning comes first, so that no process can change
+/// files during the comparison.
 async fn clean_and_compare(
     supervised: &Supervised,
     notes: &Arc<Mutex<Notes>>,
@@ -145,7 +149,8 @@ async fn clean_and_compare(
 }
 
 impl Notes {
-    /// Blocks.
+    /// Compares the container's files with the baseline, and writes the contents of the files to restore to
+    /// `originals`. Does blocking I/O.
     fn diff(&mut self, root: Option<FileTime>, originals: &Path) -> Result<Difference, Unfit> {
         let difference = match self {
             Self::Own(baseline) => baseline.diff(root)?,
@@ -162,19 +167,22 @@ impl Notes {
     }
 }
 
-/// Returns the change time of the container's root. Nobody searches for sockets: they are added files like any other.
+/// Cleans the container, applies `undo`, and returns the change time of its root. There is no search for sockets,
+/// because a reset removes them like any other added file.
 async fn clean(supervised: &Supervised, undo: Undo) -> Result<Option<FileTime>, Failure> {
     let cleaned = supervised.clean(Some(Vec::new()), undo).await?;
     cleaned.unfit.map_or(Ok(cleaned.root_changed), |because| Err(Failure::Unfit(ContainerUse::ResetFailed, because)))
 }
 
-/// A closed TCP connection keeps its port for up to a minute, and the next sibling may listen on the same one. Kept
-/// namespaces have no `TIME_WAIT`, but a bridged container has.
+/// Fails if a TCP connection still holds a port that the container's next step might want to listen on. A closed
+/// connection keeps its port in `TIME_WAIT` for up to a minute. Pooled network namespaces disable `TIME_WAIT`, but a
+/// container on a bridge network does not.
 fn check_ports(pid: i32) -> Result<(), Failure> {
     let mut counters = fs::read_to_string(format!("/proc/{pid}/net/sockstat"))?;
     // Missing if the kernel has no IPv6.
     counters += &fs::read_to_string(format!("/proc/{pid}/net/sockstat6")).unwrap_or_default();
-    // `TCP: inuse 0 orphan 0 tw 0 alloc 9 mem 1`. The other counters are the host's.
+    // A line looks like `TCP: inuse 0 orphan 0 tw 0 alloc 9 mem 1`. Only `inuse` and `tw` describe the container. The
+    // other counters are host-wide.
     let words: Vec<_> =
         counters.lines().filter(|line| line.starts_with("TCP")).flat_map(|line| line.split(' ')).collect();
     if words.windows(2).any(|pair| matches!(pair, ["inuse" | "tw", count] if *count != "0")) {

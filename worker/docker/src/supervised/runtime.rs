@@ -16,10 +16,11 @@ use crate::api::{Api, QUESTION};
 /// being empty.
 const IN_TMP: &str = "/tmp/.longshore";
 
-/// The threads of gVisor itself.
+/// The part of a container's process limit that is reserved for gVisor's own threads.
 const OWN_PIDS: u32 = 1024;
 
-/// Puts a container under the runtime. `empty` is an empty directory. Returns the probes that the Engine must find.
+/// Configures a container to use `runtime`. `empty` is an empty directory. Returns the paths of the probe files, which
+/// the supervisor writes and the Engine must be able to see.
 pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes: &[String]) -> &'static [&'static str] {
     host.runtime = Some(runtime.to_owned());
     // Under this runtime the OOM score applies to the whole sandbox, not just to the supervisor.
@@ -40,9 +41,9 @@ pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes:
     &PROBE_FILES
 }
 
-/// The container's limit for a step's `pids`. The runtime needs two tasks of the host for each process, and dies
-/// silently when it gets none. So the supervisor enforces the step's own limit, and the container's limit is only a
-/// backstop.
+/// Computes the container's process limit from the step's `pids` limit. The runtime needs two tasks of the host for
+/// each process, and dies silently when it gets none. So the supervisor enforces the step's own limit, and the
+/// container's limit is only a backstop.
 pub(super) fn outer(resources: Resources) -> Resources {
     Resources { pids: resources.pids.map(|pids| pids.saturating_mul(2).saturating_add(OWN_PIDS)), ..resources }
 }

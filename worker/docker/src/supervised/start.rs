@@ -6,8 +6,8 @@ use longshore_engine::WorkerSetup;
 
 use super::files::Files;
 
-/// Where a container sees its directory. It is under `/dev`, the container's own tmpfs: a mount point there is in no
-/// commit.
+/// The path in a container at which the directory with the supervisor's binary and sockets is mounted. It is under
+/// `/dev`, the container's own tmpfs, so no commit includes the mount point.
 pub(crate) const MOUNTED_AT: &str = "/dev/longshore";
 
 /// The worker's settings for supervisors, and the supervisors' files.

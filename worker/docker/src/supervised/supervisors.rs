@@ -33,14 +33,14 @@ pub(crate) struct Supervisors {
     pub(super) ipv6: Arc<Ipv6>,
     pub(super) viewer: Viewer,
     begun: OnceLock<Begun>,
-    /// `None` until it is known whether supervisors work here.
+    /// Whether commands run with or without a supervisor. `None` until it is known whether supervisors work here.
     way: watch::Sender<Option<ExecMode>>,
-    /// Whether `way` is only what an earlier worker found.
+    /// Whether the execution mode in `way` was taken from an earlier worker's findings without a new test.
     is_assumed: AtomicBool,
     /// Whether containers can get an OOM score below 0. An Engine without `CAP_SYS_RESOURCE` (rootless, or in a
     /// container) cannot do that, and says only that the start failed.
     lowers_oom_score: AtomicBool,
-    /// Keyed by container name. Whoever removes a container calls [`forget`](Self::forget).
+    /// The containers with a supervisor, keyed by name. Whoever removes a container calls [`forget`](Self::forget).
     containers: Mutex<HashMap<String, Supervised>>,
 }
 
@@ -65,7 +65,8 @@ pub(super) struct Supervised {
     pub(super) extracting: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// A container's baseline, which is kept either by the worker or by the viewer.
+/// A container's baseline: the record of the files that a reset restores. Either the worker or its viewer container
+/// keeps the record.
 pub(super) enum Notes {
     Own(Baseline),
     Viewed(Viewed),
@@ -96,7 +97,8 @@ impl ImageDefaults {
         }
     }
 
-    /// A cache takes the place of a VOLUME, and must not be emptied as a VOLUME would be.
+    /// Removes from the list each VOLUME at which a cache is mounted. VOLUMEs are emptied between commands, and a cache
+    /// must not be.
     pub(super) fn without_caches(mut self, host: Option<&HostConfig>) -> Self {
         self.volumes.retain(|volume| !has_cache_at(host, volume));
         self
@@ -133,7 +135,8 @@ impl Supervisors {
         blocking(move || overlay.lost_layer().map(|layer| layer.display().to_string())).await
     }
 
-    /// Unpacks the supervisor for a worker. `false`: that was done before. `Err` says why there are no supervisors.
+    /// Unpacks the supervisor's binary for a worker. Returns `false` if an earlier call has done so. An error gives the
+    /// reason why supervisors cannot be used.
     pub(crate) async fn begin(&self, duty: WorkerSetup) -> Result<bool, String> {
         if duty.direct {
             return Err("it was asked for".to_owned());
@@ -160,17 +163,17 @@ impl Supervisors {
         self.begun.get().ok_or_else(not_begun)
     }
 
-    /// What the worker asked for when it began, unless it does without supervisors.
+    /// The settings that the worker passed to `begin`, or `None` if no supervisor was unpacked.
     pub(crate) fn duty(&self) -> Option<&WorkerSetup> {
         self.begun.get().map(|begun| &begun.duty)
     }
 
-    /// The runtime of its containers, if that is not the Engine's default.
+    /// The runtime of the worker's containers, if it is not the Engine's default.
     pub(crate) fn runtime(&self) -> Option<&str> {
         self.duty()?.runtime.as_deref()
     }
 
-    /// How commands run here. Waits until that is known.
+    /// Returns whether commands run with or without a supervisor, and waits until that is known.
     pub(crate) async fn exec_mode(&self) -> ExecMode {
         let mut way = self.way.subscribe();
         let found = way.wait_for(Option::is_some).await.map(|way| way.clone());
@@ -192,7 +195,8 @@ impl Supervisors {
         self.is_assumed.swap(false, Ordering::SeqCst)
     }
 
-    /// Called when a container did not start. Returns whether the execution mode will now be detected again.
+    /// Drops the assumption that supervisors work, because a container did not start. Returns whether the execution
+    /// mode will now be detected again.
     pub(crate) fn doubt(&self) -> bool {
         // This runs under the channel's lock, so whoever sees that the assumption has ended also sees the mode as
         // unknown.
@@ -208,7 +212,7 @@ impl Supervisors {
         self.lowers_oom_score.load(Ordering::Relaxed)
     }
 
-    /// From now on containers get no OOM score. Returns whether they got one until now.
+    /// Stops giving new containers a lowered OOM score. Returns whether they got one until now.
     pub(crate) fn leave_oom_score(&self) -> bool {
         self.lowers_oom_score.swap(false, Ordering::Relaxed)
     }

@@ -28,22 +28,26 @@ use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 /// The viewer needs these capabilities to read files of any owner, and the overlay's `trusted.` attributes.
 const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
 
-/// The viewer connects within a millisecond, or within seconds on a host that is swapping. A step is waiting meanwhile.
+/// The timeout for the viewer to connect. The viewer connects within a millisecond, or within seconds on a host that is
+/// swapping. A step is waiting meanwhile.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// A comparison reads some MiB at most. A viewer that is silent for this long is frozen.
+/// The timeout for a response from the viewer. A comparison reads some MiB at most. A viewer that is silent for this
+/// long is frozen.
 const ANSWER: Duration = Duration::from_secs(30);
 
-/// An Engine that refuses a viewer is likely to do so again, and each try delays a step.
+/// The minimum time between a failed start of the viewer and the next try. An Engine that refuses a viewer is likely to
+/// do so again, and each try delays a step.
 const RETRY: Duration = Duration::from_mins(1);
 
-/// The viewer exits as soon as its socket closes, and the Engine removes it. Otherwise it is killed after this time.
+/// How long to wait for the viewer to exit before it is killed. Normally it exits as soon as its socket closes, and the
+/// Engine removes it.
 const END: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Viewer {
-    /// Starting the viewer takes as long as starting a step's container, so it is not started for a run in which no
-    /// sibling follows another.
+    /// Whether the worker expects to reset containers. The viewer is started only then, because starting it takes as
+    /// long as starting a step's container.
     is_wanted: AtomicBool,
     state: Mutex<ViewerState>,
 }
@@ -53,7 +57,7 @@ enum ViewerState {
     #[default]
     Unstarted,
     Running(Running),
-    /// Its last start failed at this time, or was given up.
+    /// The viewer's last start failed or was cancelled at this time.
     Failed(Instant),
     /// The worker has stopped.
     Ended,
@@ -70,7 +74,8 @@ impl Viewer {
         self.is_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// A connection for one baseline. Starts the viewer if it does not run. `layers` is the directory with all layers.
+    /// Returns a connection to the viewer for one container's baseline. Starts the viewer if it is not running.
+    /// `layers` is the directory with all layers.
     pub(super) async fn claim(&self, api: &Api, begun: &Begun, layers: &Path) -> io::Result<Viewed> {
         if !self.is_wanted.load(Ordering::Relaxed) {
             return Err(io::Error::other("no sibling has needed a viewer of the layers yet"));
@@ -108,7 +113,8 @@ impl Viewer {
         if matches!(std::mem::replace(&mut *state, ViewerState::Ended), ViewerState::Unstarted | ViewerState::Ended) {
             return;
         }
-        // Docker 20.10 fails to kill a container that is just ending.
+        // Wait for the viewer to exit by itself first, because Docker 20.10 fails to kill a container that is just
+        // ending.
         let options = WaitContainerOptionsBuilder::new().condition("removed").build();
         drop(timeout(END, api.client().wait_container(&name, Some(options)).next()).await);
         if let Err(error) = containers::remove(api, &name).await {
@@ -147,7 +153,7 @@ fn name(begun: &Begun) -> String {
 
 async fn start(api: &Api, begun: &Begun, layers: &Path) -> Result<Running, EngineError> {
     let name = name(begun);
-    // An earlier viewer may not be gone yet, or was never started.
+    // Remove any earlier viewer container, which might still be ending or might never have started.
     containers::remove(api, &name).await?;
     ensure_empty_image(api).await?;
     let listener = begun.listen(&name, Files::install_viewer).await?;

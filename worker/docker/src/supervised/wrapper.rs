@@ -13,19 +13,20 @@ pub(crate) struct TrustWrapper {
 }
 
 impl Supervisors {
-    /// Returns `None` unless the operator has CA certificates.
+    /// Returns the wrapper that provides the operator's CA certificates, or `None` if there are none.
     pub(crate) fn trust_wrapper(&self) -> Option<TrustWrapper> {
         Some(TrustWrapper { files: self.begun().ok()?.files.of_trust_wrapper()? })
     }
 }
 
 impl TrustWrapper {
-    /// What precedes the program of a build's `RUN` or of a probe.
+    /// The arguments to put before the program of a build's `RUN` or of a probe, so that it starts through the wrapper.
     pub(crate) fn prefix() -> Vec<String> {
         vec![format!("{MOUNTED_AT}/supervisor"), "trust".to_owned()]
     }
 
-    /// What precedes a service's program. This form may change the container's files.
+    /// The arguments to put before a service's program. This form of the wrapper can change the container's files, by
+    /// installing the sudo rule.
     pub(crate) fn service_prefix() -> Vec<String> {
         vec![format!("{MOUNTED_AT}/supervisor"), "trust-service".to_owned()]
     }

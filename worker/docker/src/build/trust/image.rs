@@ -14,7 +14,8 @@ use crate::api::{Api, QUESTION, errors};
 use crate::images::sync_image;
 use crate::supervised::TrustWrapper;
 
-/// This repository is not under `longshore/`, where snapshots are listed. The tag is a hash of the content.
+/// The repository of the image with the certificates. It is not under `longshore/`, where snapshots are listed. The tag
+/// is a hash of the content.
 pub(super) const REPOSITORY: &str = "longshore-certificates";
 
 /// The file that a shell reads to get the variables.

@@ -22,7 +22,8 @@ pub(super) fn split(text: &str) -> Vec<&str> {
     let marks = Dockerfile(marked).images(&BTreeMap::new());
     let starts = marks.iter().filter_map(|mark| mark.strip_prefix('@')?.parse().ok());
     let cuts: Vec<usize> = [0].into_iter().chain(starts).chain([text.len()]).collect();
-    // `# syntax=@9` looks like a mark, and `BuildKit` will refuse it.
+    // A directive such as `# syntax=@9` looks like one of our offset markers. If it yields an invalid offset, leave the
+    // text unsplit. `BuildKit` will refuse that Dockerfile anyway.
     cuts.windows(2).map(|cut| text.get(cut[0]..cut[1])).collect::<Option<_>>().unwrap_or_else(|| vec![text])
 }
 

@@ -26,7 +26,8 @@ pub(super) struct Trust {
 }
 
 impl Trust {
-    /// The bases must have been pulled.
+    /// Reads the settings of the base images in `names`, and imports the image with the certificates. The base images
+    /// must have been pulled.
     pub(super) async fn prepare(api: &Api, wrapper: TrustWrapper, names: &[String]) -> Result<Self, EngineError> {
         let mut bases = BTreeMap::new();
         for name in names {

@@ -1,4 +1,5 @@
-//! Rewrites each `RUN` to start through the wrapper. `ENV` would stay in the image, and `ARG` in its history.
+//! Rewrites each `RUN` to start through the wrapper that sets the certificate variables. Setting them with `ENV` would
+//! leave them in the image, and `ARG` would leave them in its history.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ const POSIX_SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];
 /// The settings that affect a `RUN`. They come from the stage's base image and from its instructions so far.
 #[derive(Clone, Default)]
 pub(super) struct Stage {
-    /// Empty for the default shell.
+    /// The stage's `SHELL` setting. It is empty for the default shell.
     shell: Vec<String>,
     /// Whether the stage has had a user other than root, or has mentioned sudo.
     may_have_sudo: bool,
@@ -71,7 +72,8 @@ impl Trust {
         Dockerfile(text)
     }
 
-    /// Returns `None` if the `RUN` has no command. Lines keep their numbers, except with a shell that is not POSIX.
+    /// Rewrites one `RUN` to mount and use the certificates. Returns `None` if the `RUN` has no command. Lines keep
+    /// their numbers, except with a shell that is not POSIX.
     fn rewrite_run(&self, instruction: &str, stage: &Stage) -> Option<String> {
         let command = arguments(instruction);
         let (line, document) = first_line(command);
@@ -103,7 +105,8 @@ impl Trust {
         (script.lines().next()? != end.trim_matches(['-', '"', '\''])).then(|| insert_before(script, &in_shell()))
     }
 
-    /// The rule for sudo is mounted only where it may be needed, because it is visible in `/etc`.
+    /// Returns the `--mount` flags for a `RUN`. The sudo rule is mounted only if `with_sudo` is set, because it is
+    /// visible in `/etc`.
     fn mounts(&self, with_sudo: bool) -> String {
         let image = &self.image;
         let mut mounts = vec![format!("--mount=from={image},target={MOUNTED_AT}")];
@@ -155,7 +158,7 @@ fn is_root(user: &str) -> bool {
     matches!(user.split(':').next(), Some("" | "0" | "root"))
 }
 
-/// `RUN --mount` came with version 1.2 of the syntax.
+/// Whether an image is a Dockerfile frontend without `RUN --mount`, which was added in version 1.2 of the syntax.
 fn is_frontend_without_mounts(image: &str) -> bool {
     let Some((_, tag)) = image.split_once("docker/dockerfile:1.") else { return false };
     matches!(tag.split(['.', '@']).next(), Some("0" | "1")) && !tag.contains("experimental")

@@ -9,12 +9,13 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::super::errors::broken;
 use crate::api::QUESTION;
 
-/// How long the supervisor of a running container may be disconnected. It connects again within 500 ms; the rest is for
-/// a host that swaps. A worker that starts again waits as long for those that it adopts.
+/// The timeout for the supervisor of a running container to reconnect. A supervisor normally reconnects within 500 ms,
+/// and the margin is for a host that is swapping. A restarted worker waits equally long for the containers that it
+/// adopts.
 const AWAY_MAX: Duration = Duration::from_secs(10);
 
-/// The connection may have ended because the container has. The Engine needs this long to notice, so it is asked after
-/// this time, and again after the same time.
+/// The pause before each check of whether a disconnected supervisor's container has ended. The Engine needs this long
+/// to notice a container's end.
 const CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 /// Identifies a container and its supervisor.
@@ -24,7 +25,8 @@ pub(in super::super) struct Identity {
     pub(in super::super) pid: i32,
     pub(in super::super) client: Docker,
     pub(in super::super) orphan: Duration,
-    /// Whether the container runs under another runtime. If so, an OOM kill ends more than just the command.
+    /// Whether the container runs under an alternative runtime such as gVisor. If so, an OOM kill ends more than just
+    /// the command.
     pub(in super::super) has_runtime: bool,
 }
 

@@ -16,9 +16,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::handle::Answer;
 
-/// How much is spooled before it is acknowledged: acknowledging every piece would cost as much as the output. Together
-/// with an incomplete line this is well below what a supervisor keeps. After a restart less than this is sent twice,
-/// and recognised by its offsets.
+/// How much output is written to the worker's disk between acknowledgements. Acknowledging every piece would cost as
+/// much as the output itself. This amount plus an incomplete line is well below a supervisor's buffer size. After a
+/// restart, less than this amount is sent twice, and the duplicates are recognised by their offsets.
 const ACK_BYTES: u64 = 64 * 1024;
 
 /// A command, from the request to start it until its exit was delivered.
@@ -65,7 +65,8 @@ impl Command {
         self.ended.is_none() && self.reported.is_none()
     }
 
-    /// A command, and what its caller gets. `have` is how much of its output is on the worker's disk.
+    /// Creates a command's state, and the [`Running`] handle for its caller. `have` is how much of its output is on the
+    /// worker's disk.
     pub(super) fn new(id: &str, have: Offsets) -> (Self, Running) {
         let (output, output_rx) = mpsc::channel(OUTPUT_PIECES_MAX);
         let (exit, exit_rx) = oneshot::channel();
@@ -111,7 +112,7 @@ impl Command {
         Ok(())
     }
 
-    /// The command has ended. After a reconnect this is known before the rest of the output has arrived.
+    /// Records the command's exit. After a reconnect, the exit is known before the rest of the output has arrived.
     pub(super) fn will_end(&mut self, exit: wire::Exit) {
         self.reported = Some(exit);
         self.check_end();
@@ -122,7 +123,7 @@ impl Command {
         self.ended = self.ended.or(self.reported.filter(|exit| exit.offsets == offsets));
     }
 
-    /// The supervisor has sent the exit, and before it all of the output.
+    /// Handles the supervisor's `Exited` message, which follows all of the output. Fails if some output is missing.
     pub(super) fn end(&mut self, exit: wire::Exit) -> Result<(), MissingOutput> {
         self.will_end(exit);
         if self.ended.is_some() {
@@ -137,14 +138,14 @@ impl Command {
         self.ended.is_some()
     }
 
-    /// Nobody reads the output, but somebody waits for the exit: the output is thrown away, so that the command can
-    /// end.
+    /// Whether the output is discarded so that the command can finish. That is the case if nobody reads the output, but
+    /// somebody is waiting for the exit.
     fn discards(&self) -> bool {
         self.output.is_closed() && !self.exit.is_closed()
     }
 
-    /// Whether to read more from the supervisor. While the command is `stopping`, output may pile up here: it is no
-    /// more than the supervisor keeps.
+    /// Whether to read more from the supervisor. While the command is `stopping`, output is allowed to pile up in the
+    /// queue, because the supervisor's buffer bounds its size.
     pub(super) fn wants_more(&self, stopping: bool) -> bool {
         if self.output.is_closed() {
             // If nobody waits for the exit either, the output stays with the supervisor, for whoever adopts the command
@@ -159,8 +160,7 @@ impl Command {
         !self.queue.is_empty() && (!self.output.is_closed() || self.discards())
     }
 
-    /// Delivers as much output as the reader has room for, and waits until there is room. It may be dropped at its
-    /// await.
+    /// Delivers as much output as the reader has room for, and waits until there is room. This method is cancel-safe.
     pub(super) async fn hand_on(&mut self) {
         match self.output.reserve().await {
             Ok(first) => {
@@ -187,7 +187,7 @@ impl Command {
         })
     }
 
-    /// On a new connection everything is acknowledged again.
+    /// Forgets what was acknowledged, so that a new connection acknowledges everything again.
     pub(super) fn forget_acks(&mut self) {
         self.acked = Offsets::default();
     }

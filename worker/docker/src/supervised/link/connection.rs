@@ -14,7 +14,7 @@ const READ_BYTES: usize = wire::OUTPUT_BYTES_MAX + 512;
 /// socket busy.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
 
-/// The two halves are separate, so that one is read while the other is written.
+/// A connection to a supervisor. Its read and write halves are separate, so that both can be used concurrently.
 pub(super) struct Connection {
     incoming: Incoming,
     outgoing: Outgoing,
@@ -103,7 +103,8 @@ impl Outgoing {
             self.waiting.clear();
             self.written = 0;
         } else if self.written >= WAITING_BYTES_MAX {
-            // If a tar comes faster than it is unpacked, the buffer is never empty, and would keep all of it.
+            // Drop the bytes that were sent. If a tar arrives faster than it is unpacked, the buffer never empties, and
+            // would otherwise keep the whole tar.
             self.waiting.drain(..self.written);
             self.written = 0;
         }

@@ -23,16 +23,17 @@ pub(in super::super) enum Request {
     IsRunning(Answer<bool>),
     /// P18: extends the command's lease. It has no answer.
     Extend(BootTime),
-    /// Answered when nothing of the command runs any more.
+    /// Stops the command with this grace period. The answer comes when all of its processes have ended.
     Stop(Duration, Answer<()>),
     Clean(Clean, Answer<Cleaned>),
-    /// Answered when the tar is unpacked, or as soon as it fails.
+    /// Starts injecting a tar. The answer comes when the tar is unpacked, or as soon as unpacking fails.
     Inject(Inject, Answer<()>),
     InjectData(Bytes),
     InjectEnd,
-    /// Answered when the request has been queued for the supervisor. The tar arrives through a separate connection.
+    /// Asks for a tar of output files. The answer comes when the request has been queued for the supervisor. The tar
+    /// arrives through a separate connection.
     Extract(Extract, Answer<()>),
-    /// Answered when the connection has ended.
+    /// Tells the supervisor to exit. The answer comes when the connection has ended.
     End(Answer<()>),
 }
 

@@ -1,5 +1,5 @@
-//! The start of a connection. The supervisor sends its hello first, and this compares its state with what the worker
-//! knows.
+//! The start of a connection. The supervisor sends its hello first, and this module compares the reported state with
+//! what the worker knows.
 
 use std::sync::Arc;
 use std::time::Duration;

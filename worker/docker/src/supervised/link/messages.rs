@@ -87,7 +87,7 @@ impl Task {
     }
 }
 
-/// What the worker learns of a tar that was not injected.
+/// Converts the supervisor's report of a failed injection into an [`EngineError`].
 fn inject_error(failed: InjectFailed) -> EngineError {
     let InjectFailed { reason, fault } = failed;
     match fault {

@@ -24,8 +24,8 @@ use super::handle::{Answer, Link, Opening, Request};
 /// The error for a container that was adopted after an upgrade. The step's next attempt gets a new container.
 const TOO_OLD: &str = "its supervisor is of a version without outputs, values, secrets and caches";
 
-/// Under another runtime a command can stop its supervisor, which otherwise sends a message every second. After this
-/// much silence the supervisor counts as disconnected.
+/// How long a supervisor can be silent before it counts as disconnected. This applies under a runtime such as gVisor,
+/// where a command can stop its supervisor. A running supervisor sends a heartbeat every second there.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// Begins to talk to a supervisor. `opening` gets its first answer.
@@ -44,7 +44,7 @@ pub(super) struct Task {
     /// Since when the supervisor is not connected.
     away_since: Instant,
     pub(super) opening: Option<Opening>,
-    /// The capability that the supervisor announced under the same name in its hello.
+    /// Whether the supervisor supports extracting files, secrets, values and caches, as announced in its hello.
     pub(super) provides: bool,
     pub(super) guards: bool,
     pub(super) sandboxes: bool,
@@ -270,7 +270,7 @@ impl Task {
         Ok(())
     }
 
-    /// After a failure the rest of the tar is not sent: the supervisor waits only for its end.
+    /// Sends a chunk of a tar. After a failure the rest of the tar is not sent: the supervisor waits only for its end.
     fn inject_data(&mut self, bytes: &[u8]) {
         if self.injecting.is_some()
             && let Some(connection) = &mut self.connection
@@ -285,7 +285,8 @@ impl Task {
         self.connection.as_ref().is_some_and(|connection| connection.greeted)
     }
 
-    /// Sends a message if the supervisor is connected. Otherwise the next hello makes up for it.
+    /// Sends a message if the supervisor is connected. Otherwise the message is dropped, and `resume` resends what is
+    /// still needed after the next hello.
     pub(super) fn send(&mut self, message: &ToSupervisor) {
         let Some(connection) = self.connection.as_mut().filter(|connection| connection.greeted) else { return };
         if let Err(error) = connection.send(message) {
@@ -314,7 +315,8 @@ impl Task {
         self.send(&ToSupervisor::Stop(stop));
     }
 
-    /// Takes a connection if the kernel says that it comes from the container's first process.
+    /// Handles a new connection. It is kept only if the peer was authenticated as the supervisor, by its pid or its
+    /// key.
     fn accepted(&mut self, accepted: std::io::Result<Visitor>) -> Result<(), EngineError> {
         let pid = match accepted.map_err(|error| self.broken(&format!("its socket failed: {error}")))? {
             Visitor::Process(pid) => pid,
@@ -328,13 +330,15 @@ impl Task {
             }
         };
         let Some(pid) = pid.filter(|pid| *pid != 0) else {
-            // The worker cannot see this process, so nobody can prove to be the supervisor.
+            // The peer is outside the worker's PID namespace, so the worker cannot authenticate the supervisor by its
+            // pid.
             let why = "the kernel does not tell the process id of its supervisor: the worker is in a process namespace \
                        that does not contain the Engine's containers (in a pod, set `hostPID: true`)";
             return Err(self.broken(why));
         };
         if let Some(Opening::New(_)) = self.opening {
-            // No other process can connect to a new container.
+            // A new container has no process but the supervisor. So the peer is the supervisor, and the worker and the
+            // Engine see different pids for it.
             let own = self.identity.pid;
             let why = format!(
                 "its supervisor is process {pid} to the worker and {own} to the Engine: they number processes apart"
@@ -379,7 +383,7 @@ impl Task {
         for answer in [self.injecting, self.ending].into_iter().flatten() {
             let _ = answer.send(Err(error.clone()));
         }
-        // Whether the container has ended is not known here. The callers make sure of it.
+        // The container might still be running. Callers of `Stop` react to this error by killing it through the Engine.
         self.stops.into_iter().for_each(|stop| drop(stop.answer.send(Err(error.clone()))));
         if let Some(command) = self.command {
             command.finish(Some(error));

@@ -19,7 +19,7 @@ use super::super::super::door::{Door, Proof};
 use super::super::{Identity, Link, Opening, Request};
 use super::open;
 
-/// Nobody listens there: an Engine that does not answer.
+/// An address at which nothing listens. It simulates an Engine that does not respond.
 const NO_ENGINE: &str = "http://127.0.0.1:1";
 
 struct Rig {
@@ -155,7 +155,7 @@ fn progress(from: u64, have: u64) -> Progress {
     Progress { id: "a".to_owned(), pid: 2, ran_ms: 5, from: offsets(from), have: offsets(have) }
 }
 
-/// What a spool would have, and how the command ended.
+/// Reads all of a command's output as the worker's spool would, and returns it with the exit status.
 async fn read(mut running: Running) -> (String, Result<ExitStatus, EngineError>) {
     let mut text = Vec::new();
     while let Some(piece) = running.output.recv().await {
