@@ -34,7 +34,8 @@ impl Asking {
         }
     }
 
-    /// Approves or refuses the steps according to `--approve`, because no other process can reach an embedded run.
+    /// Approves the steps that `--approve` names, and cancels the other waiting steps. Nobody could approve them later,
+    /// because no other process can reach a run inside this process.
     pub(crate) async fn answer(mut self, here: &Embedded, run: RunId) -> Result<(), Failure> {
         for typed in here.approved() {
             let before = self.0.len();

@@ -13,7 +13,7 @@ use longshore_wire::repositories::PIPELINES_DIR;
 #[derive(Debug)]
 pub(crate) struct Local {
     directory: Directory,
-    /// Whether its pipeline has `on`.
+    /// Whether the pipeline has the key `on`, which makes it a repository's pipeline.
     is_of_repository: bool,
 }
 
@@ -54,8 +54,8 @@ impl Checkout for Local {
 }
 
 impl Local {
-    /// The directory to which the paths of a pipeline file are relative: its own, or with `on` the root of its
-    /// repository.
+    /// Finds the directory to which a pipeline file's paths are relative. This is the repository's root if the pipeline
+    /// has the key `on`, and otherwise the file's own directory.
     pub(crate) fn of_file(file: &Path, text: &str) -> Self {
         let own = Self::of_directory(file.parent().unwrap_or(Path::new("")));
         if !has_triggers(text) {

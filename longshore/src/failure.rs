@@ -10,11 +10,11 @@ use serde_json::json;
 use crate::render::sanitize::sanitize;
 use crate::render::screen;
 
-/// Bad input: nothing was started.
+/// The exit code for bad input. Nothing was started.
 pub(crate) const EXIT_INPUT: u8 = 2;
-/// The fault of the fleet, the broker or Docker.
+/// The exit code for a failure of the fleet, the broker or Docker.
 pub(crate) const EXIT_INFRA: u8 = 3;
-/// What a shell reports for a program that Ctrl-C ended.
+/// The exit code after a cancellation. Shells report the same code for a program that Ctrl-C has ended.
 pub(crate) const EXIT_CANCELLED: u8 = 130;
 
 /// Why a command fails.
@@ -24,13 +24,13 @@ pub(crate) enum Failure {
     Pipeline(Box<PipelineErrors>),
     /// Any other bad input.
     Input(Message),
-    /// Not the user's fault.
+    /// An infrastructure failure, which is not the user's fault.
     Infra(Message),
     /// The reader of stdout is gone.
     ClosedPipe,
 }
 
-/// One sentence, and what to do about it.
+/// A one-sentence error message, with an optional hint on how to fix the error.
 #[derive(Debug)]
 pub(crate) struct Message {
     text: String,
@@ -46,7 +46,7 @@ impl Failure {
         Self::Infra(Message { text: text.into(), hint: None })
     }
 
-    /// Adds what to do about it: an imperative sentence without a full stop.
+    /// Adds a hint on how to fix the error. Write it as an imperative sentence without a full stop.
     #[must_use]
     pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
         self.maybe_hint(Some(hint.into()))

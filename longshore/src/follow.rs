@@ -22,7 +22,7 @@ use crate::render::steps::failed_steps;
 use crate::render::style::Style;
 use crate::signals::Interrupts;
 
-/// The live lines show tenths of a second.
+/// How often the live display is redrawn. It shows times in tenths of a second.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Where a run runs.
@@ -33,7 +33,8 @@ pub(crate) enum Host<'a> {
     Fleet(&'a Client),
 }
 
-/// Follows a run to its end and returns its exit code. With a baseline, shows only what is new since then.
+/// Follows a run to its end and returns its exit code. `baseline` is the run's state before a retry or a resume. If it
+/// is given, only later changes are shown.
 pub(crate) async fn follow(
     run: RunId,
     mut host: Host<'_>,
@@ -92,8 +93,8 @@ pub(crate) async fn follow(
     Ok(printer.run().and_then(|run| run.summary.outcome).map_or(EXIT_INFRA, RunOutcome::exit_code))
 }
 
-/// Closes an embedded run and leaves nothing behind. Does not wait after a third Ctrl-C, or after any other one that
-/// comes while it closes: the Docker Engine may never answer.
+/// Shuts down a run in this process, and cleans up after it. Stops waiting if the user has already pressed Ctrl-C three
+/// times or presses it during the shutdown, because the Docker Engine might never respond.
 pub(crate) async fn close(embedded: Embedded, interrupts: &mut Interrupts) {
     let leave = async {
         if interrupts.received() < LEAVE_AT {
@@ -118,7 +119,7 @@ impl Host<'_> {
         }
     }
 
-    /// Returns only if coordinator or worker in this process fails.
+    /// Waits for the coordinator or the worker in this process to fail. Never returns for a run on a fleet.
     async fn failed(&mut self) -> Failure {
         match self {
             Self::Here(embedded) => embedded.failed().await,
@@ -153,7 +154,7 @@ impl Host<'_> {
     }
 }
 
-/// Prints a run in either format.
+/// Prints a run's progress as text or as JSON.
 enum Printer {
     Text(Box<Progress>),
     Json(JsonProgress),

@@ -28,8 +28,8 @@ pub(crate) fn init(command: &Command) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Silences lapin unless the directives name it: it logs outages as errors, which `longshore_protocol` reports already,
-/// and the whole body of every returned message.
+/// Builds the log filter. The AMQP library lapin is silenced unless the directives name it. It logs outages that
+/// `longshore_protocol` already reports, and it logs the whole body of every returned message.
 fn filter(directives: &str) -> Result<EnvFilter, Failure> {
     EnvFilter::builder().parse(format!("lapin=off,{directives}")).map_err(|error| {
         Failure::input(format!("LONGSHORE_LOG is not a log filter: {error}"))

@@ -19,14 +19,14 @@ use crate::render::format::{bytes, counted};
 use crate::render::screen;
 use crate::state_dir::StateDir;
 
-/// UTF-16 takes up to twice as many bytes as the parser accepts. A file that reaches this limit is too large in any
-/// encoding.
+/// The most bytes that are read from a pipeline file. It is twice the parser's limit, because UTF-16 takes up to twice
+/// as many bytes. A file that reaches this size is too large in any encoding.
 const READ_BYTES_MAX: u64 = 2 * FILE_BYTES_MAX as u64 + 4;
 
 /// Packs of this size are reported, because they take about a second and users want to know why.
 const LARGE_PACK_BYTES: u64 = 100_000_000;
 
-/// How many files that were left out are named.
+/// How many file names are listed in a message about files that were not packed.
 const EXAMPLES_MAX: usize = 3;
 
 /// A pipeline that can be submitted once its sources are uploaded.

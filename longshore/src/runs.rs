@@ -42,7 +42,7 @@ pub(crate) fn named_fleet(remote: &Remote) -> Result<Option<Client>, Failure> {
     named(remote).map(|address| connect(address, remote)).transpose()
 }
 
-/// An empty variable counts as unset.
+/// The coordinator's address from the command line or the environment. An empty variable counts as unset.
 fn named(remote: &Remote) -> Option<&str> {
     remote.coordinator.as_deref().filter(|address| !address.is_empty())
 }
@@ -52,7 +52,8 @@ fn connect(address: &str, remote: &Remote) -> Result<Client, Failure> {
     Ok(Client::new(Transport::http(address, token).map_err(|error| Failure::input(error.to_string()))?))
 }
 
-/// Finds a run by its id, a unique prefix of it, or `last`, and where it is.
+/// Finds a run by its id, a unique prefix of the id, or `last`. Also returns whether the run is on a fleet or on this
+/// machine.
 pub(crate) async fn find(remote: &Remote, name: &str) -> Result<(Runs, RunId), Failure> {
     let runs = Runs::open(remote)?;
     let run = match name.parse() {
@@ -111,7 +112,7 @@ impl Runs {
             let seen: BTreeSet<RunId> = seen.into_iter().map(|summary| summary.run).collect();
             runs.retain(|run| seen.contains(&run.run) || state.history().owner(run.run) == Owner::Run);
         }
-        // The id of a run of `longshore run` begins with its time.
+        // Take a damaged run's time from its id. The ids that `longshore run` creates begin with a timestamp.
         let damaged = unreadable.into_iter().map(|run| (run.0.as_u64_pair().0 >> 16, run));
         let mut all: Vec<_> = runs.iter().map(|run| (run.submitted_at_ms, run.run)).chain(damaged).collect();
         all.sort_unstable_by(|a, b| b.cmp(a));
@@ -130,7 +131,7 @@ impl Runs {
         }
     }
 
-    /// Tells the user how to resume an interrupted run.
+    /// Returns the command that resumes an interrupted run.
     pub(crate) fn how_to_resume(&self, run: RunId) -> String {
         match self {
             Self::OnThisMachine(state) if state.history().owner(run) == Owner::Up => "longshore up".to_owned(),

@@ -14,7 +14,7 @@ pub(crate) struct Interrupts {
 }
 
 impl Interrupts {
-    /// From here on these signals do not end the process by themselves.
+    /// Installs handlers for the three signals, which then no longer end the process by themselves.
     pub(crate) fn catch() -> Result<Self, Failure> {
         Ok(Self {
             interrupt: catch(SignalKind::interrupt())?,
@@ -40,7 +40,7 @@ impl Interrupts {
     }
 }
 
-/// From here on this signal does not end the process by itself.
+/// Installs a handler for a signal, which then no longer ends the process by itself.
 pub(crate) fn catch(kind: SignalKind) -> Result<Signal, Failure> {
     signal(kind).map_err(|error| Failure::infra(format!("cannot handle signals: {error}")))
 }

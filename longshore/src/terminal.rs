@@ -5,7 +5,8 @@ use std::io::{self, IsTerminal as _};
 use longshore_protocol::debug::{Terminal, TerminalSize};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 
-/// `None` if the input or the output is redirected: a terminal would change their bytes.
+/// Returns the type and size of the user's terminal. Returns `None` if stdin or stdout is redirected, because a
+/// pseudo-terminal would alter the bytes.
 pub(crate) fn find() -> Option<Terminal> {
     let name = std::env::var("TERM").unwrap_or_else(|_| "xterm".to_owned());
     io::stdin().is_terminal().then(size)?.map(|size| Terminal { name, size })

@@ -149,8 +149,8 @@ impl Client {
         self.get(format!("/v1/runs/{run}/steps/{}/why", path_segment(step.as_str())?)).await
     }
 
-    /// Retries all or some steps of a settled run that did not pass; with `only`, those that ended in one of these
-    /// ways.
+    /// Retries a settled run's steps that did not pass. `steps` limits the retry to a name or a pattern. A non-empty
+    /// `only` limits it to the steps that ended in one of the listed ways.
     pub async fn retry(
         &self,
         run: RunId,
@@ -163,7 +163,7 @@ impl Client {
         read(self.send(request).await?).await
     }
 
-    /// The tar of a step's outputs, piece by piece.
+    /// Streams the tar archive of a step's output files.
     pub async fn outputs(
         &self,
         run: RunId,
@@ -179,7 +179,8 @@ impl Client {
         listed.map(|SecretList { secrets }| secrets).map_err(|error| error.or_too_old("secrets"))
     }
 
-    /// Stores a secret, or replaces it. The name must be a valid one. `limits` are parameters of the query.
+    /// Stores or replaces a secret. `name` must be a valid secret name. `limits` are the query parameters that restrict
+    /// the secret to branches, tags or a repository.
     pub async fn set_secret(
         &self,
         name: &str,
@@ -301,13 +302,13 @@ impl Client {
         }
     }
 
-    /// Uploads a file of this many bytes from its current position.
+    /// Uploads `file` as a blob, starting at the file's current position. `bytes` is the size of the upload.
     pub async fn put_blob(&self, hash: &BlobHash, file: File, bytes: u64) -> Result<(), ClientError> {
         let request = Request::new(Method::PUT, format!("/v1/blobs/{hash}")).payload(Payload::File(file, bytes));
         self.send(request).await.map(drop)
     }
 
-    /// A run's changes, beginning with the whole run.
+    /// Opens the stream of a run's changes. The first event holds the whole run.
     pub fn events(&self, run: RunId) -> EventStream {
         EventStream::new(self.transport.clone(), format!("/v1/runs/{run}/events"))
     }
@@ -335,8 +336,8 @@ pub(crate) async fn read<T: DeserializeOwned>(response: Response) -> Result<T, C
     serde_json::from_slice(&body).map_err(|error| ClientError::BadResponse { reason: error.to_string() })
 }
 
-/// Encodes what a user typed as one segment of a path. `.` and `..` alone are resolved even when encoded:
-/// cancelling the step `..` would cancel the run.
+/// Encodes a user's text as one segment of a URL path. `.` and `..` need special care, because URL parsers resolve them
+/// even when they are encoded. A request to cancel the step `..` would then cancel the whole run.
 pub(crate) fn path_segment(text: &str) -> Result<String, ClientError> {
     match text {
         "" => Err(ClientError::StepName { name: text.to_owned() }),

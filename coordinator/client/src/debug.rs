@@ -41,7 +41,7 @@ impl Client {
         }
     }
 
-    /// Returns only if an input cannot be sent.
+    /// Forwards the user's input to the debug session. Returns only if an input cannot be sent.
     async fn send_inputs(&self, session: ExecutionId, mut inputs: mpsc::Receiver<DebugInput>) -> ClientError {
         let mut batch = Vec::new();
         while !batch.is_empty() || inputs.recv_many(&mut batch, BATCH_MAX).await > 0 {

@@ -29,7 +29,7 @@ pub enum ClientError {
     /// A debug session ended without its last output.
     #[error("the connection of the session is lost ({reason}): its worker or the coordinator went away")]
     SessionLost { reason: String },
-    /// A command could not be started in a sandbox, or followed to its end.
+    /// A command in a sandbox could not be started, or could not be followed to its end.
     #[error("{reason}")]
     InSandbox { reason: String, is_users: bool },
     /// The response broke off, or does not come from a coordinator.
@@ -58,7 +58,7 @@ impl ClientError {
         }
     }
 
-    /// Whether the request itself is wrong, and not the fleet.
+    /// Whether the error is the fault of the request rather than of the fleet.
     pub fn is_users_fault(&self) -> bool {
         match self {
             Self::Transport(error) => !matches!(error, TransportError::Unreachable { .. }),
@@ -120,7 +120,7 @@ pub(crate) async fn expect_success(response: Response) -> Result<Response, Clien
     })
 }
 
-/// What the routes of sandboxes answer instead of an [`ErrorBody`].
+/// The error body that the sandbox routes return instead of an [`ErrorBody`].
 #[derive(serde::Deserialize)]
 struct SandboxErrorBody {
     message: String,

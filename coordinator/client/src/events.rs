@@ -5,15 +5,16 @@ use serde::de::DeserializeOwned;
 use crate::error::ClientError;
 use crate::stream::{Format, Next, ResumingStream};
 
-/// An event holds at most a whole run or one line of 64 KiB: a longer line does not come from a coordinator.
+/// The longest line of an event stream. An event holds at most a whole run or a log line of 64 KiB, so a coordinator
+/// never sends a longer line.
 const LINE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The stream of a run's events.
 pub type EventStream = ResumingStream<SseParser>;
 
 impl EventStream {
-    /// The next event, decoded from JSON. Reconnects when the server closes the stream: the run's `end` event is the
-    /// last.
+    /// Returns the next event, decoded from JSON. Reconnects whenever the server closes the stream, so the caller must
+    /// stop at the run's `end` event.
     pub async fn next_event<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
         loop {
             if let Next::Item(event) = self.next().await? {
@@ -27,21 +28,21 @@ impl EventStream {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SseEvent {
     pub(crate) id: Option<String>,
-    /// `message` where the server gave no name.
+    /// The event's name, or `message` if the server gave no name.
     name: String,
     pub(crate) data: String,
 }
 
 impl SseEvent {
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
-        // Enough to recognize the event.
+        // An error quotes only the start of the data, which is enough to recognize the event.
         let start = &self.data[..self.data.floor_char_boundary(200)];
         serde_json::from_str(&self.data)
             .map_err(|error| ClientError::BadResponse { reason: format!("{error} in {start:?}") })
     }
 }
 
-/// Splits bytes into events, wherever the network cut them.
+/// Parses server-sent events from bytes that arrive in pieces of any size.
 #[derive(Debug, Default)]
 pub struct SseParser {
     line: Vec<u8>,
@@ -88,7 +89,7 @@ impl SseParser {
         events
     }
 
-    /// Returns the event that an empty line ends.
+    /// Processes one line. An empty line completes the current event, which is then returned.
     fn take_line(&mut self, line: &[u8]) -> Option<SseEvent> {
         if line.is_empty() {
             let mut event = std::mem::take(&mut self.event);
@@ -151,7 +152,7 @@ mod tests {
         }
     }
 
-    /// Two events per connection. The first connection then breaks off, later ones close.
+    /// Serves two events per connection. The first connection then breaks off, and later connections close normally.
     fn serve(headers: &HeaderMap, last_ids: &Mutex<Vec<Option<String>>>) -> Body {
         let last = headers.get("last-event-id").map(|id| id.to_str().unwrap().to_owned());
         last_ids.lock().unwrap().push(last.clone());

@@ -11,8 +11,8 @@ use crate::error::ClientError;
 use crate::logs::LogItem;
 use crate::stream::Next;
 
-/// The channel is small because an update may hold a megabyte of output. A slow terminal puts backpressure on the
-/// coordinator's streams, and delays nothing else.
+/// The capacity of the feed's channel. It is small because an update may hold a megabyte of output. A slow terminal
+/// puts backpressure on the coordinator's streams, and delays nothing else.
 const UPDATES_MAX: usize = 32;
 
 /// One item of a [`Feed`].
@@ -25,7 +25,7 @@ pub enum Update {
 }
 
 impl Update {
-    /// Whether its stream has ended. A run's log may go on after its last event.
+    /// Whether this update is the last of its stream. The log stream can continue after the event stream has ended.
     fn is_end(&self) -> bool {
         match self {
             Self::Run(event) => matches!(**event, RunEvent::End),
@@ -38,7 +38,7 @@ impl Update {
 pub struct Feed {
     updates: mpsc::Receiver<Result<Update, ClientError>>,
     open_streams: u8,
-    /// Aborted when the feed is dropped.
+    /// The tasks that read the two streams. They are aborted when the feed is dropped.
     _tasks: JoinSet<()>,
 }
 
@@ -70,7 +70,7 @@ impl Feed {
     }
 }
 
-/// Returns whether the stream goes on.
+/// Sends an update to the feed's channel. Returns whether the caller should keep reading its stream.
 async fn send(update: Result<Update, ClientError>, to: &mpsc::Sender<Result<Update, ClientError>>) -> bool {
     let has_next = update.as_ref().is_ok_and(|update| !update.is_end());
     to.send(update).await.is_ok() && has_next
@@ -81,7 +81,7 @@ async fn send(update: Result<Update, ClientError>, to: &mpsc::Sender<Result<Upda
 pub struct Baseline {
     /// The run with its steps.
     pub run: RunView,
-    /// Where its log ended.
+    /// The stream position at which the run's log ended.
     pub log_id: String,
 }
 
@@ -95,7 +95,7 @@ impl Baseline {
                 let reason = "the first event does not hold the whole run".to_owned();
                 return Err(ClientError::BadResponse { reason });
             };
-            // A log id is a change and a line number. The change itself has no line.
+            // A log id consists of a change's id and a line number. This change has no log line, so the number is 0.
             return Ok(Self { run: view, log_id: format!("{change}-0") });
         }
     }
@@ -104,7 +104,7 @@ impl Baseline {
     #[must_use]
     pub fn without_retried(mut self, now: &RunView) -> Self {
         for (known, now) in self.run.steps.iter_mut().zip(&now.steps) {
-            // The rebuild of a step that passed (P20) changes none of these.
+            // Rebuilding a step that passed (P20) changes none of these fields, so the step keeps its outcome.
             if (&known.outcome, known.attempts.len(), &known.rows) != (&now.outcome, now.attempts.len(), &now.rows) {
                 known.outcome = None;
             }

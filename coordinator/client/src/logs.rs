@@ -15,7 +15,8 @@ use crate::stream::{Format, Next, ResumingStream};
 pub type LogStream = ResumingStream<LogDecoder>;
 
 impl LogStream {
-    /// The next item. Reconnects when the server closes the stream: [`LogItem::End`] is the last.
+    /// Returns the next log item. Reconnects whenever the server closes the stream, so the caller must stop at
+    /// [`LogItem::End`].
     pub async fn next_item(&mut self) -> Result<LogItem, ClientError> {
         loop {
             if let Next::Item((_, item)) = self.next().await? {
@@ -34,7 +35,7 @@ pub enum LogItem {
     Gap(LogGap),
     /// The beginning of a line that has not ended.
     Partial(PartialLine),
-    /// Nothing follows.
+    /// The log is complete, and no more items follow.
     End,
 }
 
@@ -47,7 +48,7 @@ pub struct LogLines {
     pub attempt: Attempt,
     /// The number of the first line, from 1.
     pub first: u64,
-    /// The step's own bytes. Older coordinators do not send their offsets.
+    /// The bytes that the step wrote, in segments. Older coordinators do not send the segments' offsets.
     pub runs: Vec<Segment>,
 }
 
@@ -58,12 +59,12 @@ pub struct LogGap {
     pub step: StepName,
     attempt: Attempt,
     gap: Missing,
-    /// The gap in words.
+    /// A human-readable description of the gap.
     pub text: String,
 }
 
 impl LogLines {
-    /// Splits them into single lines.
+    /// Splits the segments into single lines.
     pub fn lines(&self) -> impl Iterator<Item = LogLine> {
         let line = |(n, Line { stream, at_ms, ending, data, .. })| LogLine {
             n,
@@ -94,7 +95,7 @@ impl LogLines {
     }
 }
 
-/// Decodes either form of a log.
+/// Decodes a log stream in either of the two formats that coordinators send.
 #[derive(Debug)]
 pub enum LogDecoder {
     /// The coordinator sends many lines at a time, as [`parts`].

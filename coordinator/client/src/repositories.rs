@@ -44,7 +44,7 @@ impl Client {
         self.get(format!("{}&limit={limit}", path(of, "/events"))).await.map(|TriggerList { events, .. }| events)
     }
 
-    /// The event as it is now.
+    /// Fetches the current state of a repository's event.
     pub async fn event(&self, of: &RepositoryView, event: &Trigger) -> Result<Trigger, ClientError> {
         self.get(path(of, &format!("/events/{}", event.id))).await
     }

@@ -17,7 +17,8 @@ use crate::transport::Request;
 const PAGE: u32 = 1_000;
 
 impl Client {
-    /// The summaries of the steps that a name or a pattern selects; without one, of all steps with rows.
+    /// Returns the result summaries of the steps that match `step`, or by default of all steps with rows. `by` names a
+    /// field by which the rows are grouped.
     pub async fn summaries(
         &self,
         run: RunId,
@@ -40,7 +41,7 @@ impl Client {
         Ok(self.send(Request::get(path)).await?.body.map_err(|reason| ClientError::BadResponse { reason }))
     }
 
-    /// The repeats of the row with this key that have begun.
+    /// Returns a record for each started repeat of the row with this key.
     pub async fn repeats(&self, run: RunId, step: &StepName, key: &str) -> Result<Vec<Record>, ClientError> {
         self.rows(run, step, "key", key, PAGE).await
     }

@@ -26,7 +26,7 @@ use crate::transport::{Payload, Request};
 /// The largest page of sandboxes that a coordinator returns.
 const PAGE: usize = 100;
 
-/// A coordinator's frames are a tenth of this.
+/// The largest frame that is read from a command's output stream. A coordinator's frames are a tenth of this size.
 const FRAME_BYTES_MAX: u32 = 16 << 20;
 
 const SIGINT: u8 = 2;
@@ -168,8 +168,8 @@ impl Client {
         }
     }
 
-    /// Returns only if bytes of the input may be lost. An input is refused when the command has ended or has closed its
-    /// input, and the output shows that.
+    /// Forwards input to a command in a sandbox. Returns only if some input might have been lost. Refused input is
+    /// ignored: it means that the command has ended or closed its stdin, which the output stream shows.
     async fn send_inputs_to(
         &self,
         sandbox: &Sandbox,

@@ -16,7 +16,8 @@ use crate::transport::{Request, Response, Transport};
 const BACKOFF_FIRST: Duration = Duration::from_millis(100);
 /// The longest wait between reconnects. It is short because a person is watching the screen.
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
-/// The server sends something every 15 s: a stream that is silent for longer is dead, whatever TCP says.
+/// How long a stream can be silent before it counts as dead, even if TCP reports no error. The server sends something
+/// every 15 s.
 const SILENCE_MAX: Duration = Duration::from_mins(1);
 
 /// How the bytes of a stream become items.
@@ -42,7 +43,8 @@ pub trait Format: Debug + Send {
 pub enum Next<T> {
     /// The next decoded item.
     Item(T),
-    /// The server closed the stream. A coordinator that stops does so too, hence the next call reconnects and resumes.
+    /// The server closed the stream. This also happens when a coordinator shuts down, so the next call reconnects and
+    /// resumes.
     Closed,
 }
 
@@ -112,7 +114,7 @@ impl<F: Format> ResumingStream<F> {
         }
     }
 
-    /// Whether the next item is here already: then a caller may delay printing this one.
+    /// Whether the next item has already arrived. If so, the caller can buffer its output instead of printing at once.
     pub fn has_next(&self) -> bool {
         !self.decoded.is_empty()
     }

@@ -17,13 +17,14 @@ use tokio_util::io::ReaderStream;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
-/// On a working network, a TCP connection is established almost immediately.
+/// The time limit for connecting. On a working network, a TCP connection is established almost immediately.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A coordinator answers at once, or after saving a submit. While nobody leads it waits up to 5 s for a leader.
+/// The time limit for a response. A coordinator responds at once, or after it has saved a submitted run. If no
+/// coordinator is the leader, it first waits up to 5 s for one.
 const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Large enough for a run of 10,000 steps with all its attempts.
+/// The size limit for a response body. It is large enough for a run of 10,000 steps with all their attempts.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Carries a client's requests to a coordinator.
@@ -57,7 +58,7 @@ pub(crate) enum Payload {
     Json(Vec<u8>),
     /// Raw bytes. The caller sets the `Content-Type` header.
     Bytes(Vec<u8>),
-    /// The bytes of the value.
+    /// A secret's value, sent as raw bytes.
     Secret(SecretValue),
     /// This many bytes, streamed from the file's current position.
     File(File, u64),
@@ -110,7 +111,8 @@ impl Transport {
         let wrong = |reason: String| TransportError::Address { url: without_userinfo(address), reason };
         let base = Url::parse(address).map_err(|error| wrong(error.to_string()))?;
         if !base.username().is_empty() || base.password().is_some() {
-            // Messages repeat the address, and a coordinator wants a token, not a password.
+            // Refuse credentials in the URL: error messages quote the URL, and a coordinator needs a token, not a
+            // password.
             return Err(wrong("it has a user or a password; give a token with --token or LONGSHORE_TOKEN".to_owned()));
         }
         if !matches!(base.scheme(), "http" | "https") {
@@ -179,7 +181,8 @@ fn bearer(token: &str) -> Result<HeaderValue, TransportError> {
     Ok(value)
 }
 
-/// Cuts what precedes an `@`: it may be a password, even in text that is not a URL.
+/// Removes the user information before an `@` from an address. It could hold a password, even if the address is not a
+/// valid URL.
 fn without_userinfo(address: &str) -> String {
     match (address.find("://"), address.rfind('@')) {
         (Some(scheme), Some(at)) if scheme < at => format!("{}…{}", &address[..scheme + 3], &address[at..]),

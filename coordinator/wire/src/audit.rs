@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct AuditEntry {
     /// The entry's id. The ids of newer entries sort first.
     pub id: String,
-    /// When, in milliseconds since the Unix epoch.
+    /// When the action happened, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
     /// The token's name and id.
     pub who: String,
@@ -53,7 +53,7 @@ pub enum Action {
 /// The response to `GET /v1/audit`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditList {
-    /// Newest first.
+    /// The entries, newest first.
     pub entries: Vec<AuditEntry>,
     /// The `cursor` of the next page, if there is one.
     pub next_cursor: Option<String>,

@@ -5,7 +5,7 @@ pub fn shell_quoted(name: &str) -> String {
     format!("'{}'", name.replace('\'', r"'\''"))
 }
 
-/// `0.4 s`, `12.3 s`, `3 min 05 s`, `1 h 02 min`.
+/// Formats a duration, as in `0.4 s`, `12.3 s`, `3 min 05 s`, `1 h 02 min`.
 pub fn duration(ms: u64) -> String {
     let tenths = ms.saturating_add(50) / 100;
     let secs = ms.saturating_add(500) / 1_000;
@@ -18,7 +18,7 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
-/// `512 B`, `1.4 kB`, `3.2 GB`.
+/// Formats a size, as in `512 B`, `1.4 kB`, `3.2 GB`.
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
     let mut value = count as f64;
@@ -30,7 +30,7 @@ pub fn bytes(count: u64) -> String {
     if unit == 0 { format!("{count} B") } else { format!("{value:.1} {}", UNITS[unit]) }
 }
 
-/// `1,234,567`.
+/// Formats an integer with thousands separators, as in `1,234,567`.
 pub fn count(number: u64) -> String {
     if number < 1_000 { number.to_string() } else { format!("{},{:03}", count(number / 1_000), number % 1_000) }
 }

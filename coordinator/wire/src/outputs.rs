@@ -17,12 +17,12 @@ pub struct OutputFileList {
 pub struct OutputFile {
     /// The file's path within the outputs.
     pub path: String,
-    /// Its size.
+    /// The file's size.
     pub bytes: u64,
-    /// Where it points, if it is a symbolic link.
+    /// The link's target, if the file is a symbolic link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
-    /// Where its content begins in the tar.
+    /// The offset of the file's content in the tar archive.
     #[serde(skip)]
     pub offset: u64,
 }

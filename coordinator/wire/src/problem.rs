@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The body of every response that is not 2xx: problem details as in RFC 9457.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
-    /// Always `about:blank`: programs look at `error.code`.
+    /// The problem type, which is always `about:blank`. Programs should check `error.code` instead.
     #[serde(rename = "type")]
     pub kind: String,
     /// The name of the status.
@@ -22,7 +22,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Its `Content-Type`.
+    /// The `Content-Type` of an error response.
     pub const MEDIA_TYPE: &str = "application/problem+json";
 }
 
@@ -36,13 +36,13 @@ pub struct ErrorBody {
 /// An error, for programs and for people.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorDetail {
-    /// For programs: a word that does not change, such as `not_found`.
+    /// A stable, machine-readable error code, such as `not_found`.
     pub code: String,
     /// A human-readable message.
     pub message: String,
-    /// What to do about it, if that is known.
+    /// How to fix the error, if that is known.
     pub hint: Option<String>,
-    /// With `policy_breach`: what the policy does not allow.
+    /// The policy violations, if `code` is `policy_breach`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub breaches: Vec<StepBreach>,
 }

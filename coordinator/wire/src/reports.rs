@@ -33,7 +33,7 @@ pub struct NamedCase {
     /// The test.
     #[serde(flatten)]
     pub case: TestCase,
-    /// Whether it has failed in the default branch's last run before this one. Absent if that is not known.
+    /// Whether the test also failed in the default branch's last run before this run. Absent if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub already_fails: Option<bool>,
     /// The run of the default branch to which `already_fails` refers.

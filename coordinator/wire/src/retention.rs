@@ -10,17 +10,17 @@ use serde::{Deserialize, Serialize};
 /// The response to `GET /v1/snapshots`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotList {
-    /// Sorted by name.
+    /// The snapshots, sorted by name.
     pub snapshots: Vec<ListedSnapshot>,
 }
 
 /// A snapshot in a list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListedSnapshot {
-    /// Its name, and where it is.
+    /// The snapshot's name and location.
     #[serde(flatten)]
     pub view: SnapshotView,
-    /// The caller's newest run that made or reused it.
+    /// The caller's newest run that created or reused the snapshot.
     pub kept_by: Option<KeptSnapshot>,
 }
 
@@ -31,11 +31,12 @@ pub struct KeptSnapshot {
     pub run: RunId,
     /// The step; `None` for a copy of the run's image.
     pub step: Option<StepName>,
-    /// The Docker Engine that committed it.
+    /// The Docker Engine that committed the snapshot.
     pub engine: EngineId,
-    /// The Docker Engines that fetched it for the run. No heartbeat may have listed those copies yet.
+    /// The Docker Engines that fetched the snapshot for the run. These copies might not have appeared in a worker's
+    /// heartbeat yet.
     pub copies: BTreeSet<EngineId>,
-    /// The size of its own layer, if that was reported.
+    /// The size of the snapshot's own layer, if that was reported.
     pub bytes: Option<u64>,
 }
 
@@ -49,12 +50,12 @@ pub struct Garbage {
     /// How many more snapshots are deleted than `snapshots` lists.
     #[serde(default)]
     pub more_snapshots: u64,
-    /// How many blobs.
+    /// How many blobs are deleted.
     pub blobs: u64,
     /// The size of runs and blobs together.
     pub bytes: u64,
     /// Workers whose queues are deleted.
     pub workers: Vec<WorkerId>,
-    /// Runs that stay whatever their age.
+    /// The pinned runs, which are kept regardless of their age.
     pub pinned: Vec<RunSummary>,
 }

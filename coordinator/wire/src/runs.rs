@@ -54,7 +54,7 @@ pub struct NewArchive {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RetryRequest {
     /// Retries only the steps that ended in one of these ways. If empty, retries all steps that did not pass. Steps
-    /// that depend on them run too. Failed rows run again only with `failed`.
+    /// that depend on them run too. Failed rows run again only if this list contains `failed`.
     #[serde(default)]
     pub only: Vec<NotPassed>,
 }
@@ -72,7 +72,7 @@ pub struct RepeatRequest {
 /// The response to `GET /v1/runs`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunList {
-    /// Newest first.
+    /// The runs, newest first.
     pub runs: Vec<RunSummary>,
     /// If there are older runs: the `before` of the next page.
     pub next: Option<RunId>,
@@ -91,8 +91,8 @@ pub struct StepList {
     pub steps: Vec<StepView>,
 }
 
-/// One event of `GET /v1/runs/{run}/events`, as the `data` of an SSE event. Events are states, not differences: of
-/// several quick changes only the last is sent.
+/// One event of `GET /v1/runs/{run}/events`, as the `data` of an SSE event. Each event carries the current state rather
+/// than a difference. After several quick changes, only the last state is sent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum RunEvent {

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use strum::VariantArray as _;
 
-/// One thing that a token may allow.
+/// A permission that a token can have.
 #[derive(
     Clone,
     Copy,
@@ -73,12 +73,12 @@ impl FromStr for Scope {
 pub struct Grant {
     /// The tenant whose runs the token can see. Runs that the token submits are charged to this tenant.
     pub tenant: String,
-    /// What it allows.
+    /// The token's permissions.
     pub scopes: BTreeSet<Scope>,
 }
 
 impl Grant {
-    /// These scopes for this tenant.
+    /// Creates a grant of these scopes for a tenant.
     pub fn new(tenant: impl Into<String>, scopes: impl IntoIterator<Item = Scope>) -> Self {
         Self { tenant: tenant.into(), scopes: scopes.into_iter().collect() }
     }
@@ -92,14 +92,14 @@ impl Grant {
 /// A token without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenInfo {
-    /// Its id, which is also the part of the token after `lst_`.
+    /// The token's id, which is also the part of the token after `lst_`.
     pub id: String,
     /// A human-readable name that says what the token is for.
     pub name: String,
-    /// Its tenant and its scopes.
+    /// The token's tenant and scopes.
     #[serde(flatten)]
     pub grant: Grant,
-    /// When it was added, in milliseconds since the Unix epoch.
+    /// When the token was added, in milliseconds since the Unix epoch.
     pub created_at_ms: Millis,
     /// When the token expires. `None` means never.
     #[serde(default, skip_serializing_if = "Option::is_none")]

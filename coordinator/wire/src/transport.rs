@@ -10,9 +10,9 @@ pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key
 /// The largest JSON body. The texts of a pipeline have at most 32 MiB, and JSON may double them.
 pub const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// How long to wait for the response to a request, if the `usual` limit is too short for it. Two routes wait for a
-/// whole cleanup, which may delete many thousand objects from a bucket one by one; one unpacks and packs a project; a
-/// summary reads every row. `path` may have a query.
+/// Returns how long to wait for the response from `path`, which can include a query. Most routes get the `usual` limit,
+/// but slow routes get more. For example, two routes wait for a whole cleanup, which can delete many thousands of
+/// objects from a bucket one by one. Another route unpacks and packs a project, and a summary reads every row.
 pub fn answer_timeout(path: &str, usual: Duration) -> Duration {
     match path.split('?').next() {
         Some("/v1/gc" | "/v1/snapshots" | "/v1/pipelines" | "/v1/repositories") => Duration::from_hours(1),

@@ -21,15 +21,15 @@ pub enum WebhookEvent {
 /// A receiver of events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Webhook {
-    /// Its id.
+    /// The webhook's id.
     pub id: String,
     /// Where the events are posted.
     pub url: String,
-    /// Which events it gets.
+    /// The events to which the webhook subscribes.
     pub events: BTreeSet<WebhookEvent>,
     /// Limits the events to this tenant's runs. By default, the webhook gets the events of all tenants.
     pub tenant: Option<String>,
-    /// When it was added, in milliseconds since the Unix epoch.
+    /// When the webhook was added, in milliseconds since the Unix epoch.
     pub created_at_ms: Millis,
 }
 
@@ -39,7 +39,7 @@ impl Webhook {
         self.events.contains(&event) && self.tenant.as_ref().is_none_or(|own| own == tenant)
     }
 
-    /// What the ids of its deliveries begin with, in its queue and in its log.
+    /// The id prefix of this webhook's deliveries, both in the delivery queue and in the delivery log.
     pub fn prefix(&self) -> String {
         format!("{}/", self.id)
     }
@@ -48,11 +48,11 @@ impl Webhook {
 /// One event for one webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Delivery {
-    /// The header `webhook-id`, the same in every try.
+    /// The value of the `webhook-id` header, which is the same in every retry.
     pub id: String,
     /// What happened.
     pub event: WebhookEvent,
-    /// When, in milliseconds since the Unix epoch.
+    /// When the event happened, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
     /// The run.
     pub run: RunId,
@@ -60,7 +60,7 @@ pub struct Delivery {
     pub step: Option<StepName>,
     /// The delivery's state.
     pub state: DeliveryState,
-    /// While it is pending: when it is tried next.
+    /// When the next attempt is due, if the delivery is pending.
     pub due_at_ms: Option<Millis>,
     /// The attempts to deliver the event, oldest first.
     pub tries: Vec<DeliveryTry>,
@@ -74,16 +74,16 @@ pub enum DeliveryState {
     Pending,
     /// The receiver answered with 2xx.
     Delivered,
-    /// Its last try failed.
+    /// The final attempt to deliver the event failed.
     Failed,
 }
 
 /// One request to a receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeliveryTry {
-    /// When it began, in milliseconds since the Unix epoch.
+    /// When the request began, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
-    /// How long it took.
+    /// How long the request took.
     pub took_ms: Millis,
     /// The status of the response, if there was one.
     pub status: Option<u16>,
@@ -97,7 +97,7 @@ pub struct DeliveryTry {
 pub struct WebhookRequest {
     /// Where the events are posted: `http://` or `https://`.
     pub url: String,
-    /// Which events it gets: at least one.
+    /// The events to which the webhook subscribes. At least one is required.
     pub events: BTreeSet<WebhookEvent>,
     /// Limits the events to this tenant's runs. By default, the webhook gets the events of all tenants.
     pub tenant: Option<String>,
@@ -116,15 +116,15 @@ pub struct NewWebhook {
 /// The response to `GET /v1/webhooks`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookList {
-    /// Sorted by id.
+    /// The webhooks, sorted by id.
     pub webhooks: Vec<Webhook>,
 }
 
 /// The response to `GET /v1/webhooks/{webhook}/deliveries`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeliveryList {
-    /// Newest first.
+    /// The deliveries, newest first.
     pub deliveries: Vec<Delivery>,
-    /// If there are older ones: the `cursor` of the next page.
+    /// The `cursor` of the next page, if there are older deliveries.
     pub next_cursor: Option<String>,
 }

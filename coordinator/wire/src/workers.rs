@@ -15,7 +15,7 @@ pub struct FleetCapabilities {
 /// The response to `GET /v1/workers`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkerList {
-    /// Sorted by id.
+    /// The workers, sorted by id.
     pub workers: Vec<WorkerView>,
     /// Whether workers get secrets and blobs without proving who they are, even though the API requires tokens. See
     /// `--strict-workers`.

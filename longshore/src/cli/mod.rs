@@ -1,6 +1,6 @@
 //! The command line. `docs/reference/cli.md` is its reference.
 
-// A terminal shows these texts as they are: backticks and angle brackets would be noise.
+// Clap prints these doc comments verbatim as help, where backticks and angle brackets would be noise.
 #![allow(clippy::doc_markdown)]
 
 mod backup;

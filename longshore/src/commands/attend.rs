@@ -51,7 +51,7 @@ async fn show(
                 // A read of stdin cannot be cancelled: the thread ends with the process.
                 std::thread::spawn(move || forward_stdin(&inputs, has_terminal));
             }
-            // On another thread, so that signals are handled while a reader is slow.
+            // Write on another thread, so that signals are still handled while the output's reader is slow.
             DebugOutput::Stdout { data } => blocking(move || screen::print(&data.0)).await?,
             DebugOutput::Stderr { data } => drop(blocking(move || io::stderr().write_all(&data.0)).await),
             DebugOutput::Exit { code } => return Ok(code),

@@ -9,7 +9,7 @@ use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
 use crate::runs;
 
-/// The table truncates a longer subject. The JSON output has the whole subject.
+/// The longest subject that the table shows in full. The JSON output always has the whole subject.
 const SUBJECT_CHARS_MAX: usize = 80;
 
 pub(super) async fn run(args: &AuditArgs, output: Output) -> Result<u8, Failure> {

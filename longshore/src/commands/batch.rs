@@ -50,7 +50,7 @@ fn plan(args: &BatchArgs, run: RunId, dir: &Path) -> Result<Pipeline, Failure> {
     let submission = pipeline_file::submission(Local::of_directory(dir), Some(run), args.name.as_deref());
     let planned = pipeline::parse_for(&submission, "batch", &text.lines).map_err(|errors| text.explain(&errors))?;
     let pipeline = pipeline_file::accept(planned, submission.name, &args.select)?;
-    // Not every file name is a valid run name.
+    // Name the run after the data file, but only if the file's name is a valid run name.
     let name = Path::new(&args.file).file_name().filter(|_| args.name.is_none() && args.file != "-");
     let name = name.map(|name| pipeline::normalized(&name.to_string_lossy()).into_owned());
     let named = name.map(|name| Pipeline { name, ..pipeline.clone() });
@@ -72,7 +72,7 @@ impl Text {
         let mut text = Self::default();
         text.set("name", "", ROWS_STEP);
         text.open("steps");
-        // Sources are copied once, unless the rows may have different images.
+        // Copy the sources once, in the prepare step, unless the image is a template that can differ between rows.
         if prepare.is_some() || (!sources.is_empty() && !args.image.contains("${{")) {
             text.set("- name", "", PREPARE_STEP);
             text.set("  image", "--image", args.image.as_str());

@@ -58,7 +58,7 @@ pub(super) async fn run(args: &GetArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Outputs are named without a leading `/` or `./`.
+/// Normalizes a path to the form in which outputs are named, without a leading `/` or `./`.
 fn name_among_outputs(path: Option<&Path>) -> Result<PathBuf, Failure> {
     let parts = path.into_iter().flat_map(Path::components);
     if parts.clone().any(|part| part == Component::ParentDir) {
@@ -73,7 +73,7 @@ fn select<'a>(typed: &str, run: &'a RunView) -> Result<Vec<(&'a StepView, Option
     let exact = find_name(typed, names()).and_then(|name| run.steps.iter().find(|step| step.step.as_str() == name));
     let instances: Vec<_> = match exact {
         Some(step) => computed_instances(step, run).collect(),
-        // A pattern could match instances of two steps, whose directories would be the same.
+        // Patterns are not accepted, because they could match instances of two steps that have the same directory name.
         None if typed.contains(['*', '?']) => Vec::new(),
         None => {
             run.steps.iter().zip(select_names(typed, names())).filter_map(|(step, is)| is.then_some(step)).collect()

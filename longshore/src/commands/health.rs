@@ -11,10 +11,12 @@ use crate::failure::Failure;
 use crate::render::sanitize::sanitize;
 use crate::render::{json, screen};
 
-/// Below the timeout of the image's `HEALTHCHECK`, so that Docker records our reason and not its own.
+/// The request's time limit. It is below the timeout of the image's `HEALTHCHECK`, so that Docker records our error
+/// message instead of its own.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Longshore's own reasons are shorter than this, but another server on the port may send a whole web page.
+/// How much of an error response is shown. Longshore's own reasons are shorter than this, but another server on the
+/// port may send a whole web page.
 const REASON_CHARS_MAX: usize = 200;
 
 pub(super) async fn run(args: &HealthArgs, output: Output) -> Result<u8, Failure> {

@@ -15,7 +15,7 @@ use crate::render::style::{Colour, Style};
 use crate::render::{json, screen};
 use crate::runs;
 
-/// As much as a pipe takes at once.
+/// How much output is buffered before a write: as much as a pipe accepts at once.
 const WRITE_BYTES: usize = 64 * 1024;
 
 pub(super) async fn run(args: LogsArgs, output: Output) -> Result<u8, Failure> {

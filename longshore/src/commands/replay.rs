@@ -19,8 +19,9 @@ use crate::state_dir::{StateDir, unusable};
 /// The exit code if the stored state differs from the journal.
 const EXIT_DIFFERS: u8 = 1;
 
-/// Written by coordinators that keep their journal in Postgres (`coordinator/src/shared_dir.rs`), below a coordinator's
-/// directory or below the state directory around it.
+/// The marker files that show that a coordinator keeps its journal in Postgres. The first path is relative to a
+/// coordinator's directory, and the second to the enclosing state directory.
+/// `coordinator/src/shared_dir.rs` writes them.
 const POSTGRES_MARKERS: [&str; 2] = ["blobs/shared-by", "coordinator/blobs/shared-by"];
 
 pub(super) async fn run(args: &ReplayArgs, output: Output) -> Result<u8, Failure> {
@@ -103,7 +104,7 @@ impl Report {
         self.differing += u64::from(!is_same);
         let text = match self.output {
             Output::Json => json::line("replayed", replayed),
-            // The workers are only worth a line if they differ.
+            // Print a line about the workers' state only if it differs from the journal.
             Output::Text if replayed.run.is_none() && is_same => return Ok(()),
             Output::Text => verdict(replayed, self.style),
         };

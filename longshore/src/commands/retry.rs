@@ -71,7 +71,7 @@ async fn retry_here(
     args: &RetryArgs,
     output: Output,
 ) -> Result<u8, Failure> {
-    // Refuses before anything is started.
+    // Check that the run can be retried here before starting a coordinator or a worker.
     if state.history().owner(run) == Owner::Up {
         reader.run(run).await?;
         return Err(Failure::input(format!("run {run} is one of `longshore up`, which does not run")).hint("start it"));

@@ -32,7 +32,8 @@ pub(super) async fn find_row(
     }
 }
 
-/// Refuses a step with rows, because `what` exists for each row and not for the step.
+/// Refuses a step with rows, because the user must name one row. `what` is the thing that each row has separately, such
+/// as "log".
 pub(super) fn require_one(step: &StepView, what: &str) -> Result<(), Failure> {
     if step.rows.is_none() {
         return Ok(());
@@ -42,7 +43,8 @@ pub(super) fn require_one(step: &StepView, what: &str) -> Result<(), Failure> {
         .hint(format!("name one with --row KEY, or by its number as in {}", shell_quoted(first.as_str()))))
 }
 
-/// A step's own name may have a `#` too.
+/// Resolves a row name such as `solve#17`. Returns `None` if a step has exactly that name, since step names can contain
+/// `#` too.
 fn by_number(typed: &str, run: &RunView) -> Option<StepName> {
     let is_step = find_name(typed, run.steps.iter().map(|step| step.step.as_str())).is_some();
     let (step, id) = RowId::of_name(typed).filter(|_| !is_step)?;

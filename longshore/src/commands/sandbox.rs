@@ -123,7 +123,7 @@ async fn exec(client: &Client, at: ExecPlace, argv: Vec<String>) -> Result<u8, F
 }
 
 async fn copy(client: &Client, from: &str, to: &str) -> Result<(), Failure> {
-    // A local path with a colon is written with `./`.
+    // Split `SANDBOX:PATH`. A local path that contains a colon can be written with a leading `./`.
     let inside = |text: &'_ str| {
         text.split_once(':')
             .filter(|(name, _)| !name.contains('/'))

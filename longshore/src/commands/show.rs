@@ -18,7 +18,7 @@ use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
 use crate::runs;
 
-/// Values are truncated to fit one terminal line. `--output json` prints them in full.
+/// The length at which output values are truncated to fit one terminal line. `--output json` prints them in full.
 const VALUE_CHARS_MAX: usize = 72;
 
 pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> {
@@ -105,7 +105,7 @@ fn push_history(step: &StepView, text: &mut String, style: Style) {
     }
 }
 
-/// `attempt 1 on east-1: passed`.
+/// Describes an attempt, as in `attempt 1 on east-1: passed`.
 fn attempt_line(attempt: &AttemptView) -> String {
     let AttemptView { attempt, worker, outcome, .. } = attempt;
     match (worker, outcome.as_ref().map(|outcome| printable(&outcome.to_string()))) {
@@ -142,7 +142,7 @@ fn beginning(value: &str) -> String {
     if shown == value { shown } else { shown + "…" }
 }
 
-/// The limits that the last attempts hit, and the hosts that they asked for.
+/// A table of the resource limits that each step's last attempt hit, and the network hosts that it tried to reach.
 fn observed_table(run: &RunView) -> String {
     let observed = run.steps.iter().filter_map(|step| Some((&step.step, step.attempts.last()?.observed.as_ref()?)));
     let lists: Vec<_> = observed.flat_map(|(step, it)| it.lists().into_iter().map(move |list| (step, list))).collect();

@@ -41,12 +41,13 @@ pub(super) async fn or_no_such_step<T>(
     }
 }
 
-/// Lists the names that exist: those of matrix steps are easily mistyped.
+/// The error for an unknown step. Its hint lists the existing steps, because the names of matrix steps are easily
+/// mistyped.
 pub(super) fn no_such_step(step: &str, run: &RunView) -> Failure {
     Failure::input(format!("the run has no step `{step}`")).hint(format!("its steps are {}", listed(run.steps.iter())))
 }
 
-/// The first names, for a hint.
+/// Lists the first few step names for a hint.
 pub(super) fn listed<'a>(mut steps: impl Iterator<Item = &'a StepView>) -> String {
     // Without quotes a name with a space would read as two.
     let needs_quotes = |name: &str| name.contains([' ', ',', '\'', '"']);

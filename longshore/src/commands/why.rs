@@ -43,7 +43,7 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
         let has_failed = step.outcome.as_ref().is_some_and(is_failure) && step.rows.is_none();
         let tail = if has_failed { log_tail(&client, run, &step.step).await } else { Some(Vec::new()) };
         let text = match output {
-            // Null if the log cannot be read.
+            // `last_words`, the end of the log, is null if the log cannot be read.
             Output::Json => json::line_with("why", &why, "last_words", tail),
             Output::Text => {
                 let tail = tail.unwrap_or_else(|| vec![NOT_READABLE.to_owned()]);
@@ -99,7 +99,8 @@ fn hints(run: &RunView, all_passed: bool, more: usize, resume: Option<&str>, sty
     text
 }
 
-/// What happened to a step, newest last, then what it waits for now. Only the last events unless `in_full`.
+/// Formats a step's history, oldest event first, followed by what the step is waiting for. Shows only the latest events
+/// unless `in_full` is set.
 fn page(why: &Why, log_tail: &[String], in_full: bool, style: Style) -> String {
     let state = match &why.outcome {
         Some(outcome) => style.outcome(outcome, false),

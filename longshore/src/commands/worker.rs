@@ -22,7 +22,7 @@ use crate::state_dir::StateDir;
 /// The name that appears in RabbitMQ's list of connections, and before each line on stderr.
 const NAME: &str = "longshore worker";
 
-/// P7: five heartbeats may be lost before a lease ends.
+/// How many heartbeats a worker sends per lease period. Five can be lost before the lease expires (P7).
 const HEARTBEATS_PER_LEASE: u32 = 6;
 
 pub(super) async fn run(args: WorkerArgs) -> Result<u8, Failure> {

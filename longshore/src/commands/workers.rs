@@ -50,7 +50,7 @@ fn table(workers: &[WorkerView], style: Style) -> String {
         } else if worker.alive {
             style.paint(Colour::Green, "alive")
         } else {
-            // A tick is a second (P8).
+            // One tick of the coordinator lasts one second (P8).
             style.paint(Colour::Red, &format!("lost, silent for {} s", worker.silent_ticks))
         };
         table.row([

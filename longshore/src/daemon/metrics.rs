@@ -22,8 +22,8 @@ const COUNTS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512
 /// How often new samples are folded into the histograms. Bounds the memory of a daemon that nobody scrapes.
 const UPKEEP: Duration = Duration::from_secs(5);
 
-/// Installs the recorder of this process and exports every metric of the table, at zero. Without buckets it would
-/// export summaries, which cannot be added up.
+/// Installs this process's metrics recorder, and exports every metric in `table` at zero. All histograms get buckets,
+/// because the recorder would otherwise export summaries, which cannot be aggregated.
 pub(crate) fn install(table: &[MetricDoc], buckets: &[(&str, &[f64])]) -> Result<PrometheusHandle, Failure> {
     let failed = |error| Failure::infra(format!("metrics cannot be recorded: {error}"));
     let mut builder = PrometheusBuilder::new().set_buckets(COUNTS).map_err(failed)?;

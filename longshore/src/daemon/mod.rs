@@ -17,12 +17,12 @@ use crate::signals::Interrupts;
 
 /// The wait before the second try to reach RabbitMQ. It doubles each time.
 const BROKER_BACKOFF_FIRST: Duration = Duration::from_millis(250);
-/// P8: reconnects for ever, with a backoff of at most 3 s.
+/// The longest wait between attempts to reach RabbitMQ. The attempts never stop (P8).
 const BROKER_BACKOFF_MAX: Duration = Duration::from_secs(3);
 
-/// The broker. It need not be reachable yet.
+/// Creates the RabbitMQ client. The broker need not be reachable yet.
 pub(crate) fn broker(args: &FleetArgs, name: &str) -> Result<AmqpBroker, Failure> {
-    // The reason says how to write an address, and does not repeat it: it may hold a password.
+    // The error explains the address syntax. It does not quote the address, which could hold a password.
     AmqpBroker::new(&args.amqp, name).map_err(|error| Failure::input(error.reason()))
 }
 
@@ -35,7 +35,8 @@ pub(crate) fn allow_more_open_files() {
     }
 }
 
-/// Says on stderr what the start waits for, and at last `NAME: ready` with the text that the future returns.
+/// Reports on stderr while the daemon is waiting for the broker. Once `ready` completes, prints `NAME: ready` followed
+/// by the text that it returned.
 pub(crate) async fn announce(amqp: String, name: &'static str, ready: impl Future<Output = String>) {
     wait_for_broker(&amqp, name).await;
     let details = ready.await;
@@ -81,7 +82,8 @@ pub(crate) fn shutdown_on_signals(hurry: Option<CancellationToken>) -> Result<Ca
     Ok(shutdown)
 }
 
-/// Adds no hint, because the error's message already says what to do.
+/// Classifies a coordinator's error as bad input or an infrastructure failure. Adds no hint, because the error's
+/// message already says what to do.
 pub(crate) fn coordinator_failure(error: &CoordinatorError) -> Failure {
     match error {
         CoordinatorError::OpenToAnybody { .. }
@@ -92,7 +94,8 @@ pub(crate) fn coordinator_failure(error: &CoordinatorError) -> Failure {
     }
 }
 
-/// Adds no hint, because the error's message already says what to do.
+/// Classifies a worker's error as bad input or an infrastructure failure. Adds no hint, because the error's message
+/// already says what to do.
 pub(crate) fn worker_failure(error: &WorkerError) -> Failure {
     match error {
         WorkerError::NoSlots | WorkerError::Registry { .. } | WorkerError::Listen { .. } => {

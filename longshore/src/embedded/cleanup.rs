@@ -13,8 +13,8 @@ use super::engine::{FoundEngine, find_engine};
 use crate::failure::Failure;
 use crate::state_dir::{DeadRun, LockNote, RunLock, StateDir, unusable};
 
-/// Cleans up after dead runs. Keeps the lock of a run if that fails: then the next run tries again. Returns the runs
-/// that were cleaned up completely.
+/// Cleans up after runs whose process has died, and returns the runs that were cleaned up completely. If a cleanup
+/// fails, the run's lock file stays, so that the next run tries again.
 pub(super) async fn clean_up(
     state: StateDir,
     engine: DockerEngine,
@@ -25,8 +25,9 @@ pub(super) async fn clean_up(
         Ok(found) => dead.extend(found),
         Err(error) => tracing::warn!(%error, "cannot tell whether older runs left containers here"),
     }
-    // Older versions removed the lock of a run, but not all containers of its worker. A container that is still running
-    // may belong to a copy of this directory: it ends by itself when it has no owner (P17).
+    // Older versions removed a run's lock without removing all of its worker's containers. Remove only the exited ones,
+    // because a running container could belong to a copy of this state directory. A container without an owner exits by
+    // itself (P17).
     if let Err(error) = engine.remove_dead(|owner, has_exited| has_exited && state.has_ended(owner)).await {
         tracing::warn!(%error, "cannot remove the containers of older runs; the next run tries again");
     }
@@ -63,7 +64,8 @@ pub(crate) async fn interrupted(state: &StateDir, docker: Option<&str>, dry_run:
     Ok(clean_up(state.clone(), engine, info.id, dead).await)
 }
 
-/// The dead runs of this Engine from before an upgrade changed its id: it still holds their containers.
+/// Finds the runs whose process died before an upgrade changed this Docker Engine's id. The Engine still holds their
+/// containers.
 async fn dead_before_upgrade(
     state: &StateDir,
     engine: &DockerEngine,
@@ -122,7 +124,7 @@ async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [
     if temporary.is_empty() {
         return temporary;
     }
-    // The lock was written before any matrix was computed.
+    // The lock file was written before any matrix was computed, so read the store to find the other snapshots to keep.
     match longshore_coordinator::past(&state.history().run_store(run), run, &owner).await {
         Ok(Some(past)) => leave_out(&mut temporary, &past.lasting),
         Ok(None) | Err(StoreError::Missing(_)) => {}
@@ -134,8 +136,8 @@ async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [
     temporary
 }
 
-/// Takes the snapshots of these executions and of their rows out of a list of ephemeral ones, whose tags are
-/// `<execution>-<attempt>`.
+/// Removes from the list the snapshots that belong to these executions or to their rows. The listed snapshots are
+/// ephemeral, so their tags have the form `<execution>-<attempt>`.
 fn leave_out<'a>(snapshots: &mut Vec<&SnapshotId>, executions: impl IntoIterator<Item = &'a ExecutionId>) {
     let executions: HashSet<ExecutionId> =
         executions.into_iter().flat_map(|step| [*step, ExecutionId::of_row(*step, 0)]).collect();

@@ -21,8 +21,8 @@ pub(crate) async fn debug(
     inputs: mpsc::Receiver<DebugInput>,
     outputs: mpsc::Sender<DebugOutput>,
 ) -> Result<(), Failure> {
-    // The session takes a lock like a run without a store: if this process is killed, the next run removes its
-    // container.
+    // Take a lock as a run does, although the session has no store. If this process is killed, the next run then
+    // removes the session's container.
     let id = RunId::new();
     let note = LockNote { engine: found.info.id, lasting: Vec::new() };
     let lock = state.lock(id, &note).map_err(|error| unusable(state.root(), &error))?;

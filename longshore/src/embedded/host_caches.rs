@@ -18,8 +18,9 @@ pub(super) struct Unused {
 }
 
 impl Unused {
-    /// An unreadable run may refer to any cache. So unless `all_read` is set, no cache counts as unused, and runs whose
-    /// deletion would orphan a cache are taken out of `expired`.
+    /// Finds the caches that only expired runs use. If some runs were unreadable (`all_read` is false), no cache counts
+    /// as unused, because those runs could refer to any cache. Runs whose deletion would orphan a cache are then taken
+    /// out of `expired`.
     pub(super) fn among(runs: &[KeptRun], user: u32, all_read: bool, expired: &mut BTreeSet<RunId>) -> Self {
         let named_by = |run| named_by(run, user);
         let (going, staying): (Vec<_>, Vec<_>) = runs.iter().partition(|run| expired.contains(&run.summary.run));
@@ -48,7 +49,8 @@ impl Unused {
         removed
     }
 
-    /// Leaves in `caches` what is still on the Docker Engine.
+    /// Removes the unused caches from the Docker Engine, and returns the removed ones. The caches that could not be
+    /// removed stay in `self.caches`.
     async fn remove_from_engine(&mut self, docker: Option<&str>) -> Result<BTreeSet<HostCache>, Failure> {
         let engine = find_engine(docker).await?.engine;
         // A step that never started has not created its caches.
@@ -75,8 +77,8 @@ impl Unused {
     }
 }
 
-/// Before 0.3.0, all users' caches had the names that root's caches have now. Caches with those names may be in use, so
-/// they are kept.
+/// Lists the cache volumes and built images that a run refers to. Before 0.3.0, every user's caches had the names that
+/// root's caches have now. Those names are not listed for other users, because the caches could be in use.
 fn named_by(run: &KeptRun, user: u32) -> impl Iterator<Item = HostCache> {
     let volumes = run
         .cache_keys

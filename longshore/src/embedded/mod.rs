@@ -35,7 +35,7 @@ use crate::failure::Failure;
 use crate::secrets;
 use crate::state_dir::{LockNote, RunLock, StateDir, unusable};
 
-/// A fixed queue prefix is enough, because nobody else uses the in-memory broker.
+/// The prefix of the queue names. A fixed prefix is enough, because nobody else uses the in-memory broker.
 const PREFIX: &str = "longshore";
 
 /// A fleet of one worker, for one run.
@@ -73,13 +73,13 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Reads the secrets that the pipeline names.
+    /// Checks the flags against the pipeline, and reads the secrets that the pipeline names.
     pub(crate) fn new(slots: Option<u32>, grants: &GrantArgs, pipeline: &Pipeline) -> Result<Self, Failure> {
         let secrets = secrets::given(pipeline, grants.secrets_file.as_deref())?;
         let capacity = grants.capacity.clone();
         check_gpus(pipeline, capacity.gpus())?;
         let asking = || pipeline.steps.iter().filter(|step| step.approval.is_some()).map(|step| step.name.as_str());
-        // A computed matrix has no instances yet.
+        // Compare only the name before `[`, because a computed matrix has no instances yet.
         let is_known = |typed: &str| select_names(typed.split('[').next().unwrap_or(typed), asking()).contains(&true);
         if let Some(typed) = grants.approve.iter().find(|typed| !is_known(typed)) {
             return Err(Failure::input(format!("--approve: no step `{typed}` has `approval`")));
@@ -112,7 +112,7 @@ pub(crate) fn default_slots() -> u32 {
 }
 
 impl Embedded {
-    /// Starts coordinator and worker, and cleans up after dead runs meanwhile.
+    /// Starts the coordinator and the worker. Meanwhile, cleans up after runs whose process has died.
     pub(crate) async fn start(
         state: StateDir,
         run: RunId,
@@ -159,7 +159,8 @@ impl Embedded {
         &self.approved
     }
 
-    /// Returns only if coordinator or worker ends before [`close`](Self::close).
+    /// Waits for the coordinator or the worker to end before [`close`](Self::close) is called, and returns that
+    /// failure.
     pub(crate) async fn failed(&mut self) -> Failure {
         first_failure(&mut self.coordinator, &mut self.worker).await
     }
@@ -170,7 +171,7 @@ impl Embedded {
         self.kill.cancel();
     }
 
-    /// Stops both parts, which end their containers first, and removes what is left.
+    /// Stops the coordinator and the worker, which ends its containers first. Then removes any leftovers.
     pub(crate) async fn close(self) {
         self.coordinator.stop.cancel();
         self.worker.stop.cancel();
@@ -197,10 +198,10 @@ fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -
         starts_before,
         worker_id: Some(state.owner(run)),
         pull_times_dir: state.pull_times(),
-        // Only the first session uses cached findings about the Docker Engine, because a later session may have
-        // containers to adopt.
+        // Use the cached facts about the Docker Engine only on the run's first start. A resumed or retried run might
+        // have containers to adopt.
         findings: (starts_before == 0).then(|| state.findings()),
-        // After the run nobody needs a parked container.
+        // Do not keep parked (idle, reusable) containers, because nobody needs them after the run.
         leaving: Duration::ZERO,
         // Whoever stops a run does not want to wait for its steps.
         drain: Duration::ZERO,

@@ -51,7 +51,8 @@ pub(crate) enum Scope<'a> {
     All,
 }
 
-/// What a cleanup deleted, or would delete. On a fleet the lists are empty: workers remove these themselves.
+/// What a cleanup deleted, or would delete. On a fleet only `garbage` is filled in, because workers remove their own
+/// caches, images and containers.
 #[derive(Default, Serialize)]
 pub(crate) struct Collected {
     #[serde(flatten)]
@@ -180,8 +181,8 @@ impl Cleanup<'_> {
         Ok((None, of_up.len()))
     }
 
-    /// Returns the caches and built images that were removed. A run that still has something on the Docker Engine is
-    /// taken out of `expired`.
+    /// Removes the expired runs' snapshots, caches and built images from the Docker Engine. Returns the caches and
+    /// built images that were removed. A run that still has something on the Docker Engine is taken out of `expired`.
     async fn remove_from_engine(
         &self,
         runs: &[KeptRun],

@@ -1,5 +1,6 @@
-//! The coordinator and the worker of `longshore up`. Unlike those of `longshore run` they serve many runs, and keep
-//! their state between starts: a start continues where the last one ended or was killed, as on a fleet (P10).
+//! The coordinator and the worker of `longshore up`. Unlike those of `longshore run`, they serve many runs and keep
+//! their state across restarts. As on a fleet, a new process continues where the previous one stopped or was killed
+//! (P10).
 
 use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -80,7 +81,7 @@ impl Service {
         }
     }
 
-    /// Returns only if coordinator or worker ends before [`stop`](Self::stop).
+    /// Waits for the coordinator or the worker to end before [`stop`](Self::stop) is called, and returns that failure.
     pub(crate) async fn failed(&mut self) -> Failure {
         first_failure(&mut self.coordinator, &mut self.worker).await
     }
@@ -152,7 +153,8 @@ fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> Result<WorkerCon
     })
 }
 
-/// The URL for clients, which cannot connect to `0.0.0.0` or `[::]`.
+/// Returns the URL for clients. `0.0.0.0` and `[::]` become the loopback address, because clients cannot connect to
+/// them.
 fn url_of(mut address: SocketAddr) -> String {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());

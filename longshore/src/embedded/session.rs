@@ -1,4 +1,5 @@
-//! One process at work on a run. A run that was interrupted or retried has several sessions, one after the other.
+//! A session is the time during which one process executes a run. A run that was interrupted or retried has several
+//! sessions, one after the other.
 
 use longshore_coordinator::PastRun;
 use longshore_core::CoreConfig;
@@ -14,7 +15,7 @@ use crate::state_dir::{LockNote, RunLock, StateDir, Takeover, unusable};
 pub(crate) struct Session {
     pub(super) lock: RunLock,
     pub(super) note: LockNote,
-    /// How often its worker started in earlier sessions (P10).
+    /// How many times the run's worker was started by earlier processes (P10).
     pub(super) starts_before: u64,
 }
 
@@ -42,7 +43,7 @@ impl Session {
         if let Takeover::OnAnotherEngine(before) = &takeover
             && found.engine.holds(&state.owner(run)).await.map_err(|error| engine_failure(&error))?
         {
-            // The same Engine, whose id changed with an upgrade.
+            // The Docker Engine has the run's containers, so it is the same Engine and an upgrade has changed its id.
             note.engine = before.clone();
             takeover = take(&note)?;
         }
@@ -63,7 +64,8 @@ pub(crate) fn still_running(run: RunId) -> Failure {
 }
 
 /// The executions whose snapshots outlive the run: steps with `snapshot: always`, and their rebuilds (P20), including
-/// rebuilds that this session may add. Only the journal will know the instances of a computed matrix.
+/// rebuilds that this session may add. Instances of a computed matrix are not included, because they appear only later,
+/// in the journal.
 fn lasting_executions(run: RunId, pipeline: &Pipeline, rebuilds: impl Fn(usize) -> usize) -> Vec<ExecutionId> {
     let lasting = pipeline.steps.iter().enumerate().filter(|(_, step)| step.snapshot == SnapshotRule::Always);
     lasting.flat_map(|(index, step)| with_rebuilds(ExecutionId::of_step(run, &step.name), rebuilds(index))).collect()

@@ -15,7 +15,7 @@ use tokio::io::{AsyncWriteExt as _, BufWriter};
 pub(crate) use self::unpack::Unpacked;
 use crate::failure::Failure;
 
-/// The buffer is large because each write is handed to another thread.
+/// The size of the download's write buffer. It is large because each write is handed to another thread.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
 /// Puts the output `wanted` of a step into `dir`, or into the directory `below` in it. An empty `wanted` selects all

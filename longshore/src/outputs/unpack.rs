@@ -1,5 +1,5 @@
-//! Unpacks outputs on the user's machine. A step chose their names and links, so nothing may reach beyond the
-//! directory: each path is opened part by part, and no symbolic link is followed.
+//! Unpacks outputs on the user's machine. A step chose their names and links, which must not be able to escape the
+//! target directory. So each path is opened one component at a time, and no symbolic link is followed.
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
@@ -22,7 +22,7 @@ pub(crate) struct Unpacked {
     /// How many files and links were written.
     pub(crate) files: u64,
     pub(crate) bytes: u64,
-    /// The first names that were not wanted.
+    /// The names of the first few files outside the requested path, for a hint.
     pub(crate) others: Vec<PathBuf>,
 }
 
@@ -130,7 +130,7 @@ mod tests {
         let mut tar = tar::Builder::new(Vec::new());
         for (name, kind, text) in entries {
             let mut header = tar::Header::new_gnu();
-            // By hand: the library refuses to write `..`.
+            // Write the name directly into the header, because the tar library refuses to write `..`.
             header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
             let content = if kind.is_file() { text.as_bytes() } else { &[] };
             if !kind.is_file() {

@@ -32,7 +32,7 @@ impl<'a> Comparison<'a> {
         Self { step, against, newly_fail: 0, newly_pass: 0, still_fail: 0, not_compared: 0, output, style }
     }
 
-    /// A line for each change of the page.
+    /// Counts a page of changes, and returns a line of output for each change.
     pub(crate) fn add(&mut self, page: &ChangeList) -> String {
         let count = |change| page.changes.iter().filter(|row| row.change == change).count() as u64;
         self.newly_fail += count(Change::NewlyFails);
@@ -42,7 +42,7 @@ impl<'a> Comparison<'a> {
         page.changes.iter().map(|row| self.line(row)).collect()
     }
 
-    /// `newly fails   test  HumanEval/3  exit code 1: AssertionError`.
+    /// Formats one change, as in `newly fails   test  HumanEval/3  exit code 1: AssertionError`.
     fn line(&self, row: &ChangedRow) -> String {
         if self.output == Output::Json {
             return json::line("change", row);
@@ -57,7 +57,7 @@ impl<'a> Comparison<'a> {
         format!("{change}  {}  {label}  {}\n", self.step, self.style.paint(Colour::Dim, &words))
     }
 
-    /// The last line.
+    /// Formats the comparison's last line, which has the totals.
     pub(crate) fn totals(&self) -> String {
         if self.output == Output::Json {
             return json::line("compared", self);

@@ -4,17 +4,17 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 pub(crate) use longshore_wire::format::{bytes, count as number, duration, percent, shell_quoted};
 
-/// `1 step`, `3 steps`.
+/// Formats a count with its noun, as in `1 step` or `3 steps`.
 pub(crate) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// `1 row`, `12,000 rows`.
+/// Formats a number of rows, as in `1 row` or `12,000 rows`.
 pub(crate) fn counted_rows(count: u64) -> String {
     format!("{} row{}", number(count), if count == 1 { "" } else { "s" })
 }
 
-/// `2026-05-04 17:30:12` in the local time zone.
+/// Formats a timestamp like `2026-05-04 17:30:12` in the local time zone.
 pub(crate) fn local_time(at_ms: u64) -> String {
     let time = i64::try_from(at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     time.map_or_else(String::new, |time| {
@@ -22,7 +22,7 @@ pub(crate) fn local_time(at_ms: u64) -> String {
     })
 }
 
-/// `2026-05-04` and `17:30:12.3` in the local time zone.
+/// Formats a timestamp's date and time separately, like `2026-05-04` and `17:30:12.3` in the local time zone.
 pub(crate) fn local_date_and_time(at_ms: u64) -> (String, String) {
     let seconds = local_time(at_ms);
     let (date, time) = seconds.split_once(' ').unwrap_or_default();

@@ -17,7 +17,7 @@ pub(crate) fn print(kind: &str, value: &impl Serialize) -> io::Result<()> {
     screen::print(line(kind, value).as_bytes())
 }
 
-/// An object as a line, its `type` first.
+/// Formats a value as one line of JSON, with `kind` as its first field, `type`.
 pub(crate) fn line(kind: &str, value: &impl Serialize) -> String {
     let mut object = serde_json::Map::new();
     object.insert("type".to_owned(), kind.into());
@@ -38,7 +38,7 @@ pub(crate) fn line_with(kind: &str, value: &impl Serialize, name: &str, field: i
     line(kind, &value)
 }
 
-/// A run in a list, or alone.
+/// Formats a run's summary as one line of JSON.
 pub(crate) fn run(summary: &RunSummary) -> String {
     line_with("run", summary, "interrupted", summary.interrupted)
 }
@@ -53,7 +53,7 @@ pub(crate) fn push_log(item: &LogItem, out: &mut Vec<u8>) {
     }
 }
 
-/// Faster than [`line`]: a log may have millions of lines.
+/// Appends a JSON object for each log line. This avoids the slower [`line`], because a log can have millions of lines.
 fn push_lines(lines: &LogLines, out: &mut Vec<u8>) {
     #[derive(Serialize)]
     struct Typed {

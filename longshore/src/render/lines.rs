@@ -12,8 +12,8 @@ use super::sanitize::sanitize;
 use super::screen;
 use super::style::Style;
 
-/// On a terminal, lines are [sanitized](super::sanitize), and unfinished lines are shown below all others. A pipe gets
-/// the bytes that the step wrote, and an unfinished line is continued in place.
+/// Prints the steps' log lines. On a terminal, lines are [sanitized](super::sanitize), and unfinished lines are shown
+/// below all others. A pipe gets the bytes that the step wrote, and an unfinished line is continued in place.
 pub(crate) struct LinePrinter {
     style: Style,
     /// The unfinished lines, if stdout is a terminal.

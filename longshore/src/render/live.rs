@@ -12,7 +12,8 @@ use super::row_progress::RowProgress;
 use super::screen;
 use super::style::{Colour, Style, mark};
 
-/// More lines would push the output off a small terminal. The run's line counts all running steps.
+/// How many running steps get their own line. More lines would push the output off a small terminal. The run's line
+/// counts all running steps.
 const STEPS_MAX: usize = 8;
 
 /// Rotating dots.
@@ -72,7 +73,7 @@ fn template(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).expect("our own templates are well formed").tick_chars(SPINNER)
 }
 
-/// A rebuild runs like a step, under its own name.
+/// Presents a rebuild as a step with the rebuild's name, so that it gets its own line.
 fn as_step(rebuild: &RebuildView) -> StepView {
     StepView {
         step: rebuild.name.clone(),
@@ -90,7 +91,7 @@ fn as_step(rebuild: &RebuildView) -> StepView {
     }
 }
 
-/// `test  preparing 0.3 s  attempt 2`. `None` unless a worker has the step.
+/// Formats a running step's line, as in `test  preparing 0.3 s  attempt 2`. `None` unless a worker has the step.
 fn step_line(step: &StepView, now: u64, style: Style) -> Option<String> {
     if !matches!(step.phase, StepPhase::Preparing | StepPhase::Running) || step.rows.is_some() {
         return None;
@@ -108,7 +109,7 @@ fn step_line(step: &StepView, now: u64, style: Style) -> Option<String> {
     Some(line)
 }
 
-/// `2/6 steps · 3 running · 1 failed · 12.3 s`.
+/// Formats the run's status line, as in `2/6 steps · 3 running · 1 failed · 12.3 s`.
 fn run_line(run: &RunView, running: usize, now: u64, style: Style) -> String {
     let summary = &run.summary;
     let count = |is_counted: &dyn Fn(&StepView) -> bool| run.steps.iter().filter(|step| is_counted(step)).count();

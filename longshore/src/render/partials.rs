@@ -11,10 +11,11 @@ use longshore_wire::logs::event::PartialLine;
 use super::sanitize::sanitize;
 use super::screen;
 
-/// A longer line is cut to its end, which is the part that changes. This takes two rows of a small terminal.
+/// How many characters of an unfinished line are shown: two rows of a small terminal. A longer line shows only its end,
+/// which is the part that changes.
 const CHARS_MAX: usize = 120;
 
-/// The lines on the screen.
+/// The unfinished lines that are currently on the screen.
 #[derive(Default)]
 pub(super) struct Partials {
     bars: BTreeMap<(StepName, Attempt, Stream), ProgressBar>,
@@ -25,7 +26,7 @@ impl Partials {
     pub(super) fn show(&mut self, line: &PartialLine, prefix: &str) {
         let bar = self.bars.entry((line.step.clone(), line.attempt, line.stream)).or_insert_with(|| {
             let style = ProgressStyle::with_template("{msg}").expect("our own templates are well formed");
-            // Above the running steps, close to where the whole line will be printed.
+            // Insert the line above the running steps, close to where the finished line will be printed.
             screen::live().insert(0, ProgressBar::new_spinner().with_style(style))
         });
         bar.set_message(format!("{prefix}{}", end_of_line(&line.data.0)));
@@ -52,7 +53,7 @@ impl Partials {
 }
 
 fn end_of_line(line: &[u8]) -> String {
-    // Without colours: a colour that is cut in half would colour what follows.
+    // Drop the colours, because truncating a coloured line could colour the text after it.
     let text = sanitize(line, false).replace('\t', " ");
     match text.char_indices().rev().nth(CHARS_MAX) {
         Some((at, c)) => format!("…{}", &text[at + c.len_utf8()..]),

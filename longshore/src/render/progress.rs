@@ -1,7 +1,7 @@
 //! A run as text, while it happens: its output, a line when a step settles, and a summary at the end.
 //!
-//! The run's events and its output arrive on two streams, which may overtake each other. This file puts them in order:
-//! a step settles after its last line and before the first line of a step that waited for it.
+//! The run's events and its output arrive on two streams, which may overtake each other. This file puts them in order.
+//! A step's outcome is printed after its last line, and before the first line of a step that waited for it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,8 +24,8 @@ use super::steps::{
 };
 use super::style::{Colour, Style};
 
-/// How long a settled step waits for output that may never come: where bytes were lost, or nobody knows how many there
-/// are.
+/// How long to wait for a settled step's remaining output before printing its outcome. The limit applies if some output
+/// was lost, or if its size is unknown.
 const LATE_OUTPUT: Duration = Duration::from_millis(500);
 
 /// How much output is held back until an event announces its attempt. Beyond this size, the output is printed anyway.
@@ -58,7 +58,7 @@ struct EarlyOutput {
     partials: Vec<PartialLine>,
 }
 
-/// The lines to print before the last ones of each failed step.
+/// Each failed step's first error with its context, which is printed before the end of the step's log.
 type Causes = std::collections::BTreeMap<StepName, Vec<String>>;
 
 impl Progress {
@@ -96,7 +96,7 @@ impl Progress {
         printed
     }
 
-    /// Whether [`print`](Self::print) must be called although nothing happens.
+    /// Whether [`print`](Self::print) must be called periodically, even without updates.
     pub(crate) fn needs_ticks(&self) -> bool {
         self.live.is_some() || !self.settled.is_empty() || self.rows.is_active()
     }
@@ -167,7 +167,7 @@ impl Progress {
         }
     }
 
-    /// Takes the whole run: at first, and again after a stream was resumed.
+    /// Handles an event with the whole run. Such an event comes first, and can come again after a reconnect.
     fn take_run(&mut self, view: RunView, out: &mut Vec<u8>) {
         let steps = view.steps.clone();
         if let Some(run) = &mut self.run {
@@ -175,7 +175,7 @@ impl Progress {
         } else {
             push_line(out, &first_line(&view, self.baseline.as_ref(), self.style));
             self.output.add_steps(steps.iter().map(|step| &step.step));
-            // Without a baseline everything that has happened is printed.
+            // Unless the run was retried or resumed, start from blank steps, so that everything so far is printed.
             let known = self.baseline.take().map(|run| run.steps);
             self.run = Some(RunView { steps: known.unwrap_or_else(|| steps.iter().map(blank).collect()), ..view });
         }
@@ -223,7 +223,7 @@ impl Progress {
         })
     }
 
-    /// Prints early output whose attempt is known by now.
+    /// Prints the held-back output of attempts that an event has announced by now.
     fn push_early(&mut self, out: &mut Vec<u8>) {
         let EarlyOutput { lines, partials } = std::mem::take(&mut self.early);
         for lines in lines {
@@ -242,7 +242,8 @@ impl Progress {
         }
     }
 
-    /// Prints a line for each settled step whose output is complete; for a computed matrix after its instances.
+    /// Prints a line for each settled step whose output is complete. A step with a computed matrix is printed after its
+    /// instances.
     fn push_settled(&mut self, out: &mut Vec<u8>) {
         let Some(run) = &self.run else { return };
         let mut held = BTreeSet::new();
@@ -289,7 +290,7 @@ impl Progress {
 }
 
 impl EarlyOutput {
-    /// Returns lines that must not wait any longer.
+    /// Holds back `lines`. If that exceeds the size limit, returns all held lines, which must be printed now.
     fn add(&mut self, lines: LogLines) -> Vec<LogLines> {
         // The next line of a stream ends its partial line.
         let ends = |partial: &PartialLine| {
@@ -324,12 +325,13 @@ fn has_all_output(step: &StepView, output: &StepOutput, since: Instant) -> bool 
             printed.is_some_and(|printed| printed >= written.total())
                 || (attempt.log_closed && since.elapsed() >= LATE_OUTPUT)
         }
-        // A withdrawn or lost attempt: nobody knows how much it wrote.
+        // The attempt was withdrawn or lost, so the size of its output is unknown.
         None => since.elapsed() >= LATE_OUTPUT,
     }
 }
 
-/// `hello  018f…  3 steps`. For a retried run, the line also says how many steps run again.
+/// Formats the run's heading, as in `hello  018f…  3 steps`. For a retried run, the line also says how many steps run
+/// again.
 fn first_line(run: &RunView, baseline: Option<&RunView>, style: Style) -> String {
     let summary = &run.summary;
     let left = baseline.map_or_else(String::new, |known| {
@@ -340,7 +342,7 @@ fn first_line(run: &RunView, baseline: Option<&RunView>, style: Style) -> String
     format!("{}  {}  {steps}{left}", style.paint(Colour::Bold, &summary.name), summary.run)
 }
 
-/// `018f… passed in 12.3 s`.
+/// Formats the run's final line, as in `018f… passed in 12.3 s`.
 fn last_line(run: &RunView, style: Style) -> String {
     let summary = &run.summary;
     match (summary.outcome, summary.took_ms()) {

@@ -1,4 +1,5 @@
-//! One line for each step whose rows run: counts, rate, time left. A terminal redraws it, a pipe gets it now and then.
+//! Shows a progress line for each step whose rows are running, with counts, the rate and the time left. On a terminal
+//! the line is redrawn. In a pipe it is printed periodically.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,10 +16,10 @@ const SAMPLES_MAX: usize = 60;
 /// The least time between two samples, and before the first rate.
 const SAMPLE_MS: u64 = 1_000;
 
-/// A pipe gets a line after this time. The pause then grows to a tenth of the time so far.
+/// The shortest pause between progress lines when stdout is a pipe. The pause grows to a tenth of the elapsed time.
 const PAUSE_MIN_MS: u64 = 10_000;
 
-/// CI systems end a job that is silent for ten minutes.
+/// The longest pause between progress lines. CI systems end a job that is silent for ten minutes.
 const PAUSE_MAX_MS: u64 = 300_000;
 
 pub(super) struct RowProgress {
@@ -33,7 +34,7 @@ struct Pace {
     /// Pairs of a time and the number of results at that time. INVARIANT: not empty.
     samples: VecDeque<(u64, u64)>,
     first_seen_ms: u64,
-    /// When a pipe gets its next line.
+    /// When the next progress line is due, if stdout is a pipe.
     due_ms: u64,
 }
 
@@ -60,7 +61,8 @@ impl RowProgress {
         !self.steps.is_empty()
     }
 
-    /// `solve  120/164 rows · 118 passed · 2 failed · 12/s · 3.7 s left`. `None` unless the step's rows run.
+    /// Formats a step's progress, as in `solve  120/164 rows · 118 passed · 2 failed · 12/s · 3.7 s left`. `None`
+    /// unless the step's rows run.
     pub(super) fn line(&self, step: &StepView, now: u64) -> Option<String> {
         let rows = step.rows.as_deref()?;
         let pace = self.steps.get(&step.step)?;
@@ -72,7 +74,7 @@ impl RowProgress {
         Some(format!("{}  {parts}", self.style.paint(Colour::Bold, step.step.as_str())))
     }
 
-    /// The lines that a pipe gets now.
+    /// Returns the progress lines that are due now. Used when stdout is a pipe.
     pub(super) fn due_lines(&mut self, run: &RunView, now: u64) -> Vec<String> {
         let mut lines = Vec::new();
         for (step, _) in members(run) {

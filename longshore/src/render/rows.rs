@@ -1,4 +1,4 @@
-//! Steps with rows as text. All of it comes from their counts, so it costs the same for any number of rows.
+//! Formats steps with rows. Only the row counts are used, so the cost does not depend on the number of rows.
 
 use std::fmt::Write as _;
 
@@ -14,7 +14,7 @@ use super::table::{Align, Table};
 pub(super) const VERDICTS: [Verdict; 6] =
     [Verdict::Passed, Verdict::Failed, Verdict::Infra, Verdict::Unscored, Verdict::Skipped, Verdict::Cancelled];
 
-/// The steps with rows.
+/// Returns the run's steps that have data rows.
 pub(crate) fn members(run: &RunView) -> impl Iterator<Item = (&StepView, &RowsView)> + Clone {
     run.steps.iter().filter_map(|step| Some((step, step.rows.as_deref()?)))
 }
@@ -47,7 +47,7 @@ pub(super) fn paint(verdict: Verdict, text: &str, style: Style) -> String {
     style.paint(colour, text)
 }
 
-/// `160 passed`, `4 failed`: a text for each verdict that some row has.
+/// Formats the count of each verdict that occurs, as in `160 passed` and `4 failed`.
 pub(super) fn counts(step: &StepView, rows: &RowsView, style: Style) -> Vec<String> {
     let counts = VERDICTS.into_iter().map(|verdict| (verdict, count(step, rows, verdict)));
     let text =
@@ -55,7 +55,7 @@ pub(super) fn counts(step: &StepView, rows: &RowsView, style: Style) -> Vec<Stri
     counts.filter(|(_, count)| *count > 0).map(text).collect()
 }
 
-/// `164 rows: 160 passed, 4 failed`. `None` if the rows were never read.
+/// Formats a step's row totals, as in `164 rows: 160 passed, 4 failed`. `None` if the rows were never read.
 pub(super) fn totals(step: &StepView, rows: &RowsView, style: Style) -> Option<String> {
     let total = counted_rows(rows.total?);
     let counts = counts(step, rows, style);

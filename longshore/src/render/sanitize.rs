@@ -60,7 +60,7 @@ fn escape(text: &str) -> (usize, Option<Sequence>) {
             let terminator = body.find("\x1b\\").map(|at| at + 2);
             match bell.into_iter().chain(terminator).min() {
                 Some(end) => (1 + end, Some(Sequence::Other)),
-                // A terminal would swallow everything that follows: so do we.
+                // The string is unterminated. Drop the rest of the line, as a terminal would.
                 None => (text.len(), Some(Sequence::Other)),
             }
         }
@@ -86,7 +86,8 @@ pub(super) fn visible(c: char) -> char {
     }
 }
 
-/// A reason or a value may quote what a step wrote, which must not control the terminal.
+/// Sanitizes a message or a value, and indents its continuation lines. The text could quote a step's output, which must
+/// not control the terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.lines().map(|line| sanitize(line.as_bytes(), false)).collect::<Vec<_>>().join("\n    ")
 }

@@ -6,10 +6,10 @@ use std::sync::OnceLock;
 use indicatif::{MultiProgress, ProgressDrawTarget};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// The part that is redrawn, once there is one.
+/// The live display at the bottom of the terminal. It is created on first use.
 static LIVE: OnceLock<MultiProgress> = OnceLock::new();
 
-/// Smooth for the eye, and slow enough for a slow connection.
+/// The redraw rate. It is high enough to look smooth, and low enough for a slow connection.
 const REDRAWS_PER_SEC: u8 = 10;
 
 /// The part of stdout that is redrawn. Creates it on the first call.
@@ -31,7 +31,7 @@ pub(crate) fn print(bytes: &[u8]) -> io::Result<()> {
 
 /// Writes a line for people to stderr.
 pub(crate) fn note(line: &str) {
-    // `eprintln!` would panic if nobody reads it.
+    // `eprintln!` would panic if stderr is a closed pipe.
     above_live(|| drop(writeln!(io::stderr(), "{line}")));
 }
 

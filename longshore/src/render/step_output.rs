@@ -12,10 +12,10 @@ use super::steps::TAIL_LINES;
 use super::style::{Colour, Style};
 use super::table::width;
 
-/// Tells steps apart. Red and green have another meaning.
+/// The colours that tell step names apart. Red and green are reserved for outcomes.
 const STEP_COLOURS: [Colour; 4] = [Colour::Cyan, Colour::Magenta, Colour::Blue, Colour::Yellow];
 
-/// Names are padded to the longest one, but one long name must not push all output to the right.
+/// The maximum width to which step names are padded, so that one long name does not push all output to the right.
 const PADDING_MAX: usize = 24;
 
 /// Prints output, and remembers what it printed of each step.
@@ -69,7 +69,8 @@ impl StepOutput {
         out.extend(format!("{prefix}{}\n", self.style.paint(Colour::Yellow, &gap.text)).into_bytes());
     }
 
-    /// How many bytes of this attempt were printed; `None` if nothing was, or if another one printed after it.
+    /// How many bytes of this attempt's output were printed. `None` if none were, or if another attempt of the step has
+    /// printed since.
     pub(super) fn bytes(&self, step: &StepName, attempt: Attempt) -> Option<u64> {
         let printed = self.steps.get(step).filter(|printed| printed.attempt == Some(attempt))?;
         Some(printed.bytes)

@@ -17,7 +17,7 @@ pub(crate) const TAIL_LINES: usize = 10;
 /// How many failed steps have their log repeated. The table names the others.
 const TAILS_MAX: usize = 3;
 
-/// Step, outcome, attempts, worker, duration.
+/// Formats a table with each step's name, outcome, attempts, worker and duration.
 pub(crate) fn steps_table(run: &RunView, style: Style) -> String {
     let mut table = Table::new([
         ("step", Align::Left),
@@ -48,7 +48,7 @@ pub(crate) fn steps_table(run: &RunView, style: Style) -> String {
     table.render()
 }
 
-/// `✓ build  2.8 s`, `✗ test  failed{1}  0.4 s`: a step that has settled.
+/// Formats the line for a settled step, as in `✓ build  2.8 s` or `✗ test  failed{1}  0.4 s`.
 pub(super) fn settled_line(step: &StepView, outcome: &Outcome, style: Style) -> String {
     let (mark, colour) = mark(outcome);
     let colour = if step.failure_allowed { Colour::Yellow } else { colour };
@@ -78,7 +78,8 @@ fn origin(step: &StepView) -> Option<String> {
     Some(format!("from run {}", step.attempts.last()?.origin.as_ref()?.run))
 }
 
-/// `↻ test  attempt 2: failed{1}`: a new attempt, and how the one before ended.
+/// Formats the line that announces a new attempt and says how the previous one ended, as in
+/// `↻ test  attempt 2: failed{1}`.
 pub(super) fn retried_line(step: &StepView, style: Style) -> String {
     let attempt = step.attempts.len();
     let previous = attempt - 1;
@@ -93,12 +94,13 @@ pub(super) fn retried_line(step: &StepView, style: Style) -> String {
     style.paint(Colour::Yellow, &format!("↻ {}  attempt {attempt}: {reason}", step.step))
 }
 
-/// P20: the step keeps its outcome. The output of the rebuild follows under its own name.
+/// Formats the line that announces a rebuild of a step's files. The step keeps its outcome (P20), and the rebuild's
+/// output follows under the rebuild's own name.
 pub(super) fn rebuilt_line(step: &StepView, rebuild: &RebuildView, style: Style) -> String {
     style.paint(Colour::Yellow, &format!("↻ {}  {}", step.step, rebuild_reason(rebuild)))
 }
 
-/// `rebuilt as build~1, its files were lost: test did not find them`.
+/// Says why a step was rebuilt, as in `rebuilt as build~1, its files were lost: test did not find them`.
 pub(crate) fn rebuild_reason(rebuild: &RebuildView) -> String {
     match &rebuild.because {
         Some(because) => format!("rebuilt as {}, its files were lost: {because}", rebuild.name),
@@ -106,7 +108,7 @@ pub(crate) fn rebuild_reason(rebuild: &RebuildView) -> String {
     }
 }
 
-/// Whether people want to see the end of a step's log.
+/// Whether an outcome is a failure, for which the end of the step's log is shown.
 pub(crate) fn is_failure(outcome: &Outcome) -> bool {
     outcome.is_users_failure() || outcome.is_infra()
 }
@@ -120,7 +122,7 @@ pub(crate) fn failed_steps(run: &RunView) -> impl Iterator<Item = (&StepView, &O
         .take(TAILS_MAX)
 }
 
-/// Whether a step has a log: the coordinator ends some before any worker sees them.
+/// Whether a step has a log. A step that the coordinator ended before any worker saw it has none.
 pub(crate) fn has_log(step: &StepView) -> bool {
     step.attempts.iter().any(|attempt| attempt.worker.is_some() || attempt.origin.is_some())
 }
@@ -154,7 +156,8 @@ pub(crate) fn failure<'a>(
 
 /// A row's key, field or value as a table's cell: on one line, and cut if it is long.
 pub(crate) fn printable_cell(text: &str, chars_max: usize) -> String {
-    // `sanitize` would drop what precedes a carriage return, and what an escape hides: two keys could look the same.
+    // Do not use `sanitize`, which drops escape sequences and the text before a carriage return. Two different keys
+    // could then look the same.
     let shown: String = text.chars().take(chars_max).map(|c| if c == '\t' { '\u{2409}' } else { visible(c) }).collect();
     if text.chars().nth(chars_max).is_some() { shown + "…" } else { shown }
 }
@@ -170,7 +173,8 @@ pub(crate) fn phase_word(phase: StepPhase) -> &'static str {
     }
 }
 
-/// The generated id of an embedded run's worker tells people nothing.
+/// Returns a worker's display name. The worker of `longshore run` is shown as "this machine", because its generated id
+/// means nothing to users.
 pub(crate) fn worker_name(worker: &WorkerId) -> &str {
     let id = worker.as_str();
     let is_embedded = id.len() == 50 && id.starts_with('e') && id.as_bytes()[17] == b'-';

@@ -30,7 +30,8 @@ impl Style {
     #[cfg(test)]
     pub(crate) const PLAIN: Self = Self { is_terminal: false, colour: false };
 
-    /// Respects `NO_COLOR` (<https://no-color.org>) and `TERM=dumb`.
+    /// Detects whether stdout is a terminal and can show colours. Respects `NO_COLOR` (<https://no-color.org>) and
+    /// `TERM=dumb`.
     pub(crate) fn detect() -> Self {
         let no_color = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let dumb = env::var_os("TERM").is_some_and(|term| term == "dumb");
@@ -55,7 +56,7 @@ impl Style {
         format!("\x1b[{code}m{text}\x1b[0m")
     }
 
-    /// `✓ passed`, `✓ cached`, `✗ failed{1}`.
+    /// Formats an outcome with its mark and colour, as in `✓ passed`, `✓ cached`, `✗ failed{1}`.
     pub(crate) fn outcome(self, outcome: &Outcome, cached: bool) -> String {
         let (mark, colour) = mark(outcome);
         self.paint(colour, &format!("{mark} {}", short_outcome(outcome, cached)))
@@ -97,7 +98,7 @@ pub(crate) fn mark(outcome: &Outcome) -> (&'static str, Colour) {
     }
 }
 
-/// Short enough for a table: without the reason of an `infra` or an `error`.
+/// Formats an outcome briefly enough for a table. The reason of an `infra` or `error` outcome is left out.
 pub(crate) fn short_outcome(outcome: &Outcome, cached: bool) -> String {
     match outcome {
         Outcome::Passed if cached => "cached".to_owned(),

@@ -22,24 +22,25 @@ pub(crate) const NAMED_MAX: u8 = 5;
 const NAME_CHARS_MAX: usize = 60;
 const WORDS_CHARS_MAX: usize = 100;
 
-/// The table of groups has a column for this many values.
+/// How many output values get a column with their mean in the table of groups.
 const MEANS_MAX: usize = 4;
 
 /// A line of a table of scores.
 struct Line<'a> {
     name: String,
     scores: &'a Scores,
-    /// The rows without a result.
+    /// How many rows have no result yet.
     left: u64,
 }
 
-/// A line for each step.
+/// Formats the table of scores, with a line for each step.
 pub(crate) fn steps_table(summaries: &[Summary], style: Style) -> String {
     let lines = summaries.iter().map(|it| Line { name: it.step.to_string(), scores: &it.scores, left: it.pending });
     scores_table("step", &lines.collect::<Vec<_>>(), &[], style)
 }
 
-/// The rest of one step's summary. `not_passed` holds the step's first rows for each verdict other than `passed`.
+/// Formats the part of a step's summary that follows the table of scores. `not_passed` holds the step's first rows for
+/// each verdict other than `passed`.
 pub(crate) fn details(
     summary: &Summary,
     by: Option<&str>,
@@ -74,13 +75,13 @@ pub(crate) fn details(
     text
 }
 
-/// `HumanEval/3`, `HumanEval/3 (repeat 2)`.
+/// Formats a row's label, as in `HumanEval/3` or `HumanEval/3 (repeat 2)`.
 pub(super) fn row_label(row: &Record, with_repeat: bool) -> String {
     let key = printable_cell(&row.key, NAME_CHARS_MAX);
     if with_repeat { format!("{key} (repeat {})", row.repeat) } else { key }
 }
 
-/// `exit code 1: AssertionError`.
+/// Formats how a row ended, followed by its last log line, as in `exit code 1: AssertionError`.
 pub(super) fn last_words(row: &Record) -> String {
     let line = row.last_line.as_ref().map(|line| format!(": {}", sanitize(line.as_bytes(), false)));
     printable_cell(&(row.ending() + &line.unwrap_or_default()), WORDS_CHARS_MAX)
@@ -139,7 +140,7 @@ fn means_table(scores: &Scores) -> String {
     table.render()
 }
 
-/// What a reader must know to trust the rates.
+/// Formats the caveats that a reader needs to interpret the rates, such as which rows were left out.
 fn notes(summary: &Summary, style: Style) -> String {
     let Scores { counts, pass_at_k, .. } = &summary.scores;
     let mut notes = Vec::new();

@@ -8,14 +8,14 @@ pub(crate) enum Align {
     Right,
 }
 
-/// Cells may hold colours, which take no width.
+/// A table with aligned columns. Cells can contain colour codes, which take no width.
 #[derive(Debug)]
 pub(crate) struct Table {
     columns: Vec<Align>,
     rows: Vec<Vec<String>>,
 }
 
-/// One space would be too little beside right-aligned numbers.
+/// The gap between columns. One space would be too little beside right-aligned numbers.
 const GAP: &str = "  ";
 
 impl Table {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longshore_protocol::secret::check_secret_name;
 
-/// The values by their names. An error has the number of the line, and none of its text.
+/// Parses a secrets file into values by name. An error gives the line number, but never quotes the line.
 pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mut secrets = BTreeMap::new();
     let mut rest = text.trim_start();

@@ -17,7 +17,8 @@ use longshore_protocol::secret::SecretValue;
 
 use crate::failure::Failure;
 
-/// Room for a hundred of the largest secrets. A device such as `/dev/urandom` has no end.
+/// The size limit for a secrets file or a key file, which has room for a hundred of the largest secrets. Without a
+/// limit, a device such as `/dev/urandom` would be read forever.
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
 /// The secret source of a coordinator with this `--secrets-key`.
@@ -50,7 +51,7 @@ pub(crate) fn given(pipeline: &Pipeline, file: Option<&Path>) -> Result<SecretSo
     Ok(SecretSource::Given(secrets))
 }
 
-/// An empty variable counts as unset.
+/// Drops an empty path, because an empty environment variable counts as unset.
 fn unless_empty(path: Option<&Path>) -> Option<&Path> {
     path.filter(|path| !path.as_os_str().is_empty())
 }

@@ -43,8 +43,8 @@ impl RunLock {
         Ok(Self { file, path })
     }
 
-    /// Takes the lock of a dead process. `None` if somebody holds it, or if it is gone or unreadable: then it proves
-    /// nothing.
+    /// Takes the lock of a dead process. Returns `None` if the lock is held, missing or unreadable, because there is
+    /// then no proof that the process has died.
     pub(super) fn take_dead(path: PathBuf) -> io::Result<Option<(Self, LockNote)>> {
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
             Ok(file) => file,
@@ -59,7 +59,7 @@ impl RunLock {
         Ok(serde_json::from_str(&content).ok().map(|note| (Self { file, path }, note)))
     }
 
-    /// Removes the file: nothing of its process is left to clean up.
+    /// Deletes the lock file. Call this once the run's process has left nothing to clean up.
     pub(crate) fn remove(self) -> io::Result<()> {
         // Delete the file while it is still locked, so that no other process finds it unlocked.
         fs::remove_file(&self.path)

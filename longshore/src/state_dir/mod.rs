@@ -32,7 +32,7 @@ pub(crate) use self::lock::{LockNote, RunLock};
 pub(crate) use self::up::{UpDir, UpLock};
 use crate::failure::Failure;
 
-/// The directory exists and is writable.
+/// An opened state directory, which exists and is writable.
 #[derive(Clone, Debug)]
 pub(crate) struct StateDir {
     root: PathBuf,
@@ -113,19 +113,19 @@ impl StateDir {
         self.root.join("engine.json")
     }
 
-    /// The times at which images were pulled, which all runs of this machine share.
+    /// The directory that records when images were pulled. All runs on this machine share it.
     pub(crate) fn pull_times(&self) -> PathBuf {
         self.root.join("pulls")
     }
 
-    /// What a run's worker keeps on disk.
+    /// The directory in which a run's worker keeps its files.
     pub(crate) fn worker_dir(&self, run: RunId) -> PathBuf {
         self.root.join("workers").join(lock_name(run))
     }
 
     /// The id of a run's worker, which is part of its containers' names: this directory's id and the lock's name.
     pub(crate) fn owner(&self, run: RunId) -> WorkerId {
-        // e + 16 + - + 32 characters: a worker's id may have 64.
+        // The id has 50 characters (`e`, 16 digits, `-`, 32 digits), within the limit of 64 for a worker id.
         format!("e{}-{}", self.id, lock_name(run)).parse().expect("hex digits and a dash make a worker id")
     }
 
@@ -154,12 +154,13 @@ impl StateDir {
         }
     }
 
-    /// The dead runs whose containers are on this Engine.
+    /// Finds the runs whose process has died and whose containers are on this Docker Engine.
     pub(crate) fn dead_runs(&self, engine: &EngineId) -> io::Result<Vec<DeadRun>> {
         self.dead_runs_where(|note| note.engine == *engine)
     }
 
-    /// The dead runs of a Docker Engine with another id: another Engine, or this one before an upgrade.
+    /// Finds the runs whose process has died and whose lock names a different Docker Engine id. That id belongs to
+    /// another Engine, or to this Engine before an upgrade.
     pub(crate) fn dead_runs_elsewhere(&self, engine: &EngineId) -> io::Result<Vec<DeadRun>> {
         self.dead_runs_where(|note| note.engine != *engine)
     }
@@ -177,8 +178,8 @@ impl StateDir {
         Ok(dead)
     }
 
-    /// Whether a worker belonged to a run of this directory whose lock is gone: then its process has ended. A process
-    /// creates its lock before any container.
+    /// Whether a worker belonged to one of this directory's runs, and that run's process has ended. A missing lock
+    /// proves this, because a process creates its lock before any container.
     pub(crate) fn has_ended(&self, owner: &WorkerId) -> bool {
         let lock = owner.as_str().strip_prefix('e').and_then(|owner| owner.strip_prefix(self.id.as_str()));
         let lock = lock.and_then(|lock| lock.strip_prefix('-')).filter(|lock| run_of(lock).is_some());
@@ -199,7 +200,7 @@ impl StateDir {
     }
 }
 
-/// 32 hex digits.
+/// The name of a run's lock file: the run id as 32 hex digits.
 fn lock_name(run: RunId) -> String {
     run.0.simple().to_string()
 }
@@ -218,7 +219,7 @@ fn directory_id(root: &Path) -> io::Result<String> {
         return checked_id(&path, &id);
     }
     let mut file = tempfile::Builder::new().prefix(".id-").tempfile_in(root)?;
-    // The end of a run's id is random.
+    // Use the second half of a new run id, which is random.
     file.write_all(&lock_name(RunId::new()).as_bytes()[16..])?;
     file.as_file().sync_all()?;
     // If two processes do this at once, one wins and both read its id.

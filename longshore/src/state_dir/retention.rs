@@ -15,7 +15,8 @@ impl StateDir {
         self.history.run_lock(run).exists()
     }
 
-    /// Deletes a run's store. `false` if a retry has just taken it, or somebody has pinned it.
+    /// Deletes a run's store. Returns `false` without deleting it if a retry has just locked the run, or if the run is
+    /// pinned.
     pub(crate) fn delete(&self, run: RunId) -> io::Result<bool> {
         if self.history.is_pinned(run) {
             return Ok(false);

@@ -26,7 +26,7 @@ pub(crate) struct UpDir(pub(super) History);
 pub(crate) struct UpLock {
     history: History,
     pub(crate) store: StoppedUp,
-    /// Released when the process ends, however it ends.
+    /// The locked files. The kernel releases their locks when the process ends, however it ends.
     held: Vec<File>,
 }
 
@@ -49,8 +49,8 @@ impl UpDir {
         Ok(Some(UpLock { history: self.0.clone(), store, held: vec![file] }))
     }
 
-    /// Locks and upgrades the directory if the run belongs to `longshore up`. Before format 6, pins and blobs were not
-    /// where a command looks.
+    /// Locks and upgrades the directory if the run belongs to `longshore up`. The upgrade is needed because storage
+    /// formats before 6 kept pins and blobs in other places.
     pub(crate) async fn lock_for(&self, run: RunId) -> Result<Option<UpLock>, Failure> {
         if self.0.owner(run) == Owner::Up { self.lock().await.map(Some) } else { Ok(None) }
     }
@@ -83,7 +83,8 @@ impl UpLock {
         Ok(())
     }
 
-    /// The file is whole and locked before it has its name, and only its owner can read it.
+    /// Writes a file that only its owner can read, and returns it locked. The file appears at `path` only once it is
+    /// complete and locked.
     fn write_locked(&self, path: &Path, text: &str) -> Result<File, Failure> {
         let dir = self.history.up_dir();
         let write = || -> io::Result<File> {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use longshore_protocol::{Blob, BlobHash};
 
-/// A large buffer keeps the number of system calls low.
+/// The size of the write buffer. A large buffer keeps the number of system calls low.
 const BUFFER_BYTES: usize = 256 * 1024;
 
 pub(super) struct BlobFile {
@@ -24,7 +24,7 @@ impl BlobFile {
         self.hasher.count()
     }
 
-    /// The file is positioned at its start.
+    /// Finishes writing. Returns the blob's hash and size, and the file rewound to its start.
     pub(super) fn finish(self) -> io::Result<(Blob, File)> {
         let mut file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.rewind()?;

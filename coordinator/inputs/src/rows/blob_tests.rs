@@ -1,4 +1,4 @@
-//! Rows in the blob store: a directory, and a bucket.
+//! Tests of rows in the blob store, both in a directory and in a bucket.
 
 use std::io::ErrorKind;
 

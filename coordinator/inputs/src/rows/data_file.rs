@@ -19,7 +19,8 @@ pub(crate) fn read(file: impl Read, name: &Path, for_each: &ForEach, room: Room<
     writer.finish()
 }
 
-/// As [`read`], for the files of one data set. `paths` are relative to its directory, and in any order.
+/// Like [`read`], but for a data set in several files. `paths` are relative to the data set's directory, and can be in
+/// any order.
 pub(crate) fn read_shards<R: Read>(
     paths: Vec<PathBuf>,
     open: impl Fn(&Path) -> Result<R, RowsError>,

@@ -1,5 +1,5 @@
-//! A file that is one JSON object: with an entry for each task, as agents save their predictions, or with an entry for
-//! each column, as pandas writes by default.
+//! Reads a data file that is a single JSON object. The object has either an entry for each task (as agents save their
+//! predictions) or an entry for each column (as pandas writes by default).
 
 use longshore_pipeline::{Entries, json_items, json_members};
 use serde_json::Value;
@@ -10,7 +10,7 @@ use super::orientation::{self, VALUE_FIELD, is_integer, is_named_within};
 use super::records::CELLS_MAX;
 use super::writer::Writer;
 
-/// `object` is valid JSON without spaces, and begins in `line`.
+/// Passes the rows of a file's single JSON object to `writer`. `object` is valid, compact JSON that begins on `line`.
 pub(super) fn read(line: u64, object: &str, extension: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
     let stated = writer.for_each().layout.entries;
     let found = orientation::find(object, writer.for_each());
@@ -40,8 +40,8 @@ pub(super) fn read(line: u64, object: &str, extension: &str, writer: &mut Writer
     }
 }
 
-/// Refuses an object that may only wrap the rows. A document such as `{"data": [ROW, …]}` would run as one row, and
-/// pass.
+/// Refuses an object that might be a wrapper around the rows. Otherwise, a document such as `{"data": [ROW, …]}` would
+/// run as one row and pass.
 fn check_is_row(line: u64, object: &str) -> Result<(), RowsError> {
     let Some((name, _)) = json_members(object).find(|(_, value)| value.starts_with(['[', '{'])) else { return Ok(()) };
     let name = listed([name.as_str()]);
@@ -67,7 +67,8 @@ fn read_rows(object: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
     Ok(())
 }
 
-/// The name becomes a field unless the row has it: rows with equal fields would share one result in the cache.
+/// Adds a named entry as a row. The name becomes a field unless the row already contains it. Otherwise, entries that
+/// differ only in their names would share one cached result.
 fn add_named(number: u64, name: &str, value: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
     let mut row = if value.starts_with('{') { value.to_owned() } else { object_of([(VALUE_FIELD, value)]) };
     let has_key = writer.for_each().key.is_some();

@@ -17,7 +17,7 @@ pub(crate) enum RowsError {
     Refused { line: Option<u64>, reason: String },
     /// The file's disk or stream failed.
     Read(io::Error),
-    /// The disk for the blobs failed.
+    /// Writing the blobs to disk failed.
     Write(io::Error),
 }
 
@@ -51,7 +51,7 @@ impl RowsError {
         }
     }
 
-    /// The message for a file with this name.
+    /// Formats the error as a message that names `file`.
     pub(crate) fn in_file(&self, file: impl fmt::Display) -> String {
         match self {
             Self::Refused { line: Some(line), reason } => format!("{file}, line {line}: {reason}"),
@@ -69,7 +69,7 @@ pub(super) fn too_large() -> String {
 
 /// Lists the first few names for a message, each truncated and without control characters.
 pub(super) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    /// A longer list would make the message hard to read.
+    /// How many names are listed. A longer list would make the message hard to read.
     const NAMES_MAX: usize = 12;
     const CHARS_MAX: usize = 60;
     let shown = |name: &str| {

@@ -5,10 +5,11 @@ use serde_json::Value;
 
 use super::error::listed;
 
-/// This many fields of a row are indexed. A large row may have millions, which are searched instead.
+/// How many of a row's fields are indexed. A large row can have millions of fields, and is then scanned for each lookup
+/// instead.
 const INDEXED_MAX: usize = 20_000;
 
-/// The fields of an object. Errors are for the file's author.
+/// The fields of a row's JSON object. The methods' errors are messages for the data file's author.
 pub(super) struct Fields<'a> {
     object: &'a str,
     indexed: Vec<(String, &'a str)>,
@@ -19,14 +20,16 @@ impl<'a> Fields<'a> {
         Self { object, indexed: json_members(object).take(INDEXED_MAX).collect() }
     }
 
-    /// The JSON of a field. `meta.id` is the field of this name, else the `id` of `meta`.
+    /// Returns a field's JSON. The path `meta.id` means the field with exactly that name, or else the field `id` inside
+    /// `meta`.
     pub(super) fn find(&self, path: &str) -> Option<&'a str> {
         self.get(path).or_else(|| {
             path.match_indices('.').find_map(|(at, _)| Self::of(self.get(&path[..at])?).find(&path[at + 1..]))
         })
     }
 
-    /// If two fields have the same name, the last one wins, as in templates and in Python.
+    /// Returns a top-level field's JSON. If two fields have the same name, the last one wins, as in templates and in
+    /// Python.
     fn get(&self, name: &str) -> Option<&'a str> {
         if self.indexed.len() < INDEXED_MAX {
             return self.indexed.iter().rfind(|(own, _)| own == name).map(|(_, json)| *json);
@@ -73,7 +76,7 @@ fn text(path: &str, json: &str) -> Result<String, String> {
     serde_json::from_str(json).map_err(|_| format!("`{path}` is not valid Unicode"))
 }
 
-/// An object of names and the JSON of their values.
+/// Builds a JSON object from field names and their JSON-encoded values.
 pub(super) fn object_of(fields: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> String {
     let mut object = "{".to_owned();
     for (name, json) in fields {

@@ -1,4 +1,5 @@
-//! Data files as people save them: the same rows, or a message with the line.
+//! Tests data files in the forms in which people save them. Each form must give the same rows, or an error that names
+//! the line.
 
 use std::io::{self, Read, Write as _};
 use std::path::Path;

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use longshore_pipeline::NonFinite;
 use serde::de::IgnoredAny;
 
-/// Checks JSON that may have Python's `NaN` and `Infinity`. An error has its true position.
+/// Validates JSON, but also accepts Python's `NaN` and `Infinity`. An error's position refers to the original text.
 pub(super) fn check(json: &[u8]) -> serde_json::Result<()> {
     if serde_json::from_slice::<IgnoredAny>(json).is_ok() {
         return Ok(());
@@ -15,7 +15,8 @@ pub(super) fn check(json: &[u8]) -> serde_json::Result<()> {
     while at < json.len() {
         let length = token_length(&json[at..]);
         if length > 1 && json[at] != b'"' {
-            // An empty list of the same length may stand exactly where a number may.
+            // Mask the non-finite number with an empty list of the same length. JSON allows a list exactly where it
+            // allows a number.
             masked.to_mut()[at..at + length].copy_from_slice(format!("[{}]", " ".repeat(length - 2)).as_bytes());
         }
         at += length;
@@ -42,7 +43,7 @@ pub(super) fn stored(json: &str) -> String {
     stored
 }
 
-/// The length of the text or the non-finite number that `json` begins with. Otherwise 1.
+/// Returns the length of the string or non-finite number at the start of `json`, or 1 for any other token.
 fn token_length(json: &[u8]) -> usize {
     match json[0] {
         b'"' => {

@@ -20,9 +20,9 @@ pub fn task_of(sample: &str) -> &str {
     sample.rsplit_once(SAMPLE_SIGN).map_or(sample, |(task, _)| task)
 }
 
-/// The keys so far.
+/// The row keys that have been seen so far.
 pub(super) enum Keys {
-    /// The place of each key's row.
+    /// Maps each key's digest to the line or number of its row.
     Unique(HashMap<Digest, u32>),
     Samples(HashMap<Digest, TaskSamples>),
 }

@@ -1,5 +1,5 @@
-//! A row that is too large for a job and the journal. It travels as a blob, and the core gets only the fields that it
-//! reads.
+//! Handles rows that are too large for a job message or a journal entry. Such a row is stored as a blob, and the
+//! coordinator's core gets only the fields that it reads.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +14,8 @@ use super::blob_file::BlobFile;
 use super::fields::object_of;
 use super::stored::StoredLine;
 
-/// The row as the core gets it. Stores the blob of a large one; the same row always gives the same blob.
+/// Converts a stored line into the row that the coordinator's core gets. A large row is first stored as a blob. The
+/// same row always gives the same blob.
 pub async fn for_core(
     blobs: &Blobs,
     StoredLine { offset, end, line }: StoredLine,
@@ -54,7 +55,7 @@ fn write_tar(row: &str, file: BlobFile) -> io::Result<BlobFile> {
     tar.into_inner()
 }
 
-/// `json` without the fields that are on none of the paths. A path keeps everything below its end.
+/// Reduces `json` to the fields that lie on one of the `paths`. The value at the end of a path is kept whole.
 fn excerpt(json: &str, paths: &[&[String]]) -> String {
     if !json.starts_with('{') || paths.iter().any(|path| path.is_empty()) {
         return json.to_owned();

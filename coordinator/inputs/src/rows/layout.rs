@@ -3,7 +3,8 @@
 use super::error::{RowsError, listed};
 use super::records::{Dialect, Record, without_end};
 
-/// If two separators fit equally well, the earlier one wins, because cells contain commas more often than tabs.
+/// The cell separators that are tried. If two separators fit equally well, the earlier one wins, because cells contain
+/// commas more often than tabs.
 const SEPARATORS: [char; 4] = ['\t', ';', ',', '|'];
 
 /// How many records are examined: enough to outnumber the lines of a title above the table.
@@ -12,11 +13,12 @@ const RECORDS_MAX: usize = 100;
 /// How a table is written.
 pub(super) struct Layout {
     pub(super) dialect: Dialect,
-    /// The number of its header's first line.
+    /// The number of the line on which the table's header begins.
     pub(super) header_line: u64,
 }
 
-/// `wanted`: the columns that the pipeline names. `None` if all lines are blank.
+/// Detects a table's layout from its first lines. `wanted` lists the columns that the pipeline uses. Returns `None` if
+/// all lines are blank.
 pub(super) fn find(lines: &[(u64, String)], extension: &str, wanted: &[&str]) -> Result<Option<Layout>, RowsError> {
     let usual = usual_separator(extension);
     let stated = lines.first().and_then(|(_, line)| stated_separator(line));
@@ -43,7 +45,8 @@ pub(super) fn find(lines: &[(u64, String)], extension: &str, wanted: &[&str]) ->
     Ok(Some(Layout { dialect, header_line: header.line }))
 }
 
-/// The layout of a table whose columns the pipeline names. Its `header_line` is that of its first record.
+/// Detects a table's layout when the pipeline sets `columns`. The returned `header_line` is the line of the table's
+/// first record.
 pub(super) fn of_columns(lines: &[(u64, String)], extension: &str, columns: usize) -> Layout {
     let stated = lines.first().and_then(|(_, line)| stated_separator(line));
     let dialect = |separator| Dialect { separator, is_padded: false };
@@ -61,7 +64,7 @@ fn usual_separator(extension: &str) -> char {
     if matches!(extension, "tsv" | "tab") { '\t' } else { ',' }
 }
 
-/// Excel's first line `sep=;`.
+/// Returns the separator that a line such as Excel's first line `sep=;` declares.
 fn stated_separator(line: &str) -> Option<char> {
     let mut rest = without_end(line).trim_matches('"').strip_prefix("sep=")?.chars();
     rest.next().filter(|separator| !matches!(separator, '"' | ' ') && rest.all(|other| other == *separator))
@@ -76,9 +79,9 @@ struct Reading {
     error: Option<RowsError>,
     /// The header's index in `records`.
     header: Option<usize>,
-    /// How many columns most records fill.
+    /// The number of columns in the header, or 0 if there is no header.
     width: usize,
-    /// How many records have as many cells as the header.
+    /// The percentage of records that have as many cells as the header, less one point for each title line.
     fitting_percent: usize,
     /// Whether the pipeline names columns, and the header has them all.
     has_wanted: bool,
@@ -108,7 +111,7 @@ impl Reading {
         }
         let widths: Vec<usize> = records.iter().map(Record::width).collect();
         let count = |width: usize| widths.iter().filter(|other| **other == width).count();
-        // A title has one cell. In a short table its lines could outnumber the rows.
+        // Ignore records with one cell, which could be title lines. In a short table they could outnumber the rows.
         let wide = widths.iter().copied().filter(|width| *width > 1).max_by_key(|width| (count(*width), *width));
         let width = wide.unwrap_or(1);
         let widest = widths.iter().position(|own| *own >= width);
@@ -139,8 +142,8 @@ impl Reading {
     }
 }
 
-/// Lines above the header count as a title if a blank line follows them, or if they are comments. Otherwise they could
-/// be the real header of a table whose rows have too many cells.
+/// Refuses lines above the header unless they are clearly a title, which means that they are comments or that a blank
+/// line follows them. Other lines could be the real header of a table whose rows have too many cells.
 fn check_title(above: &[Record], header: &Record, lines: &[(u64, String)]) -> Result<(), RowsError> {
     let Some(first) = above.first() else { return Ok(()) };
     if has_gap(header, lines) || above.iter().all(is_comment) {
@@ -166,13 +169,15 @@ fn is_comment(record: &Record) -> bool {
     record.cells[0].starts_with('#')
 }
 
-/// If the pipeline names no column, a title that is as wide as the table would pass for its header.
+/// Refuses a supposed header that looks like a title. If the pipeline names no column, a title that is as wide as the
+/// table would pass for its header.
 fn check_is_no_title(from_header: &[Record], lines: &[(u64, String)]) -> Result<(), RowsError> {
     let [header, next, below @ ..] = from_header else { return Ok(()) };
     if header.cells[0].starts_with("```") {
         return Err(RowsError::at(header.line, "this is a fence of Markdown; remove both fences"));
     }
-    // A line of separators is an empty row. So is `""`, unless the one cell above it reads like a title.
+    // A line of separators is an empty row, not a blank line. The same goes for `""`, unless the header is a single
+    // cell that reads like a title.
     let has_words = header.cells.len() == 1 && header.cells[0].trim().contains(' ');
     let is_blank = |line: &str| line.trim().is_empty() || (has_words && line.trim() == "\"\"");
     let follows_blank = |record: &Record| lines.iter().any(|(at, line)| at + 1 == record.line && is_blank(line));
@@ -185,7 +190,8 @@ fn check_is_no_title(from_header: &[Record], lines: &[(u64, String)]) -> Result<
     Ok(())
 }
 
-/// If the pipeline names no column, a file without a header would lose its first row.
+/// Refuses a supposed header that looks like a data row. If the pipeline names no column, a file without a header would
+/// otherwise lose its first row.
 fn check_is_header(header: &Record, below: &[Record], width: usize, extension: &str) -> Result<(), RowsError> {
     let is_number = |name: &&str| name.contains(|c: char| c.is_ascii_digit()) && name.parse::<f64>().is_ok();
     let why = match header.names().find(is_number) {
@@ -206,14 +212,15 @@ fn check_is_header(header: &Record, below: &[Record], width: usize, extension: &
     Err(RowsError::at(header.line, format!("the first row must name the columns, but {why}; {hint}")))
 }
 
-/// Whether a name of the supposed header has a form that names seldom have, and that all cells of its column share.
+/// Whether a supposed column name looks like data. That is the case if the name and all cells below it are numbered in
+/// the same way, are URLs, or are sentences.
 fn is_like_cells(name: &str, column: usize, below: &[Record]) -> bool {
     let cells = || below.iter().filter_map(|record| record.names().nth(column));
     let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
     let pattern = without_digits(name);
     let is_numbered = pattern != name && cells().all(|cell| without_digits(cell) == pattern);
     let is_sentence = |text: &str| text.contains(' ') && text.ends_with(['.', '?', '!']);
-    // The header of a survey has questions above answers.
+    // A question above answers, as in a questionnaire's results, is a real column name.
     let ends_alike = |cell: &str| is_sentence(cell) && (!name.ends_with('?') || cell.ends_with('?'));
     let is_address = name.contains("://") && cells().all(|cell| cell.contains("://"));
     cells().next().is_some() && (is_numbered || is_address || (is_sentence(name) && cells().all(ends_alike)))

@@ -15,7 +15,8 @@ pub(super) fn name_field(for_each: &ForEach) -> &str {
     for_each.key.as_deref().unwrap_or(NAME_FIELD)
 }
 
-/// `None` if neither the file nor the fields that the pipeline uses reveal the orientation.
+/// Guesses whether the object's entries are rows or columns. Returns `None` if neither the file nor the fields that the
+/// pipeline uses reveal the orientation.
 pub(super) fn find(object: &str, for_each: &ForEach) -> Option<Entries> {
     let entries: Vec<(String, &str)> = json_members(object).take(SAMPLE).collect();
     let (_, first) = *entries.first()?;

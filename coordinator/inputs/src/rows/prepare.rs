@@ -22,7 +22,7 @@ const EXAMPLES_MAX: usize = 20;
 /// Why a step has no rows.
 #[derive(Debug, thiserror::Error)]
 pub enum PrepareError {
-    /// The fault of the pipeline's author, who gets this message. Another try would not help.
+    /// The pipeline's author is at fault, and gets this message. A retry would not help.
     #[error("{0}")]
     Refused(String),
     /// The fault of the blob store. The outputs may be [missing](io::ErrorKind::NotFound).
@@ -31,7 +31,7 @@ pub enum PrepareError {
 }
 
 /// Makes the rows of a range, or reads them from `outputs`, and stores them. The same source always gives the same
-/// blobs. The rows of a submitter's file are there already.
+/// blobs. Rows from a submitter's file are already stored, and are returned unchanged.
 pub async fn prepare(
     blobs: &Blobs,
     for_each: &ForEach,

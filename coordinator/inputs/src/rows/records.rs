@@ -1,7 +1,7 @@
-//! Splits the lines of a table into cells, as RFC 4180 says.
+//! Splits the lines of a table into cells, according to RFC 4180.
 //!
-//! The crate `csv` accepts any quotes: after one that is never closed, or closed in the middle of a cell, it takes the
-//! rows that follow for one cell and reports nothing. Here that is an error.
+//! The `csv` crate is not used, because it accepts a quote that is never closed or is closed in the middle of a cell.
+//! It then silently reads the following rows as one cell. This module reports an error instead.
 
 use super::error::{RowsError, WHOLE_ROW_BYTES_MAX};
 use super::text::{BYTE_ORDER_MARK, Text, utf8};
@@ -9,7 +9,7 @@ use super::text::{BYTE_ORDER_MARK, Text, utf8};
 /// The largest row in the file. A row's JSON is longer than its text, unless the table has unnamed columns.
 const WRITTEN_BYTES_MAX: usize = WHOLE_ROW_BYTES_MAX;
 
-/// A row may have as many cells as a spreadsheet has columns. Each cell takes memory, even an empty one.
+/// The most cells in a row, which equals a spreadsheet's column limit. Each cell takes memory, even an empty one.
 pub(super) const CELLS_MAX: usize = 16_384;
 
 const QUOTE_HINT: &str = "to have a quote in a cell, put the cell in quotes and write the quote twice";
@@ -63,7 +63,7 @@ pub(super) struct Dialect {
 /// The cells of a row, a header or a title.
 #[derive(Debug)]
 pub(super) struct Record {
-    /// Its first line.
+    /// The number of the line on which the record begins.
     pub(super) line: u64,
     pub(super) cells: Vec<String>,
     /// Whether a cell is in quotes, which is how writers tell an empty cell from a blank line.
@@ -76,7 +76,7 @@ impl Record {
         self.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1)
     }
 
-    /// Its cells as the names of columns.
+    /// The record's cells, trimmed for use as column names.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.cells[..self.width()].iter().map(|cell| cell.trim_start_matches('\u{feff}').trim())
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::error::RowsError;
 
-/// A large buffer keeps the number of system calls low.
+/// How much is copied at a time. A large buffer keeps the number of system calls low.
 const PIECE_BYTES: u64 = 256 * 1024;
 
 /// Where blobs are written, and how much may be read and written.
@@ -16,7 +16,7 @@ pub(crate) struct Room<'a> {
     pub(crate) scratch: &'a Path,
     /// The size limit for the decompressed file, and for each blob.
     pub(crate) bytes_max: u64,
-    /// Is called with every byte count, and fails when the budget is used up.
+    /// Charges a number of bytes to the work budget. Fails when the budget is used up.
     pub(crate) spend: &'a dyn Fn(u64) -> io::Result<()>,
 }
 
@@ -29,7 +29,7 @@ impl Room<'_> {
         (self.spend)(bytes).map_err(|error| error.to_string())
     }
 
-    /// A file without a name, so that nothing is left if this process is killed.
+    /// Creates an anonymous temporary file, so that nothing is left if this process is killed.
     pub(super) fn new_file(self) -> Result<File, RowsError> {
         tempfile::tempfile_in(self.scratch).map_err(RowsError::Write)
     }

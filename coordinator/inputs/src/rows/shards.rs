@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::error::{RowsError, listed};
 
-/// The number of shards is limited because all their names are held in memory.
+/// The most shards in a data set. There is a limit because all their names are held in memory.
 pub(crate) const SHARDS_MAX: usize = 100_000;
 
 /// What Hugging Face's libraries write beside the data.
@@ -17,12 +17,12 @@ const METADATA_FILES: [&str; 4] = ["dataset_info.json", "dataset_infos.json", "d
 /// The usual names of the splits of a data set.
 const SPLITS: [&str; 6] = ["train", "test", "validation", "valid", "val", "dev"];
 
-/// How Hive, Spark and pyarrow name the partition of a null.
+/// The partition name that Hive, Spark and pyarrow use for a null value.
 const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// One file of a data set.
 pub(super) struct Shard {
-    /// Relative to the data set's directory.
+    /// The shard's path, relative to the data set's directory.
     pub(super) path: PathBuf,
     /// The columns that directories such as `lang=c` stand for.
     pub(super) partition: Vec<(String, Value)>,

@@ -10,11 +10,12 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::error::WHOLE_ROW_BYTES_MAX;
 
-/// The largest row with the longest key, each byte of it escaped, and the rest of its line.
+/// The longest valid line. It has room for the largest row, the longest key with every byte escaped, and the JSON
+/// around them.
 const LINE_BYTES_MAX: usize = WHOLE_ROW_BYTES_MAX + 6 * ROW_KEY_BYTES_MAX + 100;
 
-/// The size of the first read, enough for a window of small rows. Each further read doubles the total, up to the
-/// maximum.
+/// The size of the first read, which is enough for a batch of small rows. Each further read doubles the total, but
+/// reads at most `READ_BYTES_MAX`.
 const FIRST_READ_BYTES: usize = 64 * 1024;
 const READ_BYTES_MAX: usize = 4 << 20;
 
@@ -25,7 +26,7 @@ pub struct StoredLine {
     pub offset: u64,
     /// The offset of the next line.
     pub end: u64,
-    /// Its content.
+    /// The parsed line.
     pub line: RowLine,
 }
 
@@ -45,8 +46,9 @@ pub async fn read_lines(
     read_lines_in_turn(blobs, blob, offset, lines_max, bytes_max, &Mutex::new(())).await.map(|(lines, _)| lines)
 }
 
-/// As [`read_lines`], but locks `large_rows` before it reads more of a line than a job can carry. The caller keeps the
-/// guard while it has the lines, so that readers do not all hold a large row at once.
+/// Like [`read_lines`], but locks `large_rows` before it reads on in a row that is too large for a job message. The
+/// caller keeps the returned guard while it holds the lines, so that only one reader at a time has a large row in
+/// memory.
 pub async fn read_lines_in_turn<'a>(
     blobs: &Blobs,
     blob: &BlobHash,
@@ -56,7 +58,7 @@ pub async fn read_lines_in_turn<'a>(
     large_rows: &'a Mutex<()>,
 ) -> Result<(Vec<StoredLine>, Option<MutexGuard<'a, ()>>), BlobError> {
     let mut turn = None;
-    // `bytes` begin at `offset`, and `taken` of them are in `lines`.
+    // `bytes` holds the blob's content from `offset` on. Its first `taken` bytes have been parsed into `lines`.
     let mut lines = Vec::new();
     let mut bytes = Vec::new();
     let mut taken = 0;
@@ -92,7 +94,7 @@ pub async fn read_lines_in_turn<'a>(
     Ok((lines, turn))
 }
 
-/// The error is the rest of a sentence about the line.
+/// Parses and checks one line. The error completes a sentence that begins with "the line".
 fn parsed(bytes: &[u8]) -> Result<RowLine, String> {
     // Hide the parser's message, because it may quote somebody else's blob.
     let line: RowLine = serde_json::from_slice(bytes).map_err(|_| "is no JSON with `number`, `key` and `row`")?;

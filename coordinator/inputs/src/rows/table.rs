@@ -1,4 +1,4 @@
-//! CSV and TSV: each row becomes an object of texts under the names of the header.
+//! Reads CSV and TSV. Each row becomes a JSON object that maps the header's column names to strings.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -51,7 +51,8 @@ fn sample(text: &mut Text<'_>, keeps_blank_top: bool) -> Result<Vec<(u64, String
     Ok(sample)
 }
 
-/// Every record is a row, except for a first one that has the names of the columns.
+/// Reads a table whose column names come from the pipeline's `columns`. Every record is a row, except for a first
+/// record that repeats those names.
 fn read_named_columns(text: &mut Text<'_>, extension: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
     let header = Record { line: 1, cells: writer.for_each().layout.columns.clone(), has_quotes: false };
     let columns = Columns::of(&header, &writer.wanted().collect::<Vec<_>>())?;
@@ -95,7 +96,8 @@ fn read_below_header(
             continue;
         }
         if record.width() == 0 {
-            // Editors leave a line of spaces behind, and pandas writes an answer of spaces the same way.
+            // A line of spaces is ambiguous: editors leave such lines behind, but pandas also writes a value of spaces
+            // that way.
             let is_spaces = !record.has_quotes && record.cells.len() == 1;
             // Spreadsheets write a line of separators for an unused row.
             let is_unused = !record.has_quotes && record.cells.iter().all(String::is_empty);
@@ -144,7 +146,7 @@ fn has_totals(record: &Record) -> bool {
     record.cells.len() > 1 && matches!(&*label, "total" | "totals" | "grand total") && filled.all(is_amount)
 }
 
-/// A number as spreadsheets show it in any country.
+/// Whether a cell looks like a number, as spreadsheets format it in any locale.
 fn is_amount(cell: &str) -> bool {
     cell.contains(|c: char| c.is_ascii_digit()) && !cell.contains(char::is_alphabetic)
 }

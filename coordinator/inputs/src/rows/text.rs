@@ -22,7 +22,8 @@ const EXPANDED_BYTES_FREE: u64 = 16 << 20;
 
 pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// The text of a file. Lines end with `\n`, `\r\n` or `\r`. Whoever takes bytes checks them with [`utf8`].
+/// The text of a file. Lines end with `\n`, `\r\n` or `\r`. The caller must validate the bytes that it consumes with
+/// [`utf8`].
 pub(super) struct Text<'a> {
     decoded: Box<dyn Read + 'a>,
     room: Room<'a>,
@@ -52,7 +53,7 @@ impl<'a> Text<'a> {
         Ok(text)
     }
 
-    /// Before anything is consumed: all of a small file, and the first piece of a large one.
+    /// Returns all of a small file, or the first piece of a large file. Call this before consuming anything.
     pub(super) fn beginning(&self) -> &[u8] {
         &self.piece[self.at..]
     }
@@ -62,7 +63,7 @@ impl<'a> Text<'a> {
         self.line
     }
 
-    /// The next bytes; none at the end.
+    /// Returns the next bytes without consuming them. The slice is empty at the end of the file.
     pub(super) fn peek(&mut self) -> Result<&[u8], RowsError> {
         while self.at == self.piece.len() && self.read_piece()? {}
         Ok(&self.piece[self.at..])

@@ -17,7 +17,7 @@ use super::fields::{Fields, with_field};
 use super::keys::{Digest, Keys, digest, task_of};
 use super::room::Room;
 
-/// Rows in files without names, so that nothing is left if this process is killed.
+/// The finished blobs of rows. They are in anonymous files, so that nothing is left if this process is killed.
 #[derive(Debug)]
 pub(crate) struct Written {
     pub(crate) data: RowData,
@@ -37,7 +37,7 @@ pub(super) struct Writer<'a> {
     keys: Keys,
     /// Whether messages name an earlier row by its line, and not by its number.
     has_lines: bool,
-    /// Each of `only_keys`, and whether a row has had it.
+    /// Maps each key in `only_keys` to whether a row with that key has been seen.
     named: BTreeMap<&'a str, bool>,
     /// How many of `only_keys` have not been seen yet.
     unseen: usize,
@@ -87,12 +87,13 @@ impl<'a> Writer<'a> {
         all.filter(|field| self.partition.iter().all(|(name, _)| name != field))
     }
 
-    /// Call before the first row if lines do not identify rows: the format has none, or there are several files.
+    /// Makes error messages identify rows by number instead of by line. Call this before the first row if the format
+    /// has no lines, or if there are several files.
     pub(super) fn name_rows_by_number(&mut self) {
         self.has_lines = false;
     }
 
-    /// Gives the rows that follow these fields, unless they have them.
+    /// Sets the partition fields that are added to the following rows. A row's own field of the same name wins.
     pub(super) fn enter_partition(&mut self, fields: Vec<(String, Value)>) {
         self.partition = fields;
     }
@@ -121,12 +122,12 @@ impl<'a> Writer<'a> {
         self.unseen == 0 && (is_full || !self.for_each.only_keys.is_empty())
     }
 
-    /// `row` is a valid JSON object without spaces.
+    /// Checks a row, and writes it if it is selected. `row` must be a valid, compact JSON object.
     pub(super) fn add(&mut self, line: u64, row: &str) -> Result<(), RowsError> {
         self.add_named(line, None, row)
     }
 
-    /// `name` is the row's key, unless the pipeline names a field for that.
+    /// Like [`add`](Self::add), but uses `name` as the row's key unless the pipeline sets `key`.
     pub(super) fn add_named(&mut self, line: u64, name: Option<&str>, row: &str) -> Result<(), RowsError> {
         let wrong = |reason| RowsError::at(line, reason);
         self.number += 1;
@@ -155,7 +156,7 @@ impl<'a> Writer<'a> {
             let next = self.images.len();
             self.places.push((*self.images.entry(image).or_insert(next), self.lines.bytes()));
         }
-        // A `RowLine`, without parsing the row again.
+        // Write the JSON of a `RowLine` directly, to avoid parsing the row again.
         let opening = format!("{{\"number\":{},\"key\":{},\"row\":", self.number, Value::from(key));
         let parts = [&*opening, &row, "}\n"];
         let bytes = parts.iter().map(|part| part.len() as u64).sum();

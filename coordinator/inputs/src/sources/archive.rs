@@ -27,7 +27,8 @@ const HEADER_BYTES_MAX: u64 = 1 << 20;
 /// The longest path that Linux accepts.
 const NAME_BYTES_MAX: usize = 4096;
 
-/// How often a pipeline may read all files: as sources, as build contexts, and twice for each `cache.files`.
+/// The read budget, as a multiple of the project's size. A pipeline can read all files as sources, as build contexts,
+/// and twice for each `cache.files`.
 const READS_MAX: u64 = 16;
 
 /// The minimum read budget, however small the project is.
@@ -37,7 +38,7 @@ const READ_BYTES_MIN: u64 = 1 << 30;
 #[derive(Debug)]
 pub struct Archive {
     directory: Directory,
-    /// `None` for a checkout, whose files are not deleted on drop.
+    /// The temporary directory with the unpacked files. `None` for a checkout, whose files are not deleted on drop.
     _files: Option<TempDir>,
 }
 
@@ -52,7 +53,7 @@ pub enum NotPacked {
     Disk(io::Error),
 }
 
-/// Reads no more than `left` says.
+/// A reader that fails once it has read more than `left` bytes.
 struct Limited<'a, R> {
     reader: R,
     left: &'a Cell<u64>,
@@ -60,10 +61,10 @@ struct Limited<'a, R> {
 
 impl Archive {
     /// Unpacks a tar, which may be compressed with gzip, into `scratch`. `base` is the pipeline file's directory in it.
-    /// Each entry counts as [`ENTRY_COST`] beside its size. Does blocking disk I/O.
+    /// Each entry counts towards `bytes_max` with its size plus [`ENTRY_COST`]. Does blocking disk I/O.
     pub fn unpack(tar: impl Read, base: &str, scratch: &Path, bytes_max: u64) -> io::Result<Self> {
         let files = tempfile::tempdir_in(scratch)?;
-        // Only we may enter the directory above, whatever modes the archive has.
+        // Make the enclosing directory private, so that other users cannot reach the files whatever their modes are.
         fs::set_permissions(files.path(), Permissions::from_mode(0o700))?;
         let root = files.path().canonicalize()?.join("tree");
         fs::create_dir(&root)?;
@@ -89,7 +90,7 @@ impl Archive {
         self
     }
 
-    /// As [`Sources::pack`].
+    /// Packs the archive's files that the pipeline names, as [`Sources::pack`] does.
     pub fn pack(&self, pipeline: &mut Pipeline) -> Result<Sources, NotPacked> {
         self.reading(|directory| Sources::pack(pipeline, directory))
     }
@@ -166,7 +167,7 @@ fn unpack(tar: impl Read, root: &Path, bytes_max: u64) -> io::Result<u64> {
     let mut directories = BTreeMap::new();
     for entry in archive.entries()? {
         let mut entry = entry.map_err(|error| match error.kind() {
-            // The library would quote the bytes that it took for a header.
+            // Replace the tar library's message, which would quote the bytes that it mistook for a header.
             io::ErrorKind::Other => io::Error::other("it is no tar, or a damaged one"),
             _ => error,
         })?;
@@ -202,11 +203,11 @@ fn name_of(entry: &Entry<'_, impl Read>) -> io::Result<PathBuf> {
     Ok(name.components().filter(|part| matches!(part, Component::Normal(_))).collect())
 }
 
-/// The library writes nothing outside of `root`, whatever links came before.
+/// Unpacks one entry. The tar library writes nothing outside `root`, even if earlier entries created links.
 fn add(entry: &mut Entry<'_, impl Read>, root: &Path) -> io::Result<()> {
     use EntryType::{Continuous, Directory, GNUSparse, Link, Regular, Symlink};
     let kind = entry.header().entry_type();
-    // As in a pack, devices and pipes are left out. So is the comment of `git archive`.
+    // Skip devices and pipes, as packing a directory does. Also skip the comment entry that `git archive` adds.
     if !matches!(kind, Regular | Continuous | GNUSparse | Link | Symlink | Directory) {
         return io::copy(entry, &mut io::sink()).map(drop);
     }
@@ -218,7 +219,8 @@ fn add(entry: &mut Entry<'_, impl Read>, root: &Path) -> io::Result<()> {
     io::copy(entry, &mut io::sink()).map(drop)
 }
 
-/// The same archive must give the same packs, whatever the time and our umask.
+/// Sets each directory's mode and modification time from the archive. The same archive must give the same packed
+/// sources, regardless of the current time and the umask.
 fn restore_directories(root: &Path, declared: &BTreeMap<PathBuf, (u32, u64)>) -> io::Result<()> {
     for entry in WalkDir::new(root) {
         let entry = entry?;

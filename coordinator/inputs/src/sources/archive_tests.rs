@@ -4,7 +4,7 @@ use super::*;
 
 const LIMIT: u64 = 1 << 24;
 
-/// A text that begins with `->` is the target of a link.
+/// Builds a tar from names and contents. A content that begins with `->` is the target of a link.
 fn tar(entries: &[(&str, &str)]) -> Vec<u8> {
     let mut tar = tar::Builder::new(Vec::new());
     for (name, text) in entries {

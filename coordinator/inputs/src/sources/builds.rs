@@ -8,19 +8,21 @@ use longshore_protocol::features::Build;
 
 use super::error::SourceError;
 
-/// Moves the names of other builds from `bases` to `from`. Their own bases take their place.
+/// Finds the base images that are other builds of the pipeline, and moves them from `bases` to `from`. The base images
+/// of those other builds are added to `bases` instead.
 pub(super) fn link(pipeline: &mut Pipeline) -> Result<(), SourceError> {
     let mut named: BTreeMap<String, Option<Build>> = BTreeMap::new();
     for build in pipeline.builds() {
         let Some(name) = &build.name else { continue };
         let first = named.entry(name.clone()).or_insert_with(|| Some(build.clone()));
-        // The instances of a matrix may each have a different build under one name.
+        // Mark the name as ambiguous (`None`) if the instances of a matrix have different builds under it.
         first.take_if(|first| first != build);
     }
     pipeline.builds_mut().try_for_each(|build| link_one(build, &named, &mut 0))
 }
 
-/// `count` is how many builds were linked below the outermost build.
+/// Recursively links one build with the builds that it starts from. `count` is how many builds were linked below the
+/// outermost build.
 fn link_one(build: &mut Build, named: &BTreeMap<String, Option<Build>>, count: &mut usize) -> Result<(), SourceError> {
     let mut bases = Vec::new();
     for base in std::mem::take(&mut build.bases) {

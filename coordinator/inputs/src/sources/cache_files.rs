@@ -139,7 +139,7 @@ mod tests {
 
     const FILES: [&str; 5] = ["a.lock", "b.txt", "sub/c.lock", "sub/deep/d.lock", ".git/e.lock"];
 
-    /// The files whose change gives the pattern another hash.
+    /// Returns the files that affect the pattern's hash.
     fn counted(pattern: &str) -> Vec<&'static str> {
         let dir = tempfile::tempdir().unwrap();
         for file in FILES.map(|file| dir.path().join(file)) {

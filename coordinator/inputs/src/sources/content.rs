@@ -1,5 +1,6 @@
-//! The hash of a pack's files for cache keys. It is the same for every checkout of a commit: it has names, kinds, links
-//! and bytes, but no times, little of the modes, and of `.git` only [what is checked out](crate::sources::git).
+//! Hashes the files of a packed directory for cache keys. The hash is the same for every checkout of a commit. It
+//! covers names, file types, link targets, contents and a few mode bits, but no timestamps. From `.git`, it covers only
+//! [what is checked out](crate::sources::git).
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -1,7 +1,7 @@
 //! Packs what has changed in a directory since its [`Index`] was written.
 //!
-//! The base and its deltas give exactly the entries of a whole pack, with their modes and modification times. So a file
-//! that was only touched is packed again.
+//! The *base* is a tar of the whole directory, and each *delta* is a tar of later changes. Together they give exactly
+//! the entries of a full tar, with their modes and modification times. So a file that was only touched is packed again.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::Metadata;
@@ -19,14 +19,15 @@ use super::index::{FileStatus, Index, Layer};
 use super::pack::{self, Packed};
 use super::tar_file::TAR_HEADER_BYTES;
 
-/// Deltas may add up to this fraction of their base. Every step unpacks them, so beyond it a new base is cheaper.
+/// The deltas' total size is limited to the base tar's size divided by this number. Every step unpacks the deltas, so
+/// beyond that size a new base is cheaper.
 const BASE_SHARE: u64 = 10;
 
-/// Some file systems count time in steps of two seconds. A file that was modified more recently can change again and
-/// keep its [`FileStatus`].
+/// How long a file must be unchanged before its [`FileStatus`] is trusted. Some file systems count time in steps of two
+/// seconds, so a newer file can change again and keep its status.
 const SETTLED_SECONDS: u64 = 2;
 
-/// Collects the statuses of files for the next index. Note a file before it is read.
+/// Collects each file's [`FileStatus`] for the next index. Call `note` before reading the file.
 pub(super) struct Statuses {
     settled_before: i64,
     pub(super) by_name: HashMap<Name, FileStatus>,
@@ -45,8 +46,8 @@ impl Statuses {
     }
 }
 
-/// Returns the new index, and the tar of its last layer; that has no entries if nothing has changed. `None`: the
-/// directory needs a new base.
+/// Packs the directory's changes as a delta. Returns the new index and the delta's tar, which is empty if nothing has
+/// changed. Returns `None` if the whole directory must be packed again.
 pub(super) fn pack(
     base: &Directory,
     dir: &Path,
@@ -83,7 +84,8 @@ pub(super) fn pack(
     Ok(None)
 }
 
-/// A directory that is unpacked over a link follows the link, so such a change cannot be applied on top of the base.
+/// Whether the delta changes an entry's type, for example from a link to a directory. Such a delta cannot be applied on
+/// top of earlier layers, because unpacking a directory over a link follows the link.
 fn changes_a_type(delta: &Manifest, layers: &[Layer]) -> bool {
     delta.0.iter().filter(|(_, new)| new.kind != Kind::Removed).any(|(name, new)| {
         let mut earlier = layers.iter().filter_map(|layer| layer.manifest.0.get(name));
@@ -101,12 +103,14 @@ struct Scan<'a> {
     below: &'a Manifest,
     unchanged: HashSet<&'a [u8]>,
     statuses: Statuses,
-    /// How many more bytes may change. `None` once too many have: the rest of the walk then reads nothing.
+    /// How many more changed bytes fit in the delta. `None` once the limit is exceeded, after which the walk reads no
+    /// more files.
     room: Option<u64>,
 }
 
 impl Scan<'_> {
-    /// An entry that cannot be compared is packed, and the packer reports what is wrong with it.
+    /// Whether an entry belongs in the delta. An entry that cannot be compared is packed, and the packer reports what
+    /// is wrong with it.
     fn must_pack(&mut self, name: &Path, entry: &DirEntry) -> bool {
         if self.room.is_none() {
             return false;
@@ -143,7 +147,7 @@ impl Scan<'_> {
         Some(blake3::Hasher::new().update_reader(pack::open(path).ok()?).ok()?.finalize())
     }
 
-    /// Adds the names that the walk has neither packed nor found unchanged.
+    /// Marks as removed every earlier entry that the walk has neither packed nor found unchanged.
     fn with_removals(&mut self, mut packed: Manifest) -> Manifest {
         for (name, old) in &self.below.0 {
             if !self.unchanged.contains(&name[..]) && !packed.0.contains_key(name) {

@@ -28,7 +28,7 @@ pub struct Directory {
     base: PathBuf,
     /// Where packs are written.
     scratch: PathBuf,
-    /// `None` on the submitter's own machine.
+    /// The limits for an untrusted project. `None` on the submitter's own machine.
     bounds: Option<Bounds>,
     /// In a checkout: the files whose content could not be fetched from Git LFS.
     pub(super) unfetched: Unfetched,
@@ -93,7 +93,7 @@ impl Directory {
 
     /// Reads a whole configuration file.
     pub(super) fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        /// `BuildKit` takes no larger Dockerfile.
+        /// The size limit for a configuration file. `BuildKit` has the same limit for a Dockerfile.
         const BYTES_MAX: u64 = 16 << 20;
         let path = self.follow(path)?;
         let bytes = path.metadata()?.len();
@@ -104,7 +104,8 @@ impl Directory {
         std::fs::read(path)
     }
 
-    /// The text of a file that a pipeline includes. Links may not lead outside, even on the submitter's machine.
+    /// Reads a file that a pipeline includes. Links must not lead outside the directory, even on the submitter's
+    /// machine.
     pub fn text(&self, path: &str) -> Result<String, String> {
         let read = || {
             let real = self.follow(&self.base.join(path))?;
@@ -127,7 +128,7 @@ impl Directory {
         self.spend(lines as u64 * PATTERN_COST + bytes.len() as u64 * PATTERN_BYTE_COST).map(|()| bytes)
     }
 
-    /// Counts bytes that are about to be read.
+    /// Charges bytes that are about to be read to the read budget. Fails if the budget is used up.
     pub(super) fn spend(&self, bytes: u64) -> io::Result<()> {
         let Some(Bounds { bytes_left, .. }) = &self.bounds else { return Ok(()) };
         let spent = bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes));

@@ -13,7 +13,7 @@ use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 use super::directory::Directory;
 use super::error::SourceError;
 
-/// The default excludes nothing.
+/// The rules of a `.dockerignore` file. The default excludes nothing.
 #[derive(Debug, Default)]
 pub(super) struct DockerIgnore {
     /// The last matching rule wins.
@@ -61,7 +61,7 @@ impl DockerIgnore {
             let pattern = cleaned(exception.unwrap_or(line).trim());
             let is_fixed = |part: &Component<'_>| !part.as_os_str().to_string_lossy().contains(['*', '?', '[', '\\']);
             let exception_in = exception.map(|_| pattern.components().take_while(is_fixed).collect());
-            // Braces mean nothing to Docker, and `**.log` is `**/*.log`.
+            // Translate to glob syntax: Docker treats braces as plain characters, and reads `**.log` as `**/*.log`.
             let pattern = pattern.to_string_lossy().replace('{', "[{]").replace('}', "[}]").replace("**.", "**/*.");
             let glob = GlobBuilder::new(&pattern).literal_separator(true).build().and_then(|glob| GlobSet::new([glob]));
             let glob = glob.map_err(|error| format!("line {}, `{}`: {}", index + 1, line.trim(), error.kind()))?;

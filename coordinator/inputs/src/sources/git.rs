@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
-/// Large enough for a Git index of 500,000 files.
+/// The largest file in `.git` that is parsed. It is enough for a Git index of 500,000 files.
 const READ_BYTES_MAX: u64 = 64 << 20;
 
-/// Before an object's id, an entry of the index has ten numbers of four bytes. The seventh is its mode.
+/// The size of the ten 4-byte numbers that precede the object id in a Git index entry. The seventh number is the file's
+/// mode.
 const STAT_BYTES: usize = 40;
 const MODE: std::ops::Range<usize> = 24..28;
 
@@ -54,9 +55,9 @@ impl Repository {
         Ok(())
     }
 
-    /// Hashes the commit, its branch, what is staged, the tags, where a shallow history is cut, and the branches that
-    /// point to other commits: `git diff origin/main` depends on those. Further names for the same commit do not count,
-    /// because each clone adds some.
+    /// Hashes the commit, its branch, the staged files, the tags, and the boundary of a shallow history. Branches that
+    /// point to other commits are included, because `git diff origin/main` depends on them. Other branches at the same
+    /// commit are left out, because each clone adds some.
     pub(super) fn hash(&self) -> blake3::Hash {
         self.checked_out().unwrap_or_else(|| self.whole.finalize())
     }
@@ -77,7 +78,8 @@ impl Repository {
     }
 }
 
-/// Path, mode, object and stage of each entry, as `gitformat-index(5)` lays them out.
+/// Hashes the path, mode, object id and merge stage of each entry in a Git index (see `gitformat-index(5)`). Returns
+/// `None` if the index is not understood.
 fn staged(index: &[u8], id_bytes: usize) -> Option<blake3::Hasher> {
     let (header, mut rest) = index.strip_prefix(b"DIRC\0\0\0")?.split_at_checked(5)?;
     let version = header[0];

@@ -23,10 +23,10 @@ pub struct IgnoreFileError {
     reason: String,
 }
 
-/// The rules that hold at the current place of a walk.
+/// The ignore rules that apply at the current position of a directory walk.
 #[derive(Default)]
 pub(super) struct IgnoreRules {
-    /// With the depth of their directory, the deepest last.
+    /// The rules of each enclosing directory, with that directory's depth. The deepest directory comes last.
     rules: Vec<(usize, Gitignore)>,
 }
 
@@ -72,8 +72,8 @@ fn parse(dir: &Path, bytes: Vec<u8>) -> Result<Gitignore, String> {
     rules.build().map_err(|error| error.to_string())
 }
 
-/// Whether a `\` precedes a letter or a digit. It escapes the next character, which these never need: `build\cache`
-/// would exclude `buildcache`.
+/// Whether a `\` precedes a letter or a digit, as in a Windows path. Those characters never need escaping, and the
+/// pattern `build\cache` would wrongly exclude `buildcache`.
 fn has_windows_separator(line: &str) -> bool {
     let mut chars = line.chars();
     !line.starts_with('#')

@@ -26,12 +26,13 @@ pub struct Indexes {
     destination: String,
 }
 
-/// The packs that add up to a directory.
+/// Describes the tars that together hold a directory's last packed state.
 #[derive(Debug)]
 pub(super) struct Index {
-    /// INVARIANT: a whole pack, then its deltas, oldest first.
+    /// INVARIANT: the first layer is a tar of the whole directory. Its deltas follow, oldest first.
     pub(super) layers: Vec<Layer>,
-    /// A file that still has this status has the content that the layers give it.
+    /// Each file's status when it was packed. If the status is unchanged, the file still has the content that `layers`
+    /// record.
     pub(super) statuses: HashMap<Name, FileStatus>,
 }
 
@@ -54,7 +55,8 @@ impl FileStatus {
 }
 
 impl Indexes {
-    /// `dir` is created when the first index is written. `destination` is any name for where the packs are uploaded.
+    /// Opens the indexes in `dir`, which is created on the first write. `destination` is any name that identifies where
+    /// the tars are uploaded.
     pub fn new(dir: PathBuf, destination: &str) -> Self {
         Self { dir, destination: destination.to_owned() }
     }
@@ -65,7 +67,8 @@ impl Indexes {
         (blake3::derive_key(FORMAT, content) == *checksum).then(|| Index::decode(content))?
     }
 
-    /// Replaces the file in one step, so that two commands may pack the same directory at once.
+    /// Saves a source directory's index, and deletes the oldest indexes beyond the limit. The file is replaced
+    /// atomically, so two commands can pack the same directory at once.
     pub(super) fn write(&self, source: &Path, index: &Index) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
         let content = index.encode();

@@ -36,11 +36,11 @@ const COMPARISON_COST: u64 = 32;
 pub struct Packed {
     /// The blob, positioned at its start. The file is anonymous, so nothing is left if this process is killed.
     pub file: File,
-    /// Its name as a blob.
+    /// The hash that identifies the blob.
     pub hash: BlobHash,
-    /// Its size.
+    /// The blob's size.
     pub bytes: u64,
-    /// How many files, directories and links it holds.
+    /// How many files, directories and links the tar holds.
     pub entries: u64,
     /// Sockets, pipes and devices, which are left out.
     pub special: Vec<PathBuf>,
@@ -74,7 +74,8 @@ impl Packed {
     }
 }
 
-/// Packs a directory in constant memory. With a Dockerfile, which may be anywhere, it is a build context.
+/// Packs a directory in constant memory. If `dockerfile` is given, the directory is packed as a build context. The
+/// Dockerfile can be outside the directory.
 pub(super) fn pack(base: &Directory, dir: &Path, dockerfile: Option<&str>) -> Result<Packed, SourceError> {
     let mut packer = Packer::new(base, dir)?;
     if let Some(file) = dockerfile {
@@ -126,7 +127,8 @@ struct Packer<'d> {
     ignored: IgnoreRules,
     context_rules: DockerIgnore,
     filter: Option<Filter<'d>>,
-    /// Directories on the way to the current entry that are packed when something in them is.
+    /// The current entry's ancestor directories that are not packed yet. They are packed as soon as something in them
+    /// is.
     pending: Vec<PathBuf>,
     /// The Dockerfile, until it is packed as a plain file.
     dockerfile: Option<PathBuf>,
@@ -210,7 +212,8 @@ impl<'d> Packer<'d> {
         Ok(Next::Continue)
     }
 
-    /// Adds a Dockerfile that is outside of the context, ignored, or a link. Returns whether there is one.
+    /// Adds the Dockerfile under a reserved name if it is outside the context, ignored, or a link. Returns whether it
+    /// was added.
     fn set_dockerfile_aside(&mut self) -> Result<bool, SourceError> {
         let Some(path) = self.dockerfile.take() else { return Ok(false) };
         let text = self.base.read(&path).map_err(|error| match error.kind() {
@@ -221,7 +224,7 @@ impl<'d> Packer<'d> {
         Ok(true)
     }
 
-    /// The walk cannot list a directory, or cannot tell the kind of an entry.
+    /// Handles a failure to list a directory or to find an entry's type.
     fn walk_failed(&mut self, error: walkdir::Error) -> Result<Next, SourceError> {
         let path = error.path().unwrap_or(self.dir).to_owned();
         let error = error.into_io_error().expect("there are no loops where links are not followed");
@@ -260,7 +263,8 @@ impl<'d> Packer<'d> {
         Err(SourceError::Shrinking { path: path.to_owned(), source_dir: self.dir.to_owned() })
     }
 
-    /// `None` if the file shrank meanwhile, or became another kind of entry. The caller then examines the path again.
+    /// Adds a regular file to the tar. Returns `None` if the file shrank meanwhile, or became another kind of entry.
+    /// The caller then examines the path again.
     fn add_file(&mut self, path: &Path) -> Result<Option<Added>, SourceError> {
         let opened = match open(path) {
             // A symbolic link has replaced the file, and may lead out of the directory.
@@ -273,7 +277,8 @@ impl<'d> Packer<'d> {
             return Ok(None);
         }
         self.base.spend(metadata.len()).map_err(|error| self.unreadable(path, error))?;
-        // A file that fits the buffer is read before its header is written: its size is right whatever others do.
+        // Read a file that fits the buffer before writing its header. The header's size is then right even if another
+        // process changes the file.
         self.buffer.clear();
         let read = Read::by_ref(&mut file).take(BUFFER_BYTES as u64).read_to_end(&mut self.buffer);
         read.and_then(|_| self.base.refuse_pointer(path, &self.buffer))
@@ -300,12 +305,12 @@ impl<'d> Packer<'d> {
         path.strip_prefix(self.dir).unwrap_or(path)
     }
 
-    /// `None` if the path does not exist any more.
+    /// Passes on the result of a file operation, but returns `None` if the path no longer exists.
     fn unless_vanished<T>(&self, path: &Path, found: io::Result<T>) -> Result<Option<T>, SourceError> {
         use io::ErrorKind::{NotADirectory, NotFound, StaleNetworkFileHandle};
         match found {
             Ok(found) => Ok(Some(found)),
-            // Not a directory: a file replaced one of its parents.
+            // `NotADirectory` means that a file has replaced one of the path's parent directories.
             Err(error) if matches!(error.kind(), NotFound | NotADirectory | StaleNetworkFileHandle) => Ok(None),
             Err(error) => Err(self.unreadable(path, error)),
         }
@@ -316,7 +321,7 @@ impl<'d> Packer<'d> {
     }
 }
 
-/// Does not follow a link, and does not wait for the writer of a pipe.
+/// Opens a file for reading, without following a symbolic link or waiting for a pipe's writer.
 pub(super) fn open(path: &Path) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())

@@ -18,7 +18,8 @@ use super::tar_file::TAR_HEADER_BYTES;
 use super::tree::{Options, Tree};
 use super::{builds, cache_files, content, row_files};
 
-/// Each step lists all deltas of its sources. This limit keeps those lists below a megabyte, even with a large matrix.
+/// The most source deltas (tars of changed files) that a pipeline's steps list in total. Each step lists all deltas of
+/// its sources, and the limit keeps those lists below a megabyte even with a large matrix.
 const NAMED_DELTAS_MAX: usize = 4096;
 
 /// A pipeline's source directories and build contexts, each packed once, however many steps name it.
@@ -28,7 +29,7 @@ pub struct Sources {
     trees: BTreeMap<(PathBuf, Option<Vec<String>>), Tree>,
     /// The packed build contexts with their content hashes, by directory and Dockerfile.
     contexts: BTreeMap<(PathBuf, String), (Packed, BlobHash)>,
-    /// The blobs of its rows.
+    /// The blobs with the pipeline's data rows.
     rows: Vec<Packed>,
     indexes: Option<Indexes>,
 }
@@ -40,9 +41,9 @@ impl Sources {
         Self::pack_changes(pipeline, base, None)
     }
 
-    /// As [`pack`](Self::pack), but a source directory with an index builds on its earlier packs. The caller must check
-    /// that the [`reused`](Self::reused) blobs are stored and that the fleet applies deltas, or else
-    /// [`pack_whole`](Self::pack_whole).
+    /// Like [`pack`](Self::pack), but packs only the changes of a source directory that has an index. The caller must
+    /// check that the [`reused`](Self::reused) blobs are still stored, and that the fleet can apply deltas. If either
+    /// check fails, the caller must call [`pack_whole`](Self::pack_whole).
     pub fn pack_changes(
         pipeline: &mut Pipeline,
         base: &Directory,
@@ -52,7 +53,7 @@ impl Sources {
         let mut sources = Self { rows: row_files::read_all(pipeline, base)?, indexes, ..Self::default() };
         let uses: usize = pipeline.steps.iter().map(|step| step.sources.len()).sum();
         sources.add_trees(pipeline, base, SourceDir::DELTAS_MAX.min(NAMED_DELTAS_MAX / uses.max(1)))?;
-        // The instances of a matrix may have the same build.
+        // Find each build's base images only once, because the instances of a matrix can have the same build.
         let mut bases: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for build in pipeline.builds_mut() {
             let (packed, content) = sources.add_context(base, build)?;
@@ -76,7 +77,7 @@ impl Sources {
         self.trees.values().flat_map(Tree::reused).cloned().collect()
     }
 
-    /// Gives each source directory that builds on earlier packs a new base. Does blocking disk I/O.
+    /// Packs in full each source directory that relied on earlier tars. Does blocking disk I/O.
     pub fn pack_whole(&mut self, pipeline: &mut Pipeline, base: &Directory) -> Result<(), SourceError> {
         self.trees.retain(|_, tree| tree.reused().next().is_none());
         self.add_trees(pipeline, base, 0)?;
@@ -150,7 +151,7 @@ fn bases_of(base: &Directory, packed: &Packed, build: &Build) -> Result<Vec<Stri
     Ok(file.images(&build.args))
 }
 
-/// Follows links to the directory itself. Links inside it are never followed.
+/// Resolves the symbolic links in a source directory's path. Links inside the directory are never followed.
 fn real_path(base: &Directory, path: &Path) -> Result<PathBuf, SourceError> {
     match base.follow(path) {
         Ok(real) if real.is_dir() => Ok(real),

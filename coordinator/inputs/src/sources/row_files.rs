@@ -15,11 +15,12 @@ use super::error::{SourceError, in_scratch};
 use super::pack::Packed;
 use crate::rows::{self, Room, RowsError, Written};
 
-/// Stops reading an endless file before it fills the disk. The coordinator has its own limit for a blob.
+/// The size limit for a data file. It stops an endless file before it fills the disk. The coordinator has its own limit
+/// for a blob.
 const BYTES_MAX: u64 = 64 << 30;
 
-/// Fills in the rows of each step with a file, and returns their blobs. Steps that want the same of a file, as the
-/// instances of a matrix do, share one reading. Does blocking disk I/O.
+/// Reads each step's data file, records the rows in the pipeline, and returns their blobs. A file is read only once for
+/// steps that use it with the same options, as the instances of a matrix do. Does blocking disk I/O.
 pub(super) fn read_all(pipeline: &mut Pipeline, base: &Directory) -> Result<Vec<Packed>, SourceError> {
     let mut known = BTreeMap::new();
     let mut packs = BTreeMap::new();
@@ -43,14 +44,15 @@ pub(super) fn read_all(pipeline: &mut Pipeline, base: &Directory) -> Result<Vec<
                 new.insert(data)
             }
         };
-        // Each step has its own `repeat`.
+        // Check the row count for each step, because steps that share a file can differ in `repeat`.
         for_each.check_count(data.count).map_err(|reason| failed(RowsError::Refused { line: None, reason }))?;
         for_each.data = Some(data.clone());
     }
     Ok(packs.into_iter().map(|(blob, file)| Packed::of_file(file, blob)).collect())
 }
 
-/// `written` names a file, a directory of shards, or shards by a pattern.
+/// Reads a step's rows. `written` is the path from the pipeline file: a file, a directory of shards, or a pattern that
+/// matches shards.
 fn read(written: &Path, for_each: &ForEach, base: &Directory) -> Result<Written, RowsError> {
     let room = Room { scratch: base.scratch(), bytes_max: BYTES_MAX, spend: &|bytes| base.spend(bytes) };
     let path = base.path().join(written);
@@ -73,7 +75,8 @@ fn read(written: &Path, for_each: &ForEach, base: &Directory) -> Result<Written,
     rows::read_shards(shards, |shard| open(&dir.join(shard), base), for_each, room)
 }
 
-/// The paths are relative to `dir`. A link counts as a file: Hugging Face's cache has one for each shard.
+/// Lists the shards in `dir`, with paths relative to it. A symbolic link counts as a file, because Hugging Face's cache
+/// has a link for each shard.
 fn find_shards(dir: &Path, pattern: Option<&GlobMatcher>, base: &Directory) -> Result<Vec<PathBuf>, RowsError> {
     let dir = base.follow(dir).map_err(RowsError::Read)?;
     let bounded = pattern.map(|pattern| pattern.glob().glob()).filter(|pattern| !pattern.contains("**"));

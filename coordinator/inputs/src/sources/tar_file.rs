@@ -11,7 +11,7 @@ use tar::{Builder, EntryType, Header};
 
 pub(super) const TAR_HEADER_BYTES: u64 = 512;
 
-/// A large buffer keeps the number of system calls low.
+/// The size of the read and write buffers. A large buffer keeps the number of system calls low.
 pub(super) const BUFFER_BYTES: usize = 256 * 1024;
 
 pub(super) struct TarFile {
@@ -28,7 +28,7 @@ pub(super) enum FileError {
 }
 
 impl TarFile {
-    /// The file has no name: nothing is left of it if this process is killed.
+    /// Creates an empty tar in `dir`. The file is anonymous, so nothing is left if this process is killed.
     pub(super) fn new(dir: &Path) -> io::Result<Self> {
         let file = HashedFile { file: tempfile::tempfile_in(dir)?, hasher: blake3::Hasher::new(), bytes: 0 };
         Ok(Self { tar: Builder::new(BufWriter::with_capacity(BUFFER_BYTES, file)) })
@@ -117,7 +117,7 @@ fn header(metadata: &Metadata, kind: EntryType) -> Header {
     header
 }
 
-/// Reads exactly as many bytes as the header, which is written first, announces.
+/// A reader that yields exactly the size that the entry's tar header has already declared, or fails.
 struct Exactly<R> {
     reader: R,
     left: u64,

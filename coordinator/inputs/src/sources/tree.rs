@@ -15,7 +15,8 @@ use super::error::{SourceError, in_scratch};
 use super::index::{Index, Indexes, Layer};
 use super::pack::{self, Packed};
 
-/// A smaller directory is always packed whole: the requests for its deltas would cost more than its bytes.
+/// The smallest directory that gets an index. A smaller directory is always packed whole: the requests for its deltas
+/// would cost more than its bytes.
 const INDEXED_BYTES_MIN: u64 = 1 << 20;
 
 /// What a pipeline needs of its packs, and what they may build on.
@@ -24,7 +25,7 @@ pub(super) struct Options<'a> {
     pub(super) with_content: bool,
     pub(super) with_manifest: bool,
     pub(super) indexes: Option<&'a Indexes>,
-    /// With 0, an index is written but not read.
+    /// The most deltas that a directory is allowed to have. With 0, an index is written but not read.
     pub(super) deltas_max: usize,
 }
 
@@ -39,7 +40,7 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// `only` has the real paths of the files to which the pack is limited.
+    /// Packs a source directory. If `only` is given, packs only the files with those canonical paths.
     pub(super) fn pack(
         base: &Directory,
         dir: &Path,

@@ -1,6 +1,7 @@
 //! Compares the rows of two steps, usually the same step of two runs, by key and repeat.
 //!
-//! A row that changed has failed on one side. So only failures are read in order, and looked up on the other side.
+//! A row that changed has failed in one of the two steps. So only each step's failed rows are scanned, and each of them
+//! is looked up in the other step.
 
 use std::collections::BTreeMap;
 use std::fmt;

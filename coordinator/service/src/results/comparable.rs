@@ -12,13 +12,14 @@ use super::data::DataReader;
 use super::error::ResultsError;
 use super::member::Member;
 
-/// Call this before the first page of changes. It may read all rows, unless both steps have the same data.
+/// Checks that two steps' rows can be compared. Call this before the first page of changes. The check might read all
+/// rows, unless both steps have the same data.
 pub async fn check_comparable(now: &Member, before: &Member, blobs: &Blobs) -> Result<(), ResultsError> {
     let lines = |member: &Member| member.rows.data.as_ref().map(|data| data.lines.clone());
     if lines(now) != lines(before) && !(has_key(now).await? && has_key(before).await?) {
         check_same_positions(now, before, blobs).await?;
     }
-    // While a step runs, a common row may still come.
+    // Require a common scored row only once both steps have ended, because a running step can still produce one.
     if now.outcome.is_some() && before.outcome.is_some() && !share_scored_row(now, before).await? {
         return Err(ResultsError::NoCommonRow(now.step.clone()));
     }
@@ -34,7 +35,7 @@ async fn has_key(member: &Member) -> Result<bool, ResultsError> {
     Ok(head.and_then(|head| head.for_each.as_ref()).is_some_and(|for_each| for_each.key.is_some()))
 }
 
-/// Without a `key`, a row's key is its number. Two rows with one number must then be equal.
+/// Checks that rows with the same number are equal in both steps. Without a `key`, rows are paired by their number.
 async fn check_same_positions(now: &Member, before: &Member, blobs: &Blobs) -> Result<(), ResultsError> {
     let mut own_rows = DataReader::new(now.rows.data.clone(), blobs.clone());
     let mut other_rows = DataReader::new(before.rows.data.clone(), blobs.clone());
@@ -52,7 +53,7 @@ async fn check_same_positions(now: &Member, before: &Member, blobs: &Blobs) -> R
 }
 
 fn is_same_json(one: &str, other: &str) -> bool {
-    // A parsed row can take thirty times its size.
+    // Do not parse large rows, because a parsed row can take thirty times its size in memory.
     let parse = |json: &str| (json.len() <= ROW_BYTES_MAX).then(|| serde_json::from_str::<Value>(json).ok())?;
     one == other || parse(one).is_some_and(|one| Some(one) == parse(other))
 }

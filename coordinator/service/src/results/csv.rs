@@ -21,7 +21,7 @@ const COLUMNS_MAX: usize = 256;
 const HEADER: &str = "step,key,repeat,number,name,outcome,verdict,exit,reason,last_line,attempts,seconds,\
                       peak_memory_bytes,cpu_seconds,host,cached,flaky";
 
-/// The values and fields that have a column. All others are in `other`, as JSON.
+/// The output values and row fields that have their own CSV column. The rest go into the column `other`, as JSON.
 #[derive(Default)]
 pub(super) struct Columns {
     values: BTreeSet<String>,
@@ -57,7 +57,8 @@ impl Columns {
         record.whole_fields().for_each(|(name, _)| add(&mut self.fields, name));
     }
 
-    /// The names are those that `pandas.json_normalize` gives the JSON lines.
+    /// Writes the header line. The column names match those that `pandas.json_normalize` produces from the JSON lines
+    /// export.
     pub(super) fn header(&self, out: &mut String) {
         out.extend([HEADER, ","]);
         self.values.iter().for_each(|name| cell(&format!("values.{name}"), out));

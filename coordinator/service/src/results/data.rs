@@ -9,13 +9,13 @@ use longshore_storage::blobs::{BlobError, Blobs};
 
 const PAGE_LINES: usize = 500;
 
-/// A page ends with the row that passes this size.
+/// The size limit of a page. The row that exceeds the limit is the page's last row.
 pub(super) const PAGE_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct DataReader {
     blobs: Blobs,
-    /// `None` if the step has not read its rows.
+    /// The blobs that hold the step's rows. `None` if the step has not read its rows.
     data: Option<RowData>,
     page: VecDeque<RowLine>,
     /// Where the next page begins, and how many lines are before it.
@@ -28,7 +28,7 @@ impl DataReader {
         Self { blobs, data, page: VecDeque::new(), offset: 0, lines_read: 0 }
     }
 
-    /// The row with the next higher number.
+    /// Returns the next row, in order of row numbers.
     pub(super) async fn next_line(&mut self) -> Result<Option<RowLine>, BlobError> {
         if let Some(data) = self.data.as_ref().filter(|data| self.page.is_empty() && self.lines_read < data.count) {
             let lines = read_lines(&self.blobs, &data.lines.0, self.offset, PAGE_LINES, PAGE_BYTES).await?;

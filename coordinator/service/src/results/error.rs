@@ -31,7 +31,7 @@ pub enum ResultsError {
         step: StepName,
         /// The field.
         field: String,
-        /// The fields of its first row.
+        /// The field names of the step's first row.
         known: Vec<String>,
     },
 }

@@ -36,7 +36,7 @@ impl Format {
         self.into()
     }
 
-    /// Its `Content-Type`.
+    /// The format's `Content-Type`.
     pub fn media_type(self) -> &'static str {
         match self {
             Self::Jsonl => "application/jsonl",
@@ -57,7 +57,7 @@ struct Export {
     blobs: Blobs,
     /// The steps whose export has not started.
     members: VecDeque<Member>,
-    /// `None` before the first piece.
+    /// The writer for the chosen format. `None` until the file's header has been written.
     writer: Option<Writer>,
     /// The records of the step that is being exported, and its `repeat`.
     step: Option<(Records, u32)>,

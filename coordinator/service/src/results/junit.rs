@@ -24,7 +24,8 @@ pub(super) fn suite(member: &Member) -> String {
     format!("  <testsuite name=\"{}\"{}>\n", Escaped(member.step.as_str()), counts.unwrap_or_default())
 }
 
-/// A row that should have a score and has none is an error: a report must not look green without it.
+/// Writes a record as a test case. A row that should have a score but has none becomes an `<error>`, so that an
+/// incomplete report does not look successful.
 pub(super) fn case(record: &Record, repeat: u32, out: &mut String) {
     write_case(record, repeat, out).expect("it is in memory");
 }

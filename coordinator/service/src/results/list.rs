@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::member::Member;
 
-/// No database index covers both key and verdict. A page that filters by both examines at most this many rows, so it
-/// may be short.
+/// The most rows that are examined for a page that filters by both key and verdict. No database index covers both, so
+/// such a page can be shorter than requested.
 const EXAMINED_MAX: u32 = 1000;
 
 /// The order of a list of rows.
@@ -31,7 +31,7 @@ pub enum Order {
 pub struct RowFilter {
     /// Only rows in this state.
     pub state: Option<RowState>,
-    /// The repeats of the row with this key. They are listed by repeat.
+    /// Only the repeats of the row with this key, ordered by repeat number.
     pub key: Option<String>,
     /// Without `key`: only rows whose key has this prefix. They are listed by key.
     pub prefix: Option<String>,

@@ -12,26 +12,26 @@ use longshore_wire::results::summary::Counts;
 /// A step with rows as of one moment, together with the store from which its rows are read.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// The store of its run.
+    /// The store that holds the step's run.
     pub store: Arc<dyn Store>,
-    /// Its run.
+    /// The step's run.
     pub run: RunId,
-    /// Its name.
+    /// The step's name.
     pub step: StepName,
-    /// How it ended, once it is settled.
+    /// The step's outcome, once the step is settled.
     pub outcome: Option<Outcome>,
-    /// Its rows.
+    /// The counts and the data of the step's rows.
     pub rows: RowsView,
 }
 
 impl Member {
-    /// `None` if the step has no rows.
+    /// Pairs a step's view with its store. Returns `None` if the step has no rows.
     pub fn of(store: &Arc<dyn Store>, run: RunId, view: &StepView) -> Option<Self> {
         let rows = view.rows.as_deref()?.clone();
         Some(Self { store: Arc::clone(store), run, step: view.step.clone(), outcome: view.outcome.clone(), rows })
     }
 
-    /// Set if its rows are samples of tasks.
+    /// The sample counts, if the step's rows are samples of tasks.
     pub fn samples(&self) -> Option<SampleCounts> {
         self.rows.data.as_ref()?.samples
     }

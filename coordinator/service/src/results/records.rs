@@ -13,7 +13,8 @@ use super::data::{DataReader, PAGE_BYTES};
 use super::error::ResultsError;
 use super::member::Member;
 
-/// About half a MiB of usual rows. Each page is a read of its own, so a slow client holds no transaction open.
+/// How many rows a page has, typically about half a MiB. Each page is a separate database read, so a slow client holds
+/// no transaction open.
 const PAGE: u32 = 500;
 
 /// Reads a step's records, ordered by row number and repeat. A running step yields only the rows that have a result. A
@@ -22,7 +23,7 @@ const PAGE: u32 = 500;
 pub struct Records {
     member: Member,
     begun: VecDeque<RowView>,
-    /// The last row that was read from the store. `None` at its end.
+    /// The last row that was read from the store. `None` once the store has no more rows.
     after: Option<RowId>,
     /// The rows' input data. It is read only if whole rows are wanted, or if some rows never started.
     data: DataReader,
@@ -52,7 +53,7 @@ impl Records {
         Self { member, begun: VecDeque::new(), after: Some(RowId::default()), data, line: None, has_whole_rows: false }
     }
 
-    /// Gives each record all fields of its row. A stored result has only the short ones.
+    /// Makes each record include all fields of its row. A stored result has only the row's short scalar fields.
     pub(super) fn with_whole_rows(self) -> Self {
         Self { has_whole_rows: true, ..self }
     }

@@ -2,7 +2,8 @@
 
 use longshore_wire::results::summary::PassRate;
 
-/// Sums over rows, each with n scored repeats of which c passed.
+/// The sums from which the pass rate's confidence interval is computed. Each row is a cluster of n scored repeats, of
+/// which c passed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Clusters {
     rows: u64,
@@ -23,9 +24,9 @@ impl Clusters {
         self.nc += n * c;
     }
 
-    /// The repeats of a row are correlated, so they carry less information than the same number of distinct rows. This
-    /// is Wilson's interval for the number of independent trials that have the variance found between rows (the
-    /// effective sample size).
+    /// Computes the pass rate with its Wilson confidence interval. A row's repeats are correlated, so they carry less
+    /// information than the same number of distinct rows. The interval therefore uses the effective sample size: the
+    /// number of independent trials that would give the variance observed between rows.
     pub(super) fn pass_rate(&self) -> Option<PassRate> {
         if self.n == self.rows {
             return PassRate::of(self.c, self.n);
@@ -34,7 +35,7 @@ impl Clusters {
         let n = self.n as f64;
         let rate = self.c as f64 / n;
         if self.rows == 1 || self.c == 0 || self.c == self.n {
-            // There is no variance to go by, so repeats add nothing.
+            // The variance between rows cannot be estimated, so count each row as one trial.
             return Some(PassRate::wilson(rate, rows));
         }
         let squares = self.cc as f64 - 2.0 * rate * self.nc as f64 + rate * rate * self.nn as f64;
@@ -43,8 +44,8 @@ impl Clusters {
     }
 }
 
-/// The chance that one of k repeats passes, if c of n did: 1 − C(n − c, k) / C(n, k), as a product that cannot
-/// overflow.
+/// Estimates the chance that at least one of k repeats passes, given that c of n passed. The formula 1 − C(n − c, k) /
+/// C(n, k) is computed as a product, which cannot overflow.
 pub(super) fn pass_at_k(n: u32, c: u32, k: u32) -> f64 {
     if n - c < k {
         return 1.0;

@@ -34,11 +34,12 @@ const SUSPECT_FACTOR: f64 = 3.0;
 pub struct SummaryOptions {
     /// The field by which rows are grouped.
     pub by: Option<String>,
-    /// The k of pass@k, each at least 1. Empty: the usual ones, and the number of results that every row or task has.
+    /// The values of k for pass@k, each at least 1. If empty, the summary uses the customary values, and the number of
+    /// results that every row or task has.
     pub k: Vec<u32>,
 }
 
-/// Reads all results of a step.
+/// Reads all results of a step, and returns their summary.
 pub async fn summarize(member: &Member, blobs: &Blobs, options: &SummaryOptions) -> Result<Summary, ResultsError> {
     let mut sums = Sums::new(member, options);
     let mut records = Records::new(member.clone(), blobs.clone());
@@ -167,7 +168,8 @@ impl<'a> Sums<'a> {
     }
 }
 
-/// A host is suspect if its share of `infra` is several times the others', and their intervals do not overlap.
+/// Marks the suspect hosts. A host is suspect if its rate of infrastructure failures is several times the other hosts'
+/// rate, and the two confidence intervals do not overlap.
 fn with_suspects(hosts: BTreeMap<String, HostRows>) -> Vec<HostRows> {
     let (attempts, infra) =
         hosts.values().fold((0, 0), |(attempts, infra), it| (attempts + it.attempts, infra + it.infra));

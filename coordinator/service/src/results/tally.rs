@@ -15,13 +15,14 @@ const MEANS_MAX: usize = 256;
 pub(super) struct Tally {
     counts: Counts,
     clusters: Clusters,
-    /// Until [`finish`](Self::finish), `rate` is a sum.
+    /// The pass@k estimate for each k. Each `rate` holds a sum until [`finish`](Self::finish) turns it into a mean.
     pass_at_k: Vec<PassAtK>,
     means: BTreeMap<String, Mean>,
     /// The number of the last row, and its repeats so far.
     row_number: u64,
     row: Trials,
-    /// Takes the place of `row` if the rows are samples, which may come in any order.
+    /// The results of each task, if the rows are samples. This map replaces `row`, because a task's samples can come in
+    /// any order.
     tasks: Option<BTreeMap<Digest, Trials>>,
 }
 
@@ -45,7 +46,7 @@ impl Tally {
         }
     }
 
-    /// INVARIANT: the repeats of a row come one after the other.
+    /// Counts one record. INVARIANT: the repeats of a row are added consecutively.
     pub(super) fn add(&mut self, record: &Record) {
         let Some(verdict) = record.verdict else { return };
         self.counts.add(verdict, 1);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum LogEvent {
-    /// One line, or a piece of a line that `ending` marks as such.
+    /// One line, or a piece of a line. `ending` says which.
     Line(LogLine),
     /// Output that is missing at this place.
     Gap {
@@ -25,43 +25,43 @@ pub enum LogEvent {
     },
     /// The beginning of a line that has not ended. Only sent with `partial=true`.
     Partial(PartialLine),
-    /// Nothing follows: do not connect again.
+    /// The log is complete. The client should not reconnect.
     End,
 }
 
 /// A line of a log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LogLine {
-    /// Its number in the log of its attempt, from 1.
+    /// The line's number in its attempt's log, from 1.
     pub n: u64,
-    /// The step that wrote it.
+    /// The step that wrote the line.
     pub step: StepName,
-    /// The attempt.
+    /// The attempt that wrote the line.
     pub attempt: Attempt,
-    /// The stream.
+    /// The output stream to which the line was written.
     pub stream: Stream,
     /// When the worker read the end of the line, by the worker's clock, in ms since the Unix epoch.
     pub at_ms: u64,
     /// How the line ended.
     pub ending: Ending,
-    /// Its bytes without the newline: `text`, or `base64` if they are not UTF-8.
+    /// The line's bytes without the newline: `text`, or `base64` if they are not UTF-8.
     #[serde(flatten)]
     pub data: LineData,
 }
 
-/// The beginning of a line that has not ended. Each event repeats the line from its start. The next line of the same
-/// attempt and stream is the whole line.
+/// The beginning of a line that has not ended. Each event repeats the line from its start. The finished line arrives as
+/// the next `line` event of the same attempt and stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartialLine {
-    /// The step that writes it.
+    /// The step that is writing the line.
     pub step: StepName,
-    /// The attempt.
+    /// The attempt that is writing the line.
     pub attempt: Attempt,
-    /// The stream.
+    /// The output stream to which the line is being written.
     pub stream: Stream,
     /// When the worker read this much, by the worker's clock, in ms since the Unix epoch.
     pub at_ms: u64,
-    /// Its bytes: `text`, or `base64` if they are not UTF-8.
+    /// The line's bytes so far: `text`, or `base64` if they are not UTF-8.
     #[serde(flatten)]
     pub data: LineData,
 }

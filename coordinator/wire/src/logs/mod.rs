@@ -50,7 +50,7 @@ pub struct LogMatches {
     pub next: Option<u64>,
 }
 
-/// The lines of a log that give it a structure.
+/// A log's outline: where groups of lines begin and end, and where the first error is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogOutline {
     /// The marks, ordered by line number.
@@ -64,7 +64,7 @@ pub struct LogOutline {
     pub more: bool,
 }
 
-/// A line that gives a log a structure.
+/// A log line that begins a group, ends a group, or looks like an error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum LogMark {
@@ -75,7 +75,7 @@ pub enum LogMark {
         /// The rest of the line.
         title: String,
     },
-    /// `::endgroup::`.
+    /// `::endgroup::` ends the current group.
     EndGroup {
         /// The line's number.
         line: u64,

@@ -1,17 +1,19 @@
-//! How database rows and chunks store output: for each segment of output, a line of JSON that describes it, then its
-//! bytes. So people can read a chunk with `zstdcat`.
+//! The storage format of step output, both in database rows and in chunks (compressed batches of rows). Each segment of
+//! output is a line of JSON that describes it, followed by its bytes. So people can read a chunk with `zstdcat`.
 //!
-//! Long rows are compressed before they are stored, because the database writes everything twice. Several zstd frames
-//! in a row are one stream again, so a chunk is simply the bytes of its rows.
+//! Long rows are compressed before they are stored, because the database writes everything twice. Concatenated zstd
+//! frames form a valid stream, so a chunk is simply the bytes of its rows.
 
 use longshore_protocol::output::{Ending, Segment, Stream, count_lines};
 use serde::{Deserialize, Serialize};
 
-/// Shorter rows stay plain text: a single line would hardly shrink. A chunk compresses neighbouring ones together.
+/// The smallest database row that is compressed. Shorter rows stay plain text, because a single line would hardly
+/// shrink. Adjacent short rows are compressed together when they go into a chunk.
 const PACKED_BYTES_MIN: usize = 4 * 1024;
 
-/// Compresses about 400 MB/s to a fifth of the size. zstd's default level takes twice as long to save another tenth.
-/// The methods of level 4 and above are not compiled (`.cargo/config.toml`): zstd would silently use a weaker one.
+/// The zstd compression level. It compresses about 400 MB/s to a fifth of the size. zstd's default level takes twice as
+/// long to save another tenth. The methods of level 4 and above are not compiled (`.cargo/config.toml`): zstd would
+/// silently use a weaker one.
 const LEVEL: i32 = 1;
 
 /// The first bytes of a zstd frame. Text never begins with them.
@@ -84,7 +86,7 @@ fn each(data: &[u8], mut visit: impl FnMut(Head, &[u8])) -> Result<(), Unreadabl
     if rest.is_empty() { Ok(()) } else { Err(unreadable("it ends within a run")) }
 }
 
-/// Builds a chunk from rows.
+/// Combines a log's database rows into one compressed chunk.
 #[derive(Debug, Default)]
 pub struct Chunk {
     frames: Vec<u8>,
@@ -165,7 +167,7 @@ mod tests {
         for at in 0..chunk.len() * 8 {
             let mut damaged = chunk.clone();
             damaged[at / 8] ^= 1 << (at % 8);
-            // Some bits only set the size of the window, so their damage may be harmless.
+            // Some bits only set zstd's window size, so flipping them can be harmless.
             let read = unpack(&damaged);
             assert!(read.as_ref().map_or(true, |read| *read == all), "bit {at}: {read:?}");
         }

@@ -17,10 +17,12 @@ use super::packed::{UnreadableLog, unpack};
 /// The media type of parts. A coordinator that does not know it uses another type that the client accepts.
 pub const MEDIA_TYPE: &str = "application/vnd.longshore.log";
 
-/// The first line of a part holds a few names and numbers. A longer one does not come from a coordinator.
+/// The size limit for a part's first line. The line holds a few names and numbers, so a coordinator never sends a
+/// longer one.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
-/// More than a chunk with the longest lines. A larger part does not come from a coordinator.
+/// The size limit for a part. It exceeds a stored log chunk with the longest lines, so a coordinator never sends a
+/// larger part.
 const PART_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// One part of a log.
@@ -42,7 +44,7 @@ pub enum LogPart {
     },
     /// The beginning of a line that has not ended. Only sent with `partial=true`.
     Partial(PartialLine),
-    /// Nothing follows: do not connect again.
+    /// The log is complete. The client should not reconnect.
     End,
     /// Keeps the connection alive.
     #[serde(skip)]
@@ -52,7 +54,7 @@ pub enum LogPart {
 /// Some lines of one log, as they are stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PackedLines {
-    /// The step that wrote them.
+    /// The step that wrote the lines.
     pub step: StepName,
     /// The attempt.
     pub attempt: Attempt,
@@ -97,11 +99,11 @@ pub fn encode(place: &str, part: &LogPart) -> Bytes {
     bytes.into()
 }
 
-/// Decodes parts, wherever the network cut them.
+/// Decodes log parts from bytes that arrive in pieces of any size.
 #[derive(Debug, Default)]
 pub struct Decoder {
     unread: BytesMut,
-    /// Place, length and fields of the next part, while its bytes are still to come.
+    /// The next part's stream position, length and fields, kept until its remaining bytes arrive.
     head: Option<(String, usize, LogPart)>,
 }
 
@@ -111,10 +113,10 @@ impl Decoder {
         self.unread.extend_from_slice(bytes);
     }
 
-    /// The next part and its place, once all of it is here.
+    /// Returns the next part and its stream position, once the whole part has arrived.
     ///
     /// # Errors
-    /// Says in words why the bytes are not a part.
+    /// Returns a human-readable reason if the bytes are not a valid part.
     pub fn next_part(&mut self) -> Result<Option<(String, LogPart)>, String> {
         let Some((place, bytes, mut part)) =
             self.head.take().map_or_else(|| self.next_head(), |head| Ok(Some(head)))?

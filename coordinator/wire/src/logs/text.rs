@@ -33,7 +33,7 @@ impl Text {
     ) {
         for run in runs {
             let mut bytes = &run.bytes[..];
-            // Usually there is no unfinished line: then no name is cloned to look for it.
+            // Usually there is no unfinished line, so avoid cloning the step's name for the lookup.
             let begun = if self.begun.is_empty() { None } else { Some((step.clone(), attempt, run.stream)) };
             if let Some((key, written)) = begun.and_then(|key| self.begun.remove_entry(&key)) {
                 let end = memchr::memchr(b'\n', bytes).map_or(bytes.len(), |newline| newline + 1);
@@ -66,7 +66,8 @@ impl Text {
         self.leave(true, out);
     }
 
-    /// Ends a piece of text; the next call begins another. The caller may have added lines of its own to it.
+    /// Call this before `out` is flushed and emptied. If the caller has appended its own lines after an unfinished
+    /// line, this inserts the missing newline.
     pub fn cut(&mut self, out: &mut Vec<u8>) {
         match &mut self.within {
             Some((_, at)) if *at == out.len() => *at = 0,

@@ -15,13 +15,13 @@ pub const REPOSITORY: &str = "longshore.repository";
 pub const FILE: &str = "longshore.file";
 /// The name of the run's commit status, if the Git host supports statuses.
 pub const STATUS: &str = "longshore.status";
-/// Present if each step also has a commit status.
+/// A label that is present if each step also has its own commit status.
 pub const STEP_STATUSES: &str = "longshore.step-statuses";
 /// The id of the run's event.
 pub const EVENT_ID: &str = "longshore.event";
 /// The [`Trigger::order`] of the run's event.
 const ORDER: &str = "longshore.order";
-/// Present if the run gets no secrets because its branch is Dependabot's.
+/// A label that is present if the run gets no secrets because its branch is Dependabot's.
 pub const DEPENDABOT: &str = "longshore.dependabot";
 
 /// The run that this run repeats. A repeated run's commit may be older than the commits of earlier runs.
@@ -39,7 +39,7 @@ pub const PULL_REQUEST: &str = "pull_request";
 /// The pull request's target branch.
 pub const BASE: &str = "base";
 
-/// The [`Trigger::order`] of a run's event; 0 for a run from before format 12.
+/// The [`Trigger::order`] of a run's event; 0 for a run from before storage format 12.
 pub fn order_of(run: &RunSummary) -> u64 {
     run.labels.get(ORDER).and_then(|order| order.parse().ok()).unwrap_or(0)
 }
@@ -60,7 +60,7 @@ impl Trigger {
         self.reference.strip_prefix("refs/tags/")
     }
 
-    /// The name of its event, or `tag` for the push of a tag.
+    /// The kind of event, such as `push`. The push of a tag has the kind `tag`.
     pub fn kind(&self) -> &'static str {
         if self.event == EventName::Push && self.tag().is_some() { "tag" } else { self.event.word() }
     }

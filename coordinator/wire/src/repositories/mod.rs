@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 /// A repository whose events start runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Repository {
-    /// Its id, which stays when it is renamed.
+    /// The repository's id, which does not change when the repository is renamed.
     pub id: String,
-    /// `HOST/OWNER/NAME`, as its Git host calls it now.
+    /// The repository's current name on its Git host, as `HOST/OWNER/NAME`.
     pub name: String,
-    /// The names that it has had since it was connected, oldest first.
+    /// The repository's earlier names since it was connected, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_names: Vec<String>,
     /// The value of the label `longshore.repository` on the repository's runs, if it differs from `name`.
@@ -44,7 +44,7 @@ pub struct Repository {
     pub poll_ms: Millis,
     /// The part of the badge's URL that keeps people from guessing the URL.
     pub badge: String,
-    /// When it was added, in milliseconds since the Unix epoch.
+    /// When the repository was added, in milliseconds since the Unix epoch.
     pub added_at_ms: Millis,
 }
 
@@ -83,9 +83,9 @@ pub enum Access {
     Token(SecretValue),
     /// The credentials of a GitHub App.
     App {
-        /// Its id, or its client id.
+        /// The GitHub App's id or client id.
         id: String,
-        /// Its private key, in PEM.
+        /// The GitHub App's private key, in PEM format.
         key: SecretValue,
     },
 }
@@ -99,20 +99,20 @@ pub struct Overview {
     pub is_private: bool,
     /// The commit from which `pipelines` were read.
     pub commit: Option<String>,
-    /// Its pipeline files.
+    /// The pipeline files on the default branch.
     pub pipelines: Vec<PipelineInfo>,
 }
 
 /// A pipeline file of the default branch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PipelineInfo {
-    /// Its name in `.longshore/`.
+    /// The file's name in `.longshore/`.
     pub file: String,
     /// The problem that prevents the pipeline from starting, if any.
     pub problem: Option<String>,
     /// The pipeline's parameters, if it can be started manually.
     pub manual: Option<Vec<Parameter>>,
-    /// Its schedules.
+    /// The pipeline's schedules.
     pub timers: Vec<Timer>,
 }
 
@@ -157,7 +157,7 @@ impl Repository {
         self.is_called(name) || self.former_names.iter().any(|former| former.eq_ignore_ascii_case(name))
     }
 
-    /// Changes its name and its address, and keeps its label.
+    /// Changes the repository's name and URL, but keeps the label by which its runs refer to it.
     pub fn move_to(&mut self, name: String, url: String) {
         self.url = url;
         if !self.is_called(&name) {

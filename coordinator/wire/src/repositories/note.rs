@@ -10,7 +10,7 @@ pub const SHOWN_MS: Millis = 24 * 60 * 60 * 1000;
 /// One thing that went wrong.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Note {
-    /// What it is about.
+    /// What the note is about.
     pub topic: Topic,
     /// A human-readable message.
     pub message: String,
@@ -31,15 +31,15 @@ pub enum Topic {
     Start,
     /// The Git host is not accepting commit statuses.
     Statuses,
-    /// A delivery had a wrong signature.
+    /// A webhook delivery had a wrong signature.
     Signature,
     /// A webhook delivery was received more than once.
     Replay,
-    /// A delivery was too large, could not be read or acted on, or did not arrive.
+    /// A webhook delivery was too large, could not be read or acted on, or did not arrive.
     Delivery,
     /// A branch or a tag was deleted.
     Deleted,
-    /// A branch or a tag has lost commits.
+    /// A force push has removed commits from a branch or a tag.
     ForcePush,
     /// A commit was gone when it was needed.
     Gone,

@@ -24,7 +24,7 @@ pub struct RepositoryRequest {
     /// The tenant that owns the repository's runs. The default is the caller's tenant, or the current tenant of a
     /// repository that is already connected.
     pub tenant: Option<String>,
-    /// Whether everybody may read its runs.
+    /// Whether anybody is allowed to read the repository's runs.
     #[serde(default)]
     pub public: bool,
     /// Whether to do without a webhook, although the coordinator has a public address.
@@ -38,7 +38,7 @@ pub struct RepositoryRequest {
     pub reuse_name: bool,
 }
 
-/// A repository, and how it is doing.
+/// A repository's settings and current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryView {
     /// The repository's settings.
@@ -57,7 +57,7 @@ pub struct RepositoryView {
 /// The response to `GET /v1/repositories`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryList {
-    /// Sorted by name.
+    /// The repositories, sorted by name.
     pub repositories: Vec<RepositoryView>,
 }
 
@@ -71,9 +71,9 @@ pub struct RemovedRepository {
 /// Events of a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TriggerList {
-    /// Newest first.
+    /// The events, newest first.
     pub events: Vec<Trigger>,
-    /// If there are older ones: the `cursor` of the next page.
+    /// The `cursor` of the next page, if there are older events.
     pub next_cursor: Option<String>,
 }
 
@@ -83,7 +83,7 @@ pub struct TriggerList {
 pub struct StartRequest {
     /// The name of a file in `.longshore/` that has `manual` under `on`.
     pub file: String,
-    /// A branch or a tag; without it, the default branch.
+    /// The branch or tag to run. If omitted, the default branch is used.
     #[serde(rename = "ref")]
     pub reference: Option<String>,
     /// The values of the file's parameters.
@@ -97,7 +97,7 @@ pub struct StartRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Approval {
-    /// The whole id of the commit that may run.
+    /// The full id of the commit to approve.
     pub commit: String,
 }
 
@@ -105,9 +105,9 @@ pub struct Approval {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SignInRequest {
-    /// Its client id.
+    /// The OAuth application's client id.
     pub client_id: String,
-    /// Its client secret.
+    /// The OAuth application's client secret.
     pub client_secret: SecretValue,
 }
 

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::labels::{BRANCH, EVENT, REPOSITORY, TAG};
 
-/// The number of patterns is limited because the journal's writer compiles them whenever a step requests the secret.
+/// The most patterns in a rule. There is a limit because the journal's writer compiles them whenever a step requests
+/// the secret.
 const PATTERNS_MAX: usize = 20;
 
 /// Which runs get a secret: those that a push, a schedule or a person has started on one of these branches or tags.

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Something that has happened in a repository, and what came of it.
+/// A repository event, such as a push, and the runs that it started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trigger {
     /// The event's id. The ids of its runs are derived from it, so processing the event again starts no run twice.
@@ -19,9 +19,9 @@ pub struct Trigger {
     /// queued.
     #[serde(default)]
     pub order: u64,
-    /// Its kind.
+    /// The kind of event.
     pub event: EventName,
-    /// `refs/heads/BRANCH`, `refs/tags/TAG` or `refs/pull/NUMBER/head`.
+    /// The event's Git ref: `refs/heads/BRANCH`, `refs/tags/TAG` or `refs/pull/NUMBER/head`.
     #[serde(rename = "ref")]
     pub reference: String,
     /// The event's commit. While the event is queued, this may be the id of a tag, or empty.
@@ -32,7 +32,7 @@ pub struct Trigger {
     pub author: String,
     /// The commit's first line, or the pull request's title.
     pub title: String,
-    /// Its pull request.
+    /// The event's pull request, if any.
     pub pull: Option<Pull>,
     /// The pipeline file to which the event is limited, if any.
     pub file: Option<String>,
@@ -53,13 +53,14 @@ pub struct Trigger {
 /// A pull request, as the Git host has described it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Pull {
-    /// Its number.
+    /// The pull request's number.
     pub number: u64,
     /// The source branch. For a fork this is `AUTHOR:BRANCH`, which cannot be the name of a real branch.
     pub branch: String,
     /// The target branch.
     pub base: String,
-    /// Whether its commit is on no branch of the repository, or its author may not write there.
+    /// Whether the pull request counts as untrusted: its commit is on no branch of the repository, or its author has no
+    /// write access.
     pub fork: bool,
     /// Whether the pull request must be approved before it runs.
     pub needs_approval: bool,
@@ -71,20 +72,20 @@ pub struct Pull {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TriggerState {
-    /// Its runs are about to start.
+    /// The event's runs are about to start.
     Queued,
-    /// It waits for an approval.
+    /// The event is waiting for approval.
     Waiting,
-    /// Its runs have started, or none will.
+    /// The event's runs have started, or the event starts no runs.
     Done,
 }
 
 /// The result of an event for one pipeline file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Started {
-    /// Its name in `.longshore/`.
+    /// The pipeline file's name in `.longshore/`.
     pub file: String,
-    /// Its run.
+    /// The run that was started, if any.
     pub run: Option<RunId>,
     /// If no run started, one line for each error. Otherwise, the file's warnings.
     pub messages: String,

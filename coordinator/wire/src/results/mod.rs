@@ -24,9 +24,9 @@ pub struct RowList {
 #[strum(serialize_all = "snake_case")]
 #[schemars(rename = "RowChange")]
 pub enum Change {
-    /// It passed in the other run, and fails in this one.
+    /// The row passed in the other run, and fails in this one.
     NewlyFails,
-    /// It failed in the other run, and passes in this one.
+    /// The row failed in the other run, and passes in this one.
     NewlyPasses,
 }
 
@@ -35,20 +35,22 @@ pub enum Change {
 pub struct ChangedRow {
     /// How the result has changed.
     pub change: Change,
-    /// Its result in this run.
+    /// The row's result in this run.
     pub now: Record,
-    /// Its result in the other one.
+    /// The row's result in the other run.
     pub before: Record,
 }
 
-/// The response to `GET /v1/runs/{run}/steps/{step}/changes`. Its counts are those of this page: add them up.
+/// The response to `GET /v1/runs/{run}/steps/{step}/changes`. The counts cover only this page, so add them up over all
+/// pages.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeList {
-    /// First all that newly fail, then all that newly pass. A page may be short or empty though more follow.
+    /// The rows that newly fail, followed by the rows that newly pass. A page can be short or empty even though more
+    /// pages follow.
     pub changes: Vec<ChangedRow>,
     /// Rows that fail in both runs.
     pub still_fail: u64,
-    /// Rows that fail in one run, and that the other lacks or has not scored.
+    /// How many rows fail in one run and are missing or unscored in the other run.
     pub not_compared: u64,
     /// If more may follow: the `cursor` of the next page.
     pub next_cursor: Option<String>,

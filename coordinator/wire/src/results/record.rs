@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Number, Value};
 
-/// JavaScript and spreadsheets round larger integers.
+/// The largest integer that is reported as a number. JavaScript and spreadsheets round larger integers.
 const EXACT_INTEGER_MAX: u64 = 1 << 53;
 
 /// The result of one repeat of one row in one step.
@@ -32,11 +32,11 @@ pub struct Record {
     pub outcome: Option<String>,
     /// How the result counts in the score. `None` while the row is unfinished.
     pub verdict: Option<Verdict>,
-    /// Its command's exit code, if that is its outcome.
+    /// The command's exit code, if the row's outcome is `passed` or `failed`.
     pub exit: Option<u8>,
     /// Human-readable details beyond the outcome's kind and the exit code.
     pub reason: Option<String>,
-    /// If it did not pass: the last line that it printed.
+    /// The last line that the row printed, if the row did not pass.
     pub last_line: Option<String>,
     /// What the row wrote to `$LONGSHORE_OUTPUT`: numbers and strings. `007`, `1e400` and integers beyond 2^53 are
     /// strings.
@@ -52,21 +52,23 @@ pub struct Record {
     pub peak_memory_bytes: Option<u64>,
     /// The CPU time that the row used.
     pub cpu_seconds: Option<f64>,
-    /// The host of its last attempt.
+    /// The host that ran the row's last attempt.
     pub host: Option<String>,
     /// Whether the row reused the cached result of an identical row.
     pub cached: bool,
-    /// Whether it passed after it had failed.
+    /// Whether the row passed after an earlier failure.
     pub flaky: bool,
-    /// Whether it got another try after a failure, by a `retry` rule or on request.
+    /// Whether the row was retried after a failure, by a `retry` rule or on request.
     #[serde(default)]
     pub tried_again: bool,
-    /// Whether the kernel killed one of its processes for lack of memory, also if the command went on.
+    /// Whether the kernel killed one of the row's processes for lack of memory, even if the command continued.
     #[serde(default)]
     pub out_of_memory: bool,
-    /// In an export, the whole row. Elsewhere, its short fields that are not lists or objects.
+    /// The row's input fields. An export has all of them. Other responses have only the short fields that are not lists
+    /// or objects.
     pub fields: BTreeMap<String, Value>,
-    /// The JSON that an export writes in place of `fields`. It is never parsed, which would round long numbers.
+    /// The JSON that an export writes in place of `fields`. It is never parsed, because parsing would round long
+    /// numbers.
     #[serde(skip)]
     pub whole_row: Option<String>,
 }
@@ -151,7 +153,7 @@ impl Record {
         self.as_written.get(name).map(Cow::from).or_else(|| self.values.get(name).map(text_of))
     }
 
-    /// How it ended, for people: `exit code 1`, `timed out`, or the reason.
+    /// Describes how the row ended: `exit code 1`, `timed out`, or the reason.
     pub fn ending(&self) -> String {
         match (&self.reason, self.exit, &self.outcome) {
             (Some(reason), ..) => reason.clone(),

@@ -25,13 +25,13 @@ pub struct Summaries {
 pub struct Summary {
     /// The step.
     pub step: StepName,
-    /// How it ended, once it is settled.
+    /// The step's outcome, once the step is settled.
     pub outcome: Option<Outcome>,
-    /// Rows times repeats. `None` until the rows are read.
+    /// The expected number of results: rows times repeats. `None` until the rows have been read.
     pub total: Option<u64>,
     /// How often each row runs.
     pub repeat: u32,
-    /// Set if the rows are samples of tasks.
+    /// The sample counts, if the rows are samples of tasks.
     #[serde(default)]
     pub samples: Option<SampleCounts>,
     /// What was assumed about the data file, such as which line is its header.
@@ -59,7 +59,7 @@ pub struct Summary {
     pub out_of_memory: u64,
     /// How many rows reused the cached result of an identical row.
     pub cached: u64,
-    /// Results by where their container came from.
+    /// The number of results for each way in which a row got its container, such as by reusing one.
     pub containers: BTreeMap<ContainerUse, u64>,
     /// The hosts that ran rows, sorted by name.
     pub hosts: Vec<HostRows>,
@@ -78,13 +78,13 @@ pub struct Group {
 /// What a host did for a step's rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HostRows {
-    /// Its name.
+    /// The host's name.
     pub host: String,
-    /// The number of results that the host produced, plus its attempts that ended as `infra`.
+    /// The number of results that the host produced, plus its attempts that ended in an infrastructure failure.
     pub attempts: u64,
-    /// How many attempts ended as `infra`, including those that were retried successfully.
+    /// How many attempts ended in an infrastructure failure, including those that were retried successfully.
     pub infra: u64,
-    /// Whether attempts end as `infra` far more often on this host than on the others.
+    /// Whether infrastructure failures are far more frequent on this host than on the others.
     pub suspect: bool,
 }
 
@@ -144,14 +144,16 @@ pub struct Scores {
     pub means: BTreeMap<String, Mean>,
 }
 
-/// The chance that at least one of k repeats of a row, or of k samples of a task, passes, estimated without bias.
+/// An unbiased estimate of pass@k: the chance that at least one of k tries passes. A try is a repeat of a row or a
+/// sample of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PassAtK {
     /// The number of repeats.
     pub k: u32,
     /// The mean over the rows, from 0 to 1.
     pub rate: f64,
-    /// The rows, or with `samples` the tasks, that have k scored results or more. The others are left out.
+    /// How many rows the estimate covers, or with `samples` how many tasks. Those with fewer than k scored results are
+    /// left out.
     pub rows: u64,
 }
 
@@ -171,14 +173,14 @@ pub struct Mean {
 /// 95 % of a normal distribution lie within this many standard deviations.
 const Z: f64 = 1.959_963_984_540_054;
 
-/// The share of the scored rows that passed, with its 95 % interval. All from 0 to 1.
+/// The share of the scored rows that passed, with its 95 % confidence interval. All values range from 0 to 1.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PassRate {
     /// Passed results divided by the sum of passed and failed results.
     pub rate: f64,
     /// The interval's lower end.
     pub low: f64,
-    /// Its upper end.
+    /// The interval's upper end.
     pub high: f64,
 }
 

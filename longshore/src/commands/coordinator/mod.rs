@@ -34,10 +34,11 @@ use crate::state_dir::{StateDir, create_private_dir, unusable};
 /// The name that appears in RabbitMQ's list of connections, and before each line on stderr.
 const NAME: &str = "longshore coordinator";
 
-/// A coordinator becomes leader at once if there is none. After a leader was killed this takes 3 s (P21).
+/// How long to wait for leadership before reporting that this coordinator is a standby. If there is no leader, a
+/// coordinator takes over at once. After a leader was killed, taking over needs 3 s (P21).
 const LEAD_SOON: Duration = Duration::from_secs(1);
 
-/// How long to wait before declaring refused queues again: somebody has to fix them.
+/// How long to wait before redeclaring queues that the broker has refused. An operator has to fix such queues.
 const DECLARE_BACKOFF: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(args: CoordinatorArgs) -> Result<u8, Failure> {
@@ -92,7 +93,7 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         sandboxes: Some(args.sandboxes.config(args.sandbox_pool.clone())),
         repositories: Some(args.repositories.config(&dir)),
         deliver_webhooks: !args.pause_webhooks,
-        // A tick is a second (P8).
+        // The lease is given in seconds, and one tick of the core lasts one second (P8).
         core: CoreConfig { lease_ticks: args.fleet.lease, weights, ..CoreConfig::default() },
         metrics: Some(metrics),
         bucket,
@@ -109,7 +110,7 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
     })
 }
 
-/// An empty variable counts as none.
+/// Opens the TLS certificate, if one is configured. An empty environment variable counts as unset.
 fn certificate(args: &CoordinatorArgs) -> Result<Option<Arc<Certificate>>, Failure> {
     match [&args.tls_cert, &args.tls_key].map(|file| file.as_deref().filter(|file| !file.as_os_str().is_empty())) {
         [None, None] => Ok(None),
@@ -128,8 +129,8 @@ pub(super) fn place(args: &PlaceArgs) -> Result<Place, Failure> {
     Ok(Place { dir, postgres, bucket: bucket.map_err(|reason| Failure::input(format!("--blobs: {reason}")))? })
 }
 
-/// Returns the details once this coordinator leads and its queues exist, as `/readyz` does. Until then it may be a
-/// standby.
+/// Waits until this coordinator is the leader and its queues exist, as `/readyz` requires, and then returns `details`.
+/// Prints a note if the coordinator is a standby meanwhile.
 async fn when_ready(
     mut leading: watch::Receiver<bool>,
     broker: AmqpBroker,
@@ -170,7 +171,7 @@ fn advertised_url(
     Ok(advertise)
 }
 
-/// The reason does not repeat the address, which holds a password (promise 8).
+/// Parses the `--database` address. The error does not quote the address, which holds a password (promise 8).
 fn postgres_address(uri: &str) -> Result<PostgresAddress, Failure> {
     uri.parse().map_err(|reason: String| Failure::input(format!("--database or LONGSHORE_DATABASE: {reason}")))
 }

@@ -30,8 +30,8 @@ pub(super) fn read(token: Option<&str>, file: Option<&Path>) -> Result<(Tokens, 
     Ok((tokens, weights))
 }
 
-/// Reads lines of the form `TOKEN TENANT [weight=N]`. Skips empty lines and those that begin with `#`. No error repeats
-/// a line: it is a secret (promise 8).
+/// Reads lines of the form `TOKEN TENANT [weight=N]`. Skips empty lines and those that begin with `#`. Errors never
+/// quote a line, because it holds a secret (promise 8).
 fn parse(file: &Path, text: &str, weights: &mut Weights) -> Result<Vec<(String, String)>, Failure> {
     let mut tokens = Vec::new();
     for (index, line) in text.lines().enumerate() {

@@ -7,7 +7,7 @@ use super::check::{Check, CheckState};
 use crate::render::format::bytes;
 use crate::state_dir::StateDir;
 
-/// Enough space for the images of the smallest realistic build.
+/// Less free disk space than this causes a warning. It is enough for the images of the smallest realistic build.
 const FREE_BYTES_MIN: u64 = 1_000_000_000;
 
 pub(super) fn check() -> Vec<Check> {
@@ -44,7 +44,8 @@ fn free_space(dir: &Path) -> Check {
     Check::new(name, CheckState::Warning, found).hint("free some space: logs and sources are stored there")
 }
 
-/// The directory, or its nearest parent that exists: the first run creates it.
+/// Returns `dir` if it exists, or else its nearest existing ancestor. The state directory does not exist before the
+/// first run.
 pub(super) fn nearest_existing(dir: &Path) -> PathBuf {
     let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     absolute.ancestors().find(|ancestor| ancestor.is_dir()).unwrap_or(Path::new("/")).to_owned()

@@ -74,7 +74,7 @@ async fn commands(engine: &DockerEngine) -> Check {
         Ok(dir) => nearest_existing(&dir),
         Err(failure) => return Check::new(name, CheckState::NotChecked, failure.into_text_and_hint().0),
     };
-    // Next to the state directory: another file system may behave differently.
+    // Test on the state directory's file system, because another file system could behave differently.
     let dir = match tempfile::Builder::new().prefix(".longshore-doctor-").tempdir_in(&dir) {
         Ok(dir) => dir,
         Err(error) => return Check::new(name, CheckState::NotChecked, format!("{}: {error}", dir.display())),

@@ -65,7 +65,7 @@ pub(super) async fn coordinator(remote: &Remote) -> Check {
     let workers = async {
         let client = runs::fleet(remote)?;
         client.ready().await?;
-        // This needs the token, which /readyz does not.
+        // Listing the workers also tests the token, which `/readyz` does not need.
         Ok::<_, Failure>(client.worker_list().await?)
     };
     let (workers, trusts_any_worker) = match workers.await {

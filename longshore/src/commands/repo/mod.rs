@@ -25,8 +25,8 @@ use crate::{pipeline_file, runs};
 /// How many events `repo show` lists.
 const EVENTS: u32 = 10;
 
-/// How often a started event is polled while the coordinator fetches and checks out its commit, and after how many
-/// polls the user is told about the wait.
+/// How often a manually started event is polled while the coordinator fetches and checks out its commit. After
+/// `QUIET_LOOKS` polls, the user is told about the wait.
 const EVENT_INTERVAL: Duration = Duration::from_millis(200);
 const QUIET_LOOKS: u32 = 50;
 

@@ -7,13 +7,14 @@ use parquet::file::reader::RowGroupReader;
 
 use super::values::{Decoded, Meaning, WriteJson};
 
-/// A batch keeps its pages in memory. So it has as many rows as make about this size, up to the maximum.
+/// The target size of a batch of rows, which keeps its Parquet pages in memory. A batch never has more than
+/// `BATCH_ROWS_MAX` rows.
 const BATCH_BYTES: i64 = 256 * 1024;
 const BATCH_ROWS_MAX: usize = 1024;
 
 pub(super) const ENDS_EARLY: &str = "a column has fewer rows than the file says";
 
-/// Where an entry stands in its row.
+/// Parquet's definition and repetition levels, which give an entry's position in its row's nested structure.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Levels {
     /// How many of the optional and repeated fields on the column's path are present.

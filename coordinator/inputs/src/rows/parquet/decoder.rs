@@ -13,12 +13,13 @@ use super::range_index::RangeIndex;
 use super::shape::Node;
 use super::values::Decoded;
 
-/// A page of each column is in memory. Writers aim at 1 MiB for a page, but a page of large rows can be most of its
-/// file. So the decoder may use this much, and a multiple of the file's size.
+/// The decoder's memory limit is this base plus a multiple of the file's size. The decoder holds one page of each
+/// column. Parquet writers aim at 1 MiB per page, but a page of large rows can be most of the file.
 const MEMORY_BYTES_BASE: u64 = 1 << 30;
 const MEMORY_PER_FILE_BYTE: u64 = 8;
 
-/// Ends a decoder that a damaged file has sent into an endless loop. One second is added for each MiB of the file.
+/// The decoder's CPU time limit, which stops an endless loop on a damaged file. One second is added for each MiB of the
+/// file.
 const CPU_SECONDS_BASE: u64 = 300;
 
 pub(super) fn run() -> ExitCode {
@@ -70,8 +71,8 @@ fn limit_resources(file_bytes: u64) -> io::Result<()> {
         let inherited = getrlimit(resource);
         setrlimit(resource, Rlimit { current: Some(wanted.min(inherited.current.unwrap_or(u64::MAX))), ..inherited })?;
     }
-    // If memory runs out before the decoder reaches its limit, the kernel should kill this process. Not every sandbox
-    // has the file.
+    // If memory runs out before the decoder reaches its limit, the kernel should kill this process. Errors are ignored,
+    // because some sandboxes lack `oom_score_adj`.
     drop(std::fs::write("/proc/self/oom_score_adj", "1000"));
     Ok(())
 }

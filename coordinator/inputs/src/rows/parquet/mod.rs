@@ -22,7 +22,8 @@ use super::writer::Writer;
 /// The argument that makes this program the decoder.
 const DECODER_ARGUMENT: &str = "--decode-parquet";
 
-/// Enough for the decoder's own message. It may quote the file.
+/// How much of the decoder's error message is kept. The limit fits the decoder's own words, and truncates long quotes
+/// from the file.
 const MESSAGE_CHARS_MAX: usize = 300;
 
 /// Whether this program's `main` calls [`decode_parquet_if_asked`]. A program that does not must not be started as the
@@ -36,7 +37,8 @@ pub fn decode_parquet_if_asked() -> Option<ExitCode> {
     std::env::args_os().nth(1).is_some_and(|argument| argument == DECODER_ARGUMENT).then(decoder::run)
 }
 
-/// A table's first column may be called `PAR1` too. In Parquet a Thrift field follows.
+/// Whether a file is Parquet. The magic bytes `PAR1` are not enough, because they could be the name of a CSV file's
+/// first column. In Parquet, a Thrift field follows them.
 pub(super) fn is_parquet(magic: &[u8], extension: &str) -> bool {
     magic.starts_with(b"PAR1\x15") || (magic.starts_with(b"PAR") && extension == "parquet")
 }
@@ -45,7 +47,7 @@ pub(super) fn read(file: impl Read, room: Room<'_>, writer: &mut Writer<'_>) -> 
     if !HAS_DECODER.load(Ordering::Relaxed) {
         return Err(RowsError::of_file("this program cannot read Parquet"));
     }
-    // The schema is at the end of the file, which may be a pipe or a part of a tar.
+    // Copy the input to a seekable file. The schema is at the end, and the input could be a pipe or a tar entry.
     let mut copy = room.new_file()?;
     room.append(file, &mut copy)?;
     let mut messages = room.new_file()?;
@@ -79,7 +81,7 @@ fn add_rows(output: impl Read, room: Room<'_>, writer: &mut Writer<'_>) -> Resul
     for number in 1.. {
         line.clear();
         let bytes = output.read_until(b'\n', &mut line).map_err(RowsError::Read)? as u64;
-        // After half a line, the decoder's exit status says what has happened.
+        // Stop at an incomplete line. The decoder's exit status then says what happened.
         let Some(row) = line.strip_suffix(b"\n") else { break };
         total += bytes;
         room.take(bytes, total).map_err(|reason| RowsError::at(number, reason))?;

@@ -3,7 +3,8 @@
 use parquet::file::metadata::FileMetaData;
 use serde_json::Value;
 
-/// A named index, such as `task_id` after `set_index("task_id")`. One without a name has only positions.
+/// A named pandas index, such as `task_id` after `set_index("task_id")`. An unnamed index is ignored, because it holds
+/// only row positions.
 pub(super) struct RangeIndex {
     /// The index's name, as a JSON string.
     name: String,

@@ -19,12 +19,12 @@ pub(super) struct Node {
 
 enum Shape {
     Value,
-    /// `null` below this definition level.
+    /// An optional field. It is `null` if the entry's definition level is below `definition`.
     Optional {
         definition: i16,
         content: Box<Node>,
     },
-    /// Each name is JSON, with its colon.
+    /// A struct's fields. Each name is already encoded as JSON and followed by a colon.
     Struct(Vec<(String, Node)>),
     /// A list, or a map if its item is a `MapEntry`. The levels are those of an item that is not the first.
     Repeated {
@@ -42,7 +42,7 @@ enum Shape {
 struct Place {
     levels: Levels,
     first_column: usize,
-    /// How many objects and lists are around it.
+    /// How many objects and lists enclose the field.
     depth: usize,
 }
 
@@ -58,7 +58,7 @@ impl Node {
         Self::of_struct(root, Place::default())
     }
 
-    /// Consumes the entries that this part of the current row has.
+    /// Writes this node's part of the current row as JSON, and consumes the corresponding column entries.
     pub(super) fn write(&self, columns: &mut [Box<dyn Column>], out: &mut Vec<u8>) -> Decoded<()> {
         let first = self.columns.start;
         match &self.shape {
@@ -102,7 +102,8 @@ impl Node {
         if out.len() > WHOLE_ROW_BYTES_MAX { Err(too_large().into()) } else { Ok(()) }
     }
 
-    /// A null or an empty list has one entry in each of its columns.
+    /// Skips this node if it is null or an empty list, and returns whether it did. Such a node still has one entry in
+    /// each of its columns.
     fn skip_if_absent(&self, definition: i16, columns: &mut [Box<dyn Column>]) -> Decoded<bool> {
         let is_absent = columns[self.columns.start].peek()?.ok_or(ENDS_EARLY)?.definition < definition;
         if is_absent {
@@ -124,7 +125,7 @@ impl Node {
         }
     }
 
-    /// One occurrence of a field.
+    /// Builds the node for a single value of a field, regardless of whether the field is optional or repeated.
     fn of_content(field: &Type, place: Place) -> Decoded<Self> {
         if place.depth > DEPTH_MAX {
             return Err(format!("its rows are nested more than {DEPTH_MAX} levels deep").into());
@@ -138,7 +139,8 @@ impl Node {
             [only] if (is_map || annotation == ConvertedType::LIST) && is_repeated(only) => only,
             _ => return Self::of_struct(field, place),
         };
-        // Old writers have no group around a list's item, and mark a struct of one field by these names.
+        // Old Parquet writers put no wrapper group around a list's item. They use these names to mark an item that is a
+        // struct with one field.
         let is_wrapper = repeated.name() != "array" && repeated.name() != format!("{}_tuple", field.name());
         let inner = if repeated.is_primitive() { &[] } else { repeated.get_fields() };
         let place = place.of_item();

@@ -12,7 +12,7 @@ use parquet::basic::{ConvertedType, LogicalType, TimeUnit};
 use parquet::data_type::{ByteArray, FixedLenByteArray, Int96};
 use parquet::schema::types::ColumnDescriptor;
 
-/// Errors are untyped, because the decoder only prints them.
+/// The result of a decoding step. Errors are untyped, because the decoder only prints them.
 pub(super) type Decoded<T> = Result<T, Box<dyn std::error::Error>>;
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
