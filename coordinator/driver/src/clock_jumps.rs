@@ -4,7 +4,8 @@ use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
 use tokio::time::Instant;
 
-/// A smaller difference between the two clocks may be a thread that was preempted between reading them.
+/// The smallest difference between the two clocks that counts as a jump. A smaller difference can come from a thread
+/// that was preempted between the two readings.
 pub(crate) const JUMP_MS_MIN: u64 = 1000;
 
 /// A simultaneous reading of the wall clock and the monotonic clock.

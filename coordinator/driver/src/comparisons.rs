@@ -1,5 +1,5 @@
-//! Compares the sources of cached snapshots with those of waiting steps (P36). That reads blobs, so the writer leaves
-//! it to tasks.
+//! Compares the sources of cached snapshots with those of waiting steps (P36). A comparison reads blobs, so it runs in
+//! a background task and not in the writer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::tasks::TaskHandles;
 /// How many comparisons run concurrently. Each holds two manifests in memory.
 const AT_ONCE_MAX: usize = 2;
 
-/// If the blob store is slower than this, running the step is the better choice.
+/// The timeout for one comparison. If the blob store is slower than this, running the step is the better choice.
 const TIME_MAX: Duration = Duration::from_mins(1);
 
 pub(crate) struct Comparisons(Arc<Semaphore>);
@@ -27,7 +27,7 @@ impl Comparisons {
         Self(Arc::new(Semaphore::new(AT_ONCE_MAX)))
     }
 
-    /// Starts a task that answers the writer. Any failure makes the cache record a miss.
+    /// Starts a task that compares the sources and sends the result to the writer. Any failure counts as a cache miss.
     pub(crate) fn start(&self, comparison: Comparison, blobs: Blobs, tasks: &TaskHandles) {
         let turns = Arc::clone(&self.0);
         let writer = tasks.reports.clone();
@@ -39,7 +39,7 @@ impl Comparisons {
                 Ok(update) => update.err(),
                 Err(_) => Some("the manifests could not be read in time".to_owned()),
             };
-            // This fails only when the term has ended.
+            // This fails only when the leader's term has ended.
             let _ = writer.send(TaskResult::Compared { comparison: Box::new(comparison), obstacle }).await;
         }));
     }

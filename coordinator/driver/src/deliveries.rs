@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 
 use crate::SHARD;
 
-/// The limit of unacknowledged event messages. A worker has one in flight, with at most 32 events: 2,000 events take a
-/// transaction of about 300 ms, a tenth of the time in which an epoch lapses (P21).
+/// The limit of unacknowledged event messages. Each worker has one message in flight, with at most 32 events. Saving
+/// 2,000 events takes about 300 ms, which is a tenth of the time after which the leader's epoch expires (P21).
 const PREFETCH_EVENTS: u16 = 64;
 
 /// The limit of unacknowledged heartbeats: as many as a fleet of a thousand workers sends while an fsync takes 100 ms.
@@ -18,8 +18,8 @@ const PREFETCH_EVENTS: u16 = 64;
 const PREFETCH_HEARTBEATS: u16 = 256;
 
 /// The limit of unacknowledged output messages of 256 KiB each: 3 MiB. A transaction of that size takes about 30 ms.
-/// Meanwhile the output is in memory as segments, as rows and inside the database, and as much again has arrived: with
-/// 8 MiB, a coordinator on a busy disk used 88 MiB.
+/// During the transaction, the output is in memory three times (as segments, as rows and inside the database), and the
+/// same amount of new output arrives. With a limit of 8 MiB, a coordinator on a busy disk used 88 MiB.
 const PREFETCH_OUTPUT: u16 = 12;
 
 /// The queue that a message came from, which determines how the message is decoded.
@@ -37,8 +37,8 @@ pub(crate) struct Deliveries {
 }
 
 impl Deliveries {
-    /// The consumers arrive through `connecting` once the broker is connected. Until then, runs can be submitted and
-    /// shown.
+    /// Creates a reader that has no consumers yet. The consumers arrive through `connecting` once the broker is
+    /// connected. Until then, runs can be submitted and shown.
     pub(crate) fn new(connecting: mpsc::Receiver<[Consumer; 3]>) -> Self {
         Self { connecting, consumers: None }
     }
@@ -48,7 +48,7 @@ impl Deliveries {
         if self.consumers.is_none() {
             self.consumers = self.connecting.recv().await;
         }
-        // Without consumers the term is ending, and its token stops this wait.
+        // If no consumers arrived, the leader's term is ending, and the term's cancellation token stops this wait.
         let Some([events, heartbeats, output]) = &mut self.consumers else { return std::future::pending().await };
         tokio::select! {
             biased;

@@ -1,14 +1,15 @@
-//! Why a term ends early.
+//! Why a leader's term ends early.
 
 use longshore_storage::store::StoreError;
 
-/// Why a term could not begin or continue.
+/// Why a leader's term could not begin or continue.
 #[derive(Debug, thiserror::Error)]
 pub enum TermError {
     /// The epoch was lost, or the store failed. Another term may succeed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Our own core rejects the journal: a bug or a damaged file. Nobody can lead until someone repairs it.
+    /// The core rejects the journal, because of a bug or a damaged file. No coordinator can lead until the cause is
+    /// fixed.
     #[error("the journal cannot be replayed: {0}")]
     Replay(String),
 }

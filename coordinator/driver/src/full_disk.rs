@@ -37,7 +37,7 @@ impl FullDisk {
             if reserve.lacks_bytes() {
                 disk.pause(reserve, Reserve::release_for_start);
             } else if reserve.room().is_some_and(Room::is_low) {
-                // Clean up before reading the messages that are waiting in the broker. This pause ends after that
+                // Clean up before reading the messages that are waiting in the broker. The pause ends after the
                 // cleanup.
                 reserve.release_for_start();
                 disk.paused.send_replace(true);
@@ -49,8 +49,8 @@ impl FullDisk {
         disk
     }
 
-    /// Pauses if a full disk is why the store has failed. Call it between two terms: a term obeys only a pause that has
-    /// begun before it.
+    /// Pauses the coordinator if the store has failed because the disk is full. Call this between two terms of
+    /// leadership, because a term ignores a pause that begins after the term has started.
     pub async fn after_store_failed(self: &Arc<Self>) {
         self.with_reserve(|disk, reserve| {
             if reserve.lacks_bytes() {
@@ -93,7 +93,8 @@ impl FullDisk {
         }
     }
 
-    /// A paused coordinator does no work for its fleet, so the alert for a missing leader must fire.
+    /// Sets the gauge `longshore_leader`. A paused coordinator reports 0: it does no work for its fleet, so the alert
+    /// for a missing leader must fire.
     pub fn set_leader_gauge(&self, is_leading: bool) {
         metrics::gauge!("longshore_leader").set(f64::from(u8::from(is_leading && !*self.paused.borrow())));
     }

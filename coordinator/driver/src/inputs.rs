@@ -46,26 +46,27 @@ pub(crate) enum TaskResult {
     /// How many messages a job queue held. `dispatched` is how many jobs had been dispatched to it when its length was
     /// requested.
     QueueLength { queue: JobQueue, dispatched: u64, messages: u32 },
-    /// The open end of a log was sealed, or that failed.
+    /// The newest lines of a log were sealed (written to chunk files), or sealing them failed.
     Sealed { claim: AttemptId, chunks: Result<Vec<(ChunkRow, Sealed)>, ChunkError> },
     /// Part of a log was read, to be copied into the log of a step that reuses the result.
     Copied(LogPiece),
-    /// Sources were compared for the core.
+    /// The sources of a cached snapshot were compared with those of a step. `obstacle` says why the snapshot cannot be
+    /// used.
     Compared { comparison: Box<Comparison>, obstacle: Option<String> },
-    /// Rows were read for the core.
+    /// The data rows that the core requested were read.
     Rows { by: RowsAsker, answer: RowsAnswer },
-    /// Deliveries of a webhook were tried. The reply comes once that is saved.
+    /// The webhook sender has results of deliveries to save. The writer replies once the changes are saved.
     Documents { changes: DocumentChanges, reply: oneshot::Sender<()> },
 }
 
-/// The next lines of the log that an attempt follows (P26).
+/// The next lines to copy into the log of a follower, which is an attempt that reuses another attempt's result (P26).
 #[derive(Debug)]
 pub(crate) struct LogPiece {
     pub(crate) follower: AttemptId,
     pub(crate) segments: Vec<Segment>,
     /// Whether the copy is complete, without gaps. Set only in the last piece.
     pub(crate) whole: Option<bool>,
-    /// Bounds the pieces in memory.
+    /// A semaphore permit, which limits how many pieces are in memory.
     pub(crate) _permit: OwnedSemaphorePermit,
 }
 

@@ -1,4 +1,4 @@
-//! Job queues: how many jobs went to each, and whether one may be lost (P6).
+//! Counts the jobs sent to each queue and reads the queues' lengths, so that the core can detect a lost job (P6).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::inputs::TaskResult;
 /// A request for the length of a queue, with the number of jobs dispatched to it so far.
 pub(crate) type LengthRequest = (JobQueue, u64);
 
-/// The jobs of this term, by queue.
+/// How many jobs were sent to each queue during this leader's term.
 #[derive(Debug, Default)]
 pub(crate) struct JobCounts(BTreeMap<JobQueue, Count>);
 
@@ -42,7 +42,8 @@ impl JobCounts {
         self.0.get(queue).is_none_or(|count| count.dispatched == dispatched)
     }
 
-    /// Workers with a job that is not confirmed, and so may not be in their queue yet.
+    /// The workers that have a job which the broker has not confirmed. Such a job might not be in the worker's queue
+    /// yet.
     pub(crate) fn workers_with_unconfirmed(&self) -> BTreeSet<WorkerId> {
         let unconfirmed = self.0.iter().filter(|(_, count)| count.dispatched != count.confirmed);
         let worker = |queue: &JobQueue| match queue {

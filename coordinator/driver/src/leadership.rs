@@ -1,7 +1,7 @@
 //! The one way to run something while this coordinator leads (P21).
 //!
-//! Another coordinator may lead between two terms, so each term reads its state from the store again, and no task of
-//! one term may still be running in the next.
+//! A *term* is one uninterrupted period of leadership. Another coordinator might lead between two terms, so each term
+//! reads its state from the store again. All tasks of one term must have ended before the next term starts.
 
 use longshore_protocol::process::{Tasks, watch};
 use tokio::task::JoinHandle;

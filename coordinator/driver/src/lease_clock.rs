@@ -1,4 +1,5 @@
-//! The lease clock (P8): one tick a second through the heartbeat queue, at most one in flight.
+//! The lease clock (P8). The leader sends itself one tick message a second through the heartbeat queue, with at most
+//! one tick in flight.
 //!
 //! A worker's silence is counted in ticks that came back. So whatever delays the queue also stops the clock.
 
@@ -12,7 +13,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::{SHARD, Shared};
 
-/// Sends ticks until it is dropped. `returned` holds the highest number that came back.
+/// Sends ticks until the future is dropped. `returned` holds the number of the newest tick that came back.
 pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch::Receiver<u64>) {
     let Shared { broker, topology, tick, lease, .. } = shared;
     let to = topology.heartbeats(SHARD).address();
@@ -31,7 +32,7 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
         }
         // After one lease duration, the tick has expired in its queue and will not come back.
         drop(tokio::time::timeout(lease, returned.wait_for(|returned| *returned >= number)).await);
-        // The next tick is a whole interval away, however long this one took: silence never counts faster than time.
+        // Wait a whole interval before the next tick, however long this tick took, so that a lease never expires early.
         interval.reset();
     }
 }
@@ -41,8 +42,8 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
 pub(crate) enum Arrival {
     InTime,
     Late(Duration),
-    /// The term's first tick came back long after the term began. It may only have waited for the connection to the
-    /// broker.
+    /// The leader's term's first tick came back long after the term began. It may only have waited for the connection
+    /// to the broker.
     SlowStart,
 }
 
@@ -61,9 +62,10 @@ impl ReturnedTicks {
 
     /// Records a tick that came back. Returns `None` for a duplicate.
     ///
-    /// The heartbeat queue drops messages after a lease. A tick that took at most half a lease proves that every
-    /// heartbeat of the half before was read. A slower one shows that this coordinator is behind, which says nothing
-    /// about silent workers. Each tick was sent after the previous one came back.
+    /// The heartbeat queue drops messages that are older than the lease duration. If a tick took at most half that
+    /// duration, every heartbeat from the preceding half was read. A slower tick shows only that this coordinator is
+    /// behind, and not that any worker is silent. The time is measured from the return of the previous tick, because
+    /// each tick is sent after that.
     pub(crate) fn returned(&mut self, number: u64, lease: Duration) -> Option<Arrival> {
         if number <= self.last {
             return None;

@@ -89,9 +89,10 @@ pub struct Shared {
     pub lease: Duration,
     /// Whether webhook deliveries are sent. If not, they stay in their queues.
     pub deliver_webhooks: bool,
-    /// Whether only workers with a pass get secrets and blobs, and only for their own attempts (P33).
+    /// Whether only workers with a pass get secrets and blobs, and only for their own attempts (P33). A pass records
+    /// that the worker has presented a valid token with its public key.
     pub strict_workers: bool,
-    /// `true` while the disk is full. A new term then leaves the workers' messages in the broker.
+    /// `true` while the disk is full. A new term of leadership then leaves the workers' messages in the broker.
     pub paused: watch::Receiver<bool>,
     /// Publishes the current list of workers.
     pub workers: watch::Sender<Vec<WorkerView>>,

@@ -22,21 +22,22 @@ use crate::Shared;
 use crate::inputs::{LogPiece, TaskResult};
 use crate::tasks::TaskHandles;
 
-/// The limit of pieces that are being read or are waiting for the writer. Ten thousand steps may hit the cache at once.
+/// The limit of log pieces that are being read or are waiting for the writer. Ten thousand steps may hit the cache at
+/// once.
 const PIECES_MAX: usize = 16;
 
-/// A piece ends with the page of rows that exceeds this size.
+/// The approximate size of one piece of a copied log. Reading stops after the page of log rows that reaches this size.
 const PIECE_BYTES: usize = 256 * 1024;
 
 /// The delay before a retry after a store or a disk has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The log copies of one term.
+/// The logs that are being copied during this leader's term.
 pub(crate) struct LogCopies {
-    /// For each following attempt: the run that it copies from, and a guard that cancels its task.
+    /// For each attempt that reuses a result: the run that it copies from, and a guard that cancels its task.
     open: BTreeMap<(ExecutionId, Attempt), (RunId, DropGuard)>,
-    /// Copies that have no task yet: the follower, the source log, and a token that is cancelled when the follower's
-    /// log closes.
+    /// Copies that have no task yet: the destination log, the source log, and a token that is cancelled when the
+    /// destination log closes.
     new: Vec<(AttemptId, AttemptId, CancellationToken)>,
     pieces: Arc<Semaphore>,
 }
@@ -89,11 +90,11 @@ struct LogCopy {
     log: AttemptId,
     /// Whether failed reads are retried. `false` for the store of another process, where a retry would not help.
     may_retry: bool,
-    /// Whether nothing was missing so far.
+    /// Whether the copy has no gap so far.
     whole: bool,
 }
 
-/// What follows a piece.
+/// The state of the rest of the source log, after a piece was read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rest {
     Stored,

@@ -7,14 +7,14 @@ use longshore_protocol::ExecutionId;
 use longshore_storage::store::recover::JournalRow;
 use longshore_storage::store::row_journal::RowJournal;
 
-/// The rows that are open. Each is known by the execution of its first step.
+/// The data rows that are in progress. Each row is identified by the execution id of its first step.
 #[derive(Debug, Default)]
 pub(crate) struct OpenRows {
     /// The row of each step and rebuild.
     rows: BTreeMap<ExecutionId, ExecutionId>,
     open: BTreeMap<ExecutionId, OpenRow>,
-    /// For each unsettled head step, the number of its newest checkpoint entry. The last checkpoint before the step
-    /// settles stays in the journal.
+    /// For each unsettled step with `for_each`, the number of its newest `RowClosed` entry, which serves as a
+    /// checkpoint. The last checkpoint before the step settles stays in the journal.
     checkpoints: BTreeMap<ExecutionId, u64>,
 }
 
@@ -43,7 +43,8 @@ impl OpenRows {
         self.rows.contains_key(&execution)
     }
 
-    /// Must be called for each journal entry that the core appends or replays.
+    /// Assigns a journal entry to its data row, and returns the row if the entry closes it. Must be called for each
+    /// journal entry that the core appends or replays.
     pub(crate) fn note(&mut self, seq: u64, at_ms: Millis, entry: &Entry) -> Option<ClosedRow> {
         let execution = entry.execution()?;
         let (row, new) = match entry {
@@ -65,7 +66,8 @@ impl OpenRows {
         None
     }
 
-    /// `None` on replay: the row's entries have left the journal.
+    /// Stops tracking a row and returns what to archive. Returns `None` during a replay, because the row's entries have
+    /// already left the journal.
     fn close(&mut self, row: ExecutionId, previous_checkpoint: Option<u64>) -> Option<ClosedRow> {
         let OpenRow { entries, executions } = self.open.remove(&row)?;
         for execution in &executions {

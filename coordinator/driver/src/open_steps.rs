@@ -18,7 +18,7 @@ pub(crate) struct OpenSteps {
 
 #[derive(Debug, Default)]
 struct Phases {
-    /// A step that was never seen counts as settled, which is not open.
+    /// The phase of each step, by index. A step whose phase was never recorded counts as settled.
     of_steps: Vec<StepPhase>,
     open: u32,
 }

@@ -1,4 +1,5 @@
-//! Publishes the messages that transactions decided (P3): in order, each until the broker confirms it.
+//! Publishes the outbox: the messages that transactions have saved for sending (P3). Messages are published in order,
+//! and each is retried until the broker confirms it.
 //!
 //! Rows are read from the store. So messages that a crash left behind go first, and memory does not grow while the
 //! broker is unreachable. The writer deletes confirmed rows.
@@ -31,7 +32,7 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// The longest delay. It equals the workers' longest delay before they reconnect (P8).
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 
-/// Another coordinator may lead after this time without a renewal.
+/// The time after which an epoch that was not renewed expires, so that another coordinator can take over.
 const LAPSE: Duration = Duration::from_millis(LAPSE_MS);
 
 /// The newest rows of the outbox, handed over in memory: reading them back would delay the job that follows a step. A
@@ -46,7 +47,7 @@ pub(crate) struct NewestRows {
 }
 
 impl NewestRows {
-    /// At the beginning of a term, all rows are in the store.
+    /// The value at the start of a leader's term, when all outbox rows are in the store and none is in memory.
     pub(crate) fn recovered(last: i64) -> Self {
         Self { after: last, last, rows: Arc::new([]) }
     }
@@ -59,13 +60,13 @@ impl NewestRows {
     }
 }
 
-/// The publisher of one term.
+/// Publishes the outbox during one term of leadership.
 pub(crate) struct Publisher {
     broker: Arc<dyn Broker>,
     topology: Topology,
     store: Arc<dyn Store>,
     newest_rows: watch::Receiver<NewestRows>,
-    /// When the last transaction began that renewed the epoch; `None` before the term's first.
+    /// The start time of the last transaction that renewed the epoch. `None` before this leader's first transaction.
     renewed: watch::Receiver<Option<Instant>>,
     reports: mpsc::Sender<TaskResult>,
     /// The queues of pools that were declared.
@@ -145,12 +146,13 @@ impl Publisher {
         Ok(Some(published))
     }
 
-    /// P21: only the leader publishes. A process that was frozen wakes with messages in hand, and learns only from its
-    /// next transaction that another one leads.
+    /// Waits until the epoch has been renewed recently, because only the leader is allowed to publish (P21). A frozen
+    /// process can wake up with messages still to send. It learns only from its next transaction that another process
+    /// has become the leader.
     async fn wait_until_leading(&mut self) {
         while self.renewed.borrow_and_update().is_none_or(|renewed| renewed.elapsed() >= LAPSE) {
             if self.renewed.changed().await.is_err() {
-                // The term is over, and this task is about to be cancelled.
+                // The leader's term is over, and this task is about to be cancelled.
                 std::future::pending::<()>().await;
             }
         }
@@ -171,7 +173,8 @@ impl Publisher {
         Ok(())
     }
 
-    /// A pool's queue must hold jobs even before the pool has workers. A worker declares its own queue.
+    /// Declares the pool queues to which these rows send jobs. A pool's queue must hold jobs even before the pool has
+    /// workers. A worker declares its own queue.
     async fn declare_pools(&mut self, rows: &[OutboxRow]) -> Result<(), OutboxError> {
         for row in rows {
             if let OutboxAbout::Job { queue, .. } = &row.about
@@ -187,14 +190,15 @@ impl Publisher {
 
     async fn report(&self, reports: Vec<TaskResult>) {
         for report in reports {
-            // If the term is over, nobody receives this. The rows stay, and the next term publishes them again.
+            // If the leader's term is over, nobody receives this. The rows stay, and the next term publishes them
+            // again.
             drop(self.reports.send(report).await);
         }
     }
 }
 
-/// Control messages to one worker share a body, because the worker reads all of them. Each job has its own, because
-/// workers claim jobs one by one (P4).
+/// Turns outbox rows into broker messages. Control messages to one worker are combined, because the worker reads all of
+/// them. Each job gets its own message, because workers claim jobs one by one (P4).
 fn messages(rows: &[OutboxRow]) -> Vec<Outgoing> {
     let mut messages = Vec::new();
     for row in rows {

@@ -12,8 +12,8 @@ use crate::metrics::seconds;
 /// ends.
 const WITHOUT_WORKERS_MAX: usize = 100;
 
-/// The pools that have series. Their gauges are set to 0 when the term ends, so that no autoscaler acts on a standby's
-/// old values.
+/// The pools that have metric series. Their gauges are set to 0 when the leader's term ends, so that no autoscaler acts
+/// on a standby's old values.
 #[derive(Default)]
 pub(crate) struct PoolGauges(BTreeSet<PoolName>);
 

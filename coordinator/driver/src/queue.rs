@@ -77,7 +77,7 @@ mod tests {
         }
     }
 
-    /// The seconds at which passes start within a minute, if the first pass returns `next` with the 10th second.
+    /// Returns the seconds at which passes start during one minute. The first pass returns `next` with a time of 10 s.
     async fn passes(subject: Subject, changes: DocumentChanges, next: fn(Instant) -> NextPass) -> Vec<u64> {
         let feed = Feed::default();
         let start = Instant::now();

@@ -21,7 +21,7 @@ use crate::usage::TenantUsage;
 /// Rows of the outbox read at a time.
 const OUTBOX_PAGE: u32 = 1_000;
 
-/// The writer's state at the beginning of a term.
+/// The writer's state at the beginning of a leader's term.
 pub(crate) struct Recovered {
     pub(crate) core: Core,
     /// The time of the newest journal entry.
@@ -54,7 +54,7 @@ pub(crate) async fn recover(shared: &Shared) -> Result<Recovered, TermError> {
         runs.extend(entry.run());
         rows.note(seq, at, &entry);
         usage.note(&entry);
-        // The replay has no await of its own, and other tasks share this thread.
+        // Yield now and then, because the replay never waits and other tasks share this thread.
         tokio::task::consume_budget().await;
     }
     let counters = shared.store.counters().await?;

@@ -18,11 +18,12 @@ use tokio::sync::{mpsc, oneshot};
 /// How many requests may wait for the next transaction, which takes milliseconds. Further callers wait to send theirs.
 pub const REQUESTS_MAX: usize = 64;
 
-/// How long a request waits for this process to lead. If nobody else leads, that takes milliseconds.
+/// How long a request waits for this process to become the leader. If there is no other leader, becoming one takes
+/// milliseconds.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
 /// A request to the leader. The writer replies once the transaction is saved; if the reply's sender is dropped instead,
-/// the term has ended.
+/// the leader's term has ended.
 #[derive(Debug)]
 pub enum Request {
     /// Handle another request, and save an audit entry with it if it changes something.
@@ -128,7 +129,8 @@ pub enum Request {
         name: String,
         /// The encrypted value, or `None` to remove the secret.
         sealed: Option<Sealed>,
-        /// The change to the secret's rule, which is saved in the same transaction.
+        /// The change to the rule that limits the secret to certain branches and tags. It is saved in the same
+        /// transaction.
         rule: DocumentChanges,
         /// Signals that the change is saved.
         reply: oneshot::Sender<()>,
@@ -234,7 +236,8 @@ impl Request {
         }
     }
 
-    /// How many steps the request may change, at least 1. The sum bounds a batch.
+    /// The maximum number of steps that the request can change, and at least 1. The sum over all requests limits the
+    /// size of a batch.
     pub(crate) fn steps(&self) -> usize {
         match self {
             Self::Audited { request, .. } => request.steps(),
@@ -275,7 +278,7 @@ pub async fn ask<T>(
         driver.send(request(reply)).await.ok()?;
         answer.await.ok()
     };
-    // Stop waiting when the term ends: otherwise the request would wait for the next term, or for ever.
+    // Stop waiting when the leader's term ends: otherwise the request would wait for the next term, or for ever.
     tokio::select! {
         biased;
         answer = answered => answer,

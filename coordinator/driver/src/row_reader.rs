@@ -1,4 +1,5 @@
-//! Reads the rows that the core wants (P32): from their blob, and for the user's retry from their results too.
+//! Reads the data rows that the core requests (P32) from their blob. When a user retries rows, their earlier results
+//! are read too.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -18,13 +19,14 @@ use crate::Shared;
 use crate::inputs::TaskResult;
 use crate::tasks::TaskHandles;
 
-/// A page of rows ends with the row that exceeds this size, because a page is written in one transaction.
+/// The approximate size limit of a page of data rows, which must fit into one transaction. The row that exceeds the
+/// limit is the page's last.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The delay before a retry after a store or a disk has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// After this many consecutive failures the step ends as `infra`, and its result says why.
+/// How many times a read is tried. After that, the step ends as an infrastructure failure, and its result says why.
 const TRIES: u32 = 30;
 
 #[derive(Debug, thiserror::Error)]
@@ -47,19 +49,19 @@ impl ReadError {
     }
 }
 
-/// Reads data rows for the writer during one term.
+/// Reads data rows for the writer during one term of leadership.
 #[derive(Clone, Default)]
 pub(crate) struct RowReader {
-    /// The rows that were prepared last. The lock lets one step at a time use the disk for that, and the instances of a
-    /// matrix share the result.
+    /// The data set that was prepared last, which the instances of a matrix share. The lock lets only one step at a
+    /// time use the disk to prepare its rows.
     prepared: Arc<Mutex<Option<(RunId, RowsQuestion, RowData)>>>,
     /// Held by the one task that has a large row in memory.
     large_rows: Arc<Mutex<()>>,
 }
 
 impl RowReader {
-    /// Starts a task for a question. Call this once the batch is saved: a retry reads results that may be in that
-    /// batch.
+    /// Starts a task that reads the requested rows. Call this once the batch is saved: a retry reads results that may
+    /// be in that batch.
     pub(crate) fn start(&self, wanted: RowsWanted, shared: &Shared, tasks: &TaskHandles) {
         let by = wanted.by;
         let reader = self.clone();
@@ -81,7 +83,7 @@ impl RowReader {
                     }
                 }
             };
-            // If the term is over, the next leader asks again.
+            // If the leader's term is over, the next leader asks again.
             drop(writer.send(TaskResult::Rows { by, answer }).await);
         }));
     }
@@ -134,7 +136,8 @@ impl StepRows<'_> {
     }
 }
 
-/// The first rows of which any member has one of the verdicts.
+/// The ids of the first `limit` data rows after `after` for which any of the steps in `members` has one of the
+/// verdicts.
 async fn covered(
     shared: &Shared,
     run: RunId,

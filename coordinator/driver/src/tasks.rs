@@ -42,14 +42,15 @@ pub(crate) struct Started {
     pub(crate) handles: TaskHandles,
     pub(crate) deliveries: Deliveries,
     pub(crate) reports: mpsc::Receiver<TaskResult>,
-    /// To be signalled once the term's first transaction is saved.
+    /// To be signalled once the leader's term's first transaction is saved.
     pub(crate) begun: oneshot::Sender<()>,
 }
 
-/// Starts the tasks of a term. `newest_row` is the last row of the outbox.
+/// Starts the tasks of a leader's term. `newest_row` is the last row of the outbox.
 ///
 /// P21: nothing is consumed or published before the term's first transaction has proved that this process leads. The
-/// publisher and the consumers wait for it on channels of their own, because one channel would wake them in any order.
+/// publisher and the consumers wait for that transaction on separate channels, because a shared channel would wake them
+/// in any order.
 pub(crate) fn start(
     shared: &Shared,
     epoch: Epoch,
@@ -78,7 +79,7 @@ pub(crate) fn start(
     spawn(Box::pin(report_lengths(broker, topology, looks_ordered, reports.clone())));
     let (webhooks, webhooks_seen) = watch::channel(Vec::new());
     if shared.deliver_webhooks {
-        // The sender need not wait for the term's first transaction, because duplicate deliveries are allowed.
+        // The sender need not wait for the leader's term's first transaction, because duplicate deliveries are allowed.
         let sender = WebhookSender { store: shared.store.clone(), feed: shared.feed.clone(), reports: reports.clone() };
         spawn(Box::pin(sender.run(webhooks_seen)));
     }
@@ -95,8 +96,8 @@ pub(crate) fn start(
     Started { handles, deliveries: Deliveries::new(connecting), reports: reports_received, begun }
 }
 
-/// Consumes the coordinator's queues once the term has begun, then starts the lease clock: a tick must not be published
-/// before its queue exists (P8).
+/// Consumes the coordinator's queues once the leader's term has begun, then starts the lease clock: a tick must not be
+/// published before its queue exists (P8).
 async fn consume_and_tick(
     shared: Shared,
     epoch: Epoch,
@@ -105,7 +106,7 @@ async fn consume_and_tick(
     tick_returned: watch::Receiver<u64>,
 ) {
     let mut paused = shared.paused.clone();
-    // Without ticks, no lease ends during a pause (P8).
+    // Send no ticks while the coordinator is paused by a full disk, so that no lease expires meanwhile (P8).
     if begins.await.is_ok() && paused.wait_for(|paused| !*paused).await.is_ok() {
         consume(&*shared.broker, &shared.topology, RENEW, &connected).await;
         lease_clock::send_ticks(shared, epoch, tick_returned).await;

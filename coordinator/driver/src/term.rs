@@ -18,7 +18,7 @@ use crate::request::Request;
 use crate::tasks::{Started, start};
 use crate::writer::Writer;
 
-/// Leads until `shutdown`, or until an error says that this process no longer does.
+/// Acts as the leader until `shutdown` is cancelled, or until an error ends this process's leadership.
 pub async fn lead(
     shared: Shared,
     epoch: Epoch,
@@ -46,7 +46,7 @@ async fn run_term(
     process_batches(writer, inputs, stop).await
 }
 
-/// Reads what the last term left, starts the tasks and saves the first transaction.
+/// Reads the state that the previous leader saved, starts the tasks and saves the first transaction.
 async fn begin<'a>(
     shared: Shared,
     epoch: Epoch,
@@ -58,12 +58,13 @@ async fn begin<'a>(
     let Started { handles, deliveries, reports, begun } = start(&shared, epoch, recovered.counters.outbox, tasks, stop);
     let mut writer = Writer::new(shared, epoch, recovered, handles);
     writer.begin().await?;
-    // If the receiver is gone, the term has ended.
+    // If the receiver is gone, the leader's term has ended.
     let _ = begun.send(());
     Ok((writer, Inputs::new(commands, reports, deliveries)))
 }
 
-/// While a transaction runs, the inputs of the next batch gather.
+/// Passes batches of inputs to the writer until `stop` is cancelled. While a transaction runs, the next batch's inputs
+/// accumulate.
 async fn process_batches(
     mut writer: Writer,
     mut inputs: Inputs<'_>,
@@ -72,7 +73,7 @@ async fn process_batches(
     loop {
         let timer = writer.time_to_wakeup();
         let Some(batch) = inputs.next_batch(timer, stop).await else { return Ok(writer.end().await?) };
-        // Each transaction renews the epoch.
+        // Skip the renewal if a transaction was saved recently, because each transaction renews the epoch.
         if matches!(batch[..], [Arrival::Renew]) && writer.last_save().elapsed() < RENEW / 2 {
             continue;
         }

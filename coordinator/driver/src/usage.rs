@@ -10,7 +10,7 @@ use longshore_protocol::RunId;
 #[derive(Debug, Default)]
 pub(crate) struct TenantUsage {
     runs: BTreeMap<RunId, CountedRun>,
-    /// INVARIANT: the sums of the open runs above.
+    /// The usage of each tenant. INVARIANT: it equals the sum over the tenant's open runs in `runs`.
     tenants: BTreeMap<String, Usage>,
 }
 
@@ -22,7 +22,8 @@ struct CountedRun {
 }
 
 impl TenantUsage {
-    /// Must be called for each journal entry that the core appends or replays.
+    /// Updates the usage when a run is submitted, retried or settled. Must be called for each journal entry that the
+    /// core appends or replays.
     pub(crate) fn note(&mut self, entry: &Entry) {
         if let Entry::Submitted { run, tenant, pipeline } = entry {
             self.add(*run, tenant, || Usage::of(pipeline));

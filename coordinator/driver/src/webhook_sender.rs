@@ -30,8 +30,8 @@ pub(crate) struct WebhookSender {
 }
 
 impl WebhookSender {
-    /// Serves the webhooks until the term ends. When the list of webhooks changes, requests in flight are dropped and
-    /// then retried.
+    /// Serves the webhooks until the leader's term ends. When the list of webhooks changes, requests in flight are
+    /// dropped and then retried.
     pub(crate) async fn run(self, mut webhooks: watch::Receiver<Vec<StoredWebhook>>) {
         loop {
             let hooks = webhooks.borrow_and_update().clone();
@@ -70,7 +70,7 @@ impl WebhookSender {
         }
         let (reply, saved) = oneshot::channel();
         let is_saved = self.reports.send(TaskResult::Documents { changes, reply }).await.is_ok() && saved.await.is_ok();
-        // If the results were not saved, the term has ended and this task is about to be cancelled.
+        // If the results were not saved, the leader's term has ended and this task is about to be cancelled.
         Ok(if is_saved { NextPass::Now } else { NextPass::within(LOOK_AGAIN) })
     }
 }

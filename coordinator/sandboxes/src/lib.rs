@@ -16,10 +16,11 @@
 //!    methods such as [`start`](Sandboxes::start), [`read`](Sandboxes::read), [`write`](Sandboxes::write),
 //!    [`pause`](Sandboxes::pause), [`fork`](Sandboxes::fork) and [`kill`](Sandboxes::kill).
 //! 4. Wrap each call that changes a sandbox's record or a template in [`Finish::finish`], so that a client that
-//!    disconnects cannot leave the change half done. [`Sandbox::term`] and [`Sandboxes::term`] return the term for it.
+//!    disconnects cannot leave the change half done. [`Sandbox::term`] and [`Sandboxes::term`] return the
+//!    current term of leadership, on which to call `finish`.
 //! 5. Map [`SandboxError`] to the protocol's errors.
 //! 6. Mount the routes in `Coordinator::router` (`coordinator/src/coordinator.rs`), next to `longshore_e2b::before`.
-//!    The E2B crate already accepts the workers' links, which all protocols share.
+//!    The E2B crate already accepts the connections from workers (*links*), which all protocols share.
 //!
 //! # Modules
 //!
@@ -93,7 +94,7 @@ pub struct Sandboxes {
     spares: Spares,
     /// Held while the tags of a template change.
     naming: Mutex<()>,
-    /// Held while a paused sandbox is being stored to free its memory.
+    /// Held while a paused sandbox's files are saved to a snapshot, so that its container's memory can be freed.
     making_room: Mutex<()>,
 }
 

@@ -24,9 +24,9 @@
 //! | `Stopped`           | 24 hours after the pause                     | `StoreFiles`                   |
 //! | `Stopped`, `Stored` | after the retention time (7 days by default) | `End`                          |
 //!
-//! The supervisor in the container enforces the timeout, so a record can still say `Running` shortly after it. Clients
-//! already see such a sandbox as paused or ended ([`Record::phase`]). With `OnTimeout::Doze`, any call resumes a paused
-//! sandbox. The record of an ended sandbox is forgotten after 15 minutes.
+//! The supervisor in the container enforces the timeout, so a record can still say `Running` shortly after the timeout.
+//! Clients already see such a sandbox as paused or ended ([`Record::phase`]). With `OnTimeout::Doze`, any call resumes
+//! a paused sandbox. The record of an ended sandbox is forgotten after 15 minutes.
 
 use longshore_core::journal::Millis;
 use longshore_documents::sandboxes::SandboxState::{self, Ended, Running, Stopped, Stored};
@@ -53,12 +53,13 @@ pub(crate) enum Event {
     Pause,
     /// The supervisor paused the sandbox at its timeout.
     AutoPause,
-    /// The files are in a snapshot, and the container will be deleted. Apart from the passing of time, the causes are a
-    /// pause without memory, a resume with `reboot`, and another sandbox that needs the memory.
+    /// The sandbox's files are in a snapshot, and its container will be deleted. This happens when a deadline passes,
+    /// when a client pauses without keeping memory or resumes with `reboot`, and when another sandbox needs the memory.
     StoreFiles(KeptFiles),
     /// The sandbox ends for good.
     End(Ending),
-    /// The wall clock has jumped. The state's time moves with it, so that the sandbox keeps its remaining time.
+    /// The wall clock has jumped. The timestamp in the sandbox's state moves by the same amount, so that the sandbox
+    /// keeps its remaining time.
     ClockJumped { by_ms: i64 },
 }
 
@@ -81,11 +82,12 @@ pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record,
     let mut next = record.clone();
     next.state = match (next.state, event) {
         (Running { place, .. } | Stopped { place, .. }, Event::RunFor { timeout_ms }) => {
-            // A call that wakes the sandbox reuses the last timeout, and could do nothing with 0.
+            // Do not remember a timeout of 0. A call that wakes the sandbox reuses the last timeout, and would have no
+            // time to run.
             if timeout_ms > 0 {
                 next.timeout_ms = timeout_ms;
             }
-            // If this event ends a pause, that pause has kept the processes.
+            // If this event resumes a paused sandbox, clear the flag, because the processes have survived this pause.
             next.lost_processes &= record.phase(now) == Phase::Running;
             Running { place, times_out_at_ms: now + timeout_ms }
         }
@@ -101,7 +103,7 @@ pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record,
             Stored { files, paused_at_ms }
         }
         (Running { .. } | Stopped { .. } | Stored { .. }, Event::End(ending)) => {
-            // The environment variables may contain secrets.
+            // Clear the settings, because the environment variables might contain secrets.
             next.settings = Settings::default();
             Ended { ending, ended_at_ms: now }
         }

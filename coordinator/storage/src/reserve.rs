@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-/// The maximum size of the reserve. Three quarters of it hold a whole write-ahead log of 16 MiB, its copy in the store,
-/// and as much again.
+/// The maximum size of the reserve. Three quarters of it are enough for a full write-ahead log of 16 MiB, its copy in
+/// the store, and another 16 MiB.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// On a small disk, the reserve is the disk's size divided by this number.
@@ -42,7 +42,7 @@ pub struct Room {
 }
 
 impl Room {
-    /// `None` if the disk of this directory cannot be measured.
+    /// Measures the free space on the disk that holds `dir`. Returns `None` if that fails.
     pub fn at(dir: &Path) -> Option<Self> {
         let disk = dir.ancestors().find_map(|dir| statvfs(dir).ok()).filter(|disk| disk.f_blocks > 0)?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
@@ -90,7 +90,7 @@ impl Reserve {
             && try_write().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
     }
 
-    /// Creates the missing files, as far as they leave the disk usable.
+    /// Creates the reserve's missing files, but stops before the disk would become too full to use.
     pub fn fill(&self) -> io::Result<()> {
         let has_room = |room: &Room| room.available >= room.part_bytes + 2 * FULL_BYTES && room.inodes > PARTS;
         for part in (0..PARTS).map(|number| self.part(number)).filter(|part| size(part) == 0) {

@@ -24,7 +24,7 @@ const ASSETS: [(&str, &str); 10] = assets![
     "copy.js"
 ];
 
-/// Browsers ask each time whether a file has changed, so an upgrade is seen at once.
+/// Serves a static file. Browsers revalidate the file on every use, so they see an upgrade at once.
 pub(crate) async fn get(Path(file): Path<String>, headers: HeaderMap) -> Result<Response, ApiError> {
     let (name, text) = ASSETS.into_iter().find(|(name, _)| *name == file).ok_or(ServiceError::NotFound("page"))?;
     let media_type = match name.rsplit('.').next() {

@@ -23,7 +23,7 @@ use crate::status::{Class, Status};
 /// How many of the branch's newest runs are considered. A pipeline file without a run among them is ignored.
 const RUNS: u32 = 100;
 
-/// The part of a badge's name that is the id of its repository.
+/// How many characters at the start of a badge's name are the id of its repository.
 const ID_DIGITS: usize = 16;
 
 #[derive(Deserialize)]

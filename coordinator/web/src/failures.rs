@@ -51,7 +51,7 @@ struct Kind {
     count: u64,
     /// The step name and label of the first few failures.
     named: Vec<(StepName, String)>,
-    /// Since when the first step has been failing on its branch.
+    /// Since when the group's first step has been failing on its branch.
     red: Option<Red>,
 }
 
@@ -63,8 +63,8 @@ impl Kinds {
     fn add(&mut self, base: &str, status: Status, excerpt: LogExcerpt, step: StepName, label: String) {
         let texts = excerpt.lines.iter().skip_while(|line| excerpt.is_certain && line.n != excerpt.cause);
         let texts = texts.map(|line| line.text.clone());
-        // Compare the error and the next line, where some tools print the location. Without a certain error, different
-        // steps may only look alike, so their names count too.
+        // Compare the error and the next line, where some tools print the location. If no error was identified with
+        // certainty, unrelated failures can look alike, so compare the steps' names too.
         let same = if excerpt.is_certain { texts.take(2).collect() } else { texts.chain([base.to_owned()]).collect() };
         let key = (status.clone(), same);
         let new = || Kind { base: Some(base.to_owned()), status, excerpt, count: 0, named: Vec::new(), red: None };

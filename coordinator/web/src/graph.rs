@@ -1,5 +1,5 @@
 //! Lays out the graph of a run: a node for each step of the file, in columns from left to right. An edge that skips
-//! columns gets a lane in each, so that it crosses no node.
+//! columns gets a lane (a reserved horizontal strip) in each of them, so that it crosses no node.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -44,12 +44,13 @@ struct Cell {
     /// The step of this cell. With repeats, it is the repeat with the most important status.
     step: StepName,
     status: Status,
-    /// With repeats: how many passed, and how many are scored.
+    /// For a data row with repeats: how many repeats passed, and how many either passed or failed.
     share: Option<(usize, usize)>,
 }
 
 impl Grid {
-    /// The matrix's last variable is one dimension, and the others together are the second.
+    /// Lays out the instances of a matrix. The last variable is one dimension, and all other variables together are the
+    /// second.
     pub(crate) fn of_matrix(steps: &[&StepView]) -> Self {
         let places =
             steps.iter().map(|step| label(&step.step)).map(|label| label.rsplit_once(',').unwrap_or((label, "")));
@@ -76,8 +77,8 @@ impl Grid {
         Self::new(columns.into_iter().map(str::to_owned).collect(), &lines.collect::<Vec<_>>(), has_more, 0)
     }
 
-    /// The grid of the started rows whose number is above `after`. `None` unless the steps share their rows and form
-    /// two dimensions.
+    /// The grid of the started rows whose number is above `after`. Each step in `members` is a column. Returns `None`
+    /// unless the steps have the same data rows, and there are several steps or several repeats.
     pub(crate) async fn of_rows(members: &[Member], after: u64) -> Result<Option<Self>, StoreError> {
         let Some(first) = members.first().map(|first| &first.rows) else { return Ok(None) };
         let repeat = first.repeat as usize;
@@ -133,7 +134,7 @@ impl Cell {
     }
 }
 
-/// `cc=gcc,opt=2` for `test[cc=gcc,opt=2]`.
+/// The matrix values in an instance's name, such as `cc=gcc,opt=2` for `test[cc=gcc,opt=2]`.
 pub(crate) fn label(step: &StepName) -> &str {
     step.as_str().split_once('[').and_then(|(_, values)| values.strip_suffix(']')).unwrap_or(step.as_str())
 }

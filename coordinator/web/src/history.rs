@@ -57,7 +57,8 @@ pub(crate) struct Branch<'a> {
 }
 
 impl<'a> Branch<'a> {
-    /// `None` if the run has no branch, or repeats an older one.
+    /// Loads the runs of the branch that came before `run`. Returns `None` if `run` has no branch, or repeats an older
+    /// run.
     pub(crate) async fn up_to(service: &Service, run: &'a RunSummary) -> Result<Option<Self>, ApiError> {
         let is_in_order = |run: &RunSummary| !run.labels.contains_key(REPEATS);
         let Some(branch) = run.labels.get(BRANCH).filter(|_| is_in_order(run)) else { return Ok(None) };

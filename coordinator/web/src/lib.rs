@@ -62,7 +62,7 @@ use self::render::ErrorPage;
 pub use self::state::OpenApi;
 use self::state::WebState;
 
-/// URL encoding can turn each byte of a pipeline file into three.
+/// The maximum size of a form's body. URL encoding can turn each byte of a pipeline file into three.
 const FORM_BYTES_MAX: usize = 4 * FILE_BYTES_MAX;
 
 /// The routes of the web UI.

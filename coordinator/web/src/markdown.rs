@@ -8,7 +8,8 @@ use std::fmt::{self, Write};
 
 use pulldown_cmark::{CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, TagEnd, html};
 
-/// Ordinary Markdown grows to about twice its size. Thousands of nested quotes would grow much more.
+/// The maximum size of the rendered HTML. Ordinary Markdown grows to about twice its size. Thousands of nested quotes
+/// would grow much more.
 const HTML_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 const SCHEMES: [&str; 3] = ["https://", "http://", "mailto:"];
@@ -23,13 +24,14 @@ pub(crate) fn to_html(markdown: &str) -> String {
         let code = [Event::Start(CODE), Event::Text(markdown.into()), Event::End(TagEnd::CodeBlock)];
         html::push_html(&mut written.0, code.into_iter());
     }
-    // The Content-Security-Policy forbids inline styles. In text a `<` is escaped, so only real cells match.
+    // Replace the alignment styles of table cells with classes, because the Content-Security-Policy forbids inline
+    // styles. A `<` in text is escaped, so only real cells match.
     ["td", "th"].into_iter().fold(written.0, |html, cell| {
         html.replace(&format!("<{cell} style=\"text-align: "), &format!("<{cell} class=\"align-"))
     })
 }
 
-/// Code blocks lose their language, which would let the author choose a CSS class.
+/// The tag for every code block. It has no language, because a language would let the author choose a CSS class.
 const CODE: Tag<'static> = Tag::CodeBlock(CodeBlockKind::Indented);
 
 fn harmless(event: Event<'_>) -> Event<'_> {

@@ -93,7 +93,8 @@ pub(crate) async fn show(
     Ok(page("matrix.html", Some(&caller), &shown))
 }
 
-/// All instances of a run are in memory, so the cursor is simply the number of lines to skip.
+/// Builds one page of the table of a matrix's instances. All instances of a run are in memory, so the cursor is simply
+/// the number of lines to skip.
 fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize) -> Result<Table<'a>, ApiError> {
     let state = asked.state()?;
     let is_wanted = |(_, step): &(u64, &StepView)| {
@@ -115,7 +116,8 @@ fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize) -> Result<Table
     Ok(Table::of(lines.collect(), next.map(|next| next.to_string())))
 }
 
-/// The instances of each step of the pipeline file. Those of a computed matrix take the place of their placeholder.
+/// Groups instances by their step's name in the pipeline file. A matrix that is computed at run time has a placeholder
+/// step, which is left out once the instances exist.
 pub(crate) fn by_name_in_file(steps: &[StepView]) -> IndexMap<&str, Vec<&StepView>> {
     let mut groups: IndexMap<&str, Vec<&StepView>> = IndexMap::new();
     for step in steps {

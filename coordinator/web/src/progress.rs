@@ -1,4 +1,4 @@
-//! The counts of a step's rows or of a matrix's instances, as words, as a bar and as a histogram. No individual row is
+//! The counts of a step's rows or of a matrix's instances, as text, as a bar and as a histogram. No individual row is
 //! read for them.
 
 use longshore_core::view::{StepView, Verdict};
@@ -17,7 +17,7 @@ use crate::usual::command_ms;
 pub(crate) struct Progress {
     step: StepName,
     status: Status,
-    /// `None` until the rows are read.
+    /// The total number of rows or instances. `None` until the data set has been read.
     total: Option<u64>,
     counts: Counts,
     /// How many rows or instances have a result.
@@ -26,7 +26,7 @@ pub(crate) struct Progress {
     pass_rate: Option<PassRate>,
     /// Whether there is a confidence interval. With repeats, it cannot be computed from the counts alone.
     has_interval: bool,
-    /// The states that occur.
+    /// The segments of the progress bar, one for each state that occurs.
     parts: Vec<Part>,
     left_ms: Option<u64>,
 }
@@ -63,7 +63,7 @@ impl Progress {
         }
     }
 
-    /// `None` without instances.
+    /// The progress of a matrix. Returns `None` if the matrix has no instances.
     pub(crate) fn of_matrix(name: &str, steps: &[&StepView]) -> Option<Self> {
         let mut counts = Counts::default();
         for outcome in steps.iter().filter_map(|step| step.outcome.as_ref()) {

@@ -1,5 +1,5 @@
-//! Fills the templates. They escape every value but the HTML of [`markdown`](crate::markdown): what users wrote stays
-//! text.
+//! Renders the templates. Every value is escaped, except for the HTML from [`markdown`](crate::markdown), so user input
+//! is shown as text.
 
 use std::sync::LazyLock;
 
@@ -96,7 +96,7 @@ struct Viewer<'a> {
     signed_in: bool,
     /// Whether the user sees only repositories.
     is_visitor: bool,
-    /// The scopes that have buttons, and that the viewer has.
+    /// The user's scopes, among those that decide which buttons are shown.
     may: Vec<Scope>,
 }
 

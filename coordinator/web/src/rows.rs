@@ -1,5 +1,5 @@
-//! A step with rows: its counts, its failures, its durations, a comparison, and a table of the rows. Only a comparison
-//! of different data reads all rows.
+//! The web page of a step with data rows: its counts, its failures, its durations, a comparison, and a table of the
+//! rows. Only a comparison of different data reads all rows.
 
 use longshore_core::view::StepView;
 use longshore_http::ApiError;
@@ -18,7 +18,8 @@ use crate::progress::{Progress, histogram};
 use crate::render::{Answer, page};
 use crate::table::{Asked, LINES, Line, Table, filled};
 
-/// Up to this many results are read for pass@k and the means.
+/// The page shows pass@k and mean values only for a step with at most this many results, because all results must be
+/// read.
 const SUMMARIZED_MAX: u64 = 2000;
 
 /// How many changed rows of each kind a comparison lists on one page.

@@ -140,7 +140,7 @@ pub(crate) async fn retry(
     Ok(Redirect::to(&format!("/runs/{run}")).into_response())
 }
 
-/// The form has the new run's id, so that a double click starts only one run.
+/// Starts a new run that repeats this run. The form has the new run's id, so that a double click starts only one run.
 pub(crate) async fn repeat(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -187,7 +187,7 @@ fn has_rows_without_score(step: &StepView) -> bool {
     step.rows.iter().any(|rows| is_cut_short(rows) || apart.iter().any(|verdict| rows.counts.of(*verdict) > 0))
 }
 
-/// A step may pass though some of its rows did not.
+/// Whether any of the step's data rows failed. The step itself can still have passed.
 fn has_failed_rows(step: &StepView) -> bool {
     step.rows.as_ref().is_some_and(|rows| rows.counts.of(Verdict::Failed) > 0)
 }

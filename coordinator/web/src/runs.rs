@@ -27,7 +27,7 @@ const RECENT: u32 = 500;
 
 /// How many pipelines are shown.
 const PIPELINES_MAX: usize = 12;
-/// How many runs each pipeline's strip has.
+/// How many recent runs are shown in each pipeline's strip of coloured results.
 const STRIP: usize = 12;
 
 /// The filter of the list. The form also sends fields that are empty.

@@ -26,7 +26,7 @@ use serde_json::json;
 
 use crate::render::{Answer, encoded, page};
 
-/// The sign-in form needs no authentication, so its size is limited. A token and a path fit.
+/// The maximum size of the sign-in form, which anyone can send without authentication. A token and a path fit.
 const SIGN_IN_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Deserialize)]
@@ -132,19 +132,20 @@ pub(crate) async fn sign_out(State(service): State<Arc<Service>>, headers: Heade
     Ok(([(SET_COOKIE, cookie(SESSION_COOKIE, "", 0, has_tls(&headers)))], Redirect::to("/sign-in")).into_response())
 }
 
-/// The cookie is `SameSite=Lax`, so that a link from a chat opens the run. It has no `Path`, so it applies to the
-/// form's directory, which includes any proxy prefix.
+/// Builds the value of a `Set-Cookie` header. The cookie is `SameSite=Lax`, so that a link from a chat opens the run.
+/// It has no `Path`, so it applies to the form's directory, which includes any proxy prefix.
 pub(crate) fn cookie(name: &str, secret: &str, secs: u64, has_tls: bool) -> String {
     let secure = if has_tls { "; Secure" } else { "" };
     format!("{name}={secret}; Max-Age={secs}; HttpOnly; SameSite=Lax{secure}")
 }
 
-/// TLS may end at a proxy, so only `Origin` shows whether the browser uses HTTPS.
+/// Whether the browser uses HTTPS. Only the `Origin` header shows this, because a proxy might terminate TLS.
 fn has_tls(headers: &HeaderMap) -> bool {
     headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
 }
 
-/// Prevents an open redirect: `next` must not lead to another host, as `//host` and `/\host` would.
+/// Returns `next` if it is a path on this server, and `/` otherwise. This prevents an open redirect to another host, as
+/// with `//host` or `/\host`.
 pub(crate) fn own_path(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }

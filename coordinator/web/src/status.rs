@@ -84,7 +84,7 @@ impl Status {
         }
     }
 
-    /// A row that was skipped because of its parent gets the parent's verdict.
+    /// The status of a data row. A row that was skipped because of its parent gets the parent's verdict.
     pub(crate) fn of_row(row: &RowView) -> Self {
         match (&row.view.outcome, RowState::of(row.verdict)) {
             (Some(outcome @ Outcome::Skipped { .. }), state)

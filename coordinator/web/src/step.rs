@@ -49,7 +49,7 @@ pub(crate) struct After {
 /// Selects the attempt whose log is shown.
 #[derive(Deserialize)]
 pub(crate) struct Chosen {
-    /// The default is the newest attempt.
+    /// The attempt's number. The default is the newest attempt.
     attempt: Option<u32>,
 }
 
@@ -192,7 +192,7 @@ fn files_of(step: &StepView) -> Option<&OutputFiles> {
     step.outputs.as_ref()?.files.as_ref()
 }
 
-/// `None` unless `name` is the name of a row.
+/// Looks up the data row with this name. Returns `None` if there is no such row.
 async fn row_of(found: &FoundRun, name: &StepName) -> Result<Option<RowView>, ApiError> {
     let Some((of, id)) = RowId::of_name(name.as_str()) else { return Ok(None) };
     let run = found.summary.run;
@@ -201,7 +201,8 @@ async fn row_of(found: &FoundRun, name: &StepName) -> Result<Option<RowView>, Ap
     Ok(member.row(id).await?)
 }
 
-/// Like [`earlier`], for a row. It is found by its key, because its number changes with the file.
+/// Like [`earlier`], but for a data row. The row is looked up by its key, because its number can change when the data
+/// file changes.
 async fn earlier_rows(
     service: &Service,
     run: &RunSummary,

@@ -24,7 +24,7 @@ const EXAMPLE: &str =
 
 #[derive(Deserialize)]
 pub(crate) struct Typed {
-    /// The id is generated when the form is rendered, so that a double click starts only one run.
+    /// The new run's id. It is generated when the form is rendered, so that a double click starts only one run.
     run: RunId,
     pipeline: String,
 }

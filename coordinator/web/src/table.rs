@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::status::Status;
 
-/// Lines on a page: a few screens.
+/// How many lines one page of the table has. They fill a few screens.
 pub(crate) const LINES: u32 = 50;
 
-/// How many values get a column.
+/// How many output values get a column.
 const VALUES_MAX: usize = 6;
 /// How much of each value is shown. A line's own page shows all values in full.
 const VALUE_CHARS_MAX: usize = 40;
@@ -26,7 +26,7 @@ const VALUE_CHARS_MAX: usize = 40;
 #[serde(default)]
 pub(crate) struct Asked {
     pub(crate) verdict: String,
-    /// The beginning of a row's key, or any part of an instance's values.
+    /// The search text. It matches the beginning of a row's key, or any part of an instance's matrix values.
     pub(crate) key: String,
     pub(crate) order: Order,
     pub(crate) descending: bool,
@@ -62,7 +62,7 @@ pub(crate) struct Line<'a> {
     step: &'a StepName,
     number: u64,
     key: &'a str,
-    /// `None` where there are no repeats.
+    /// Which repeat of the data row this line shows. `None` if the step has no repeats.
     repeat: Option<u32>,
     status: Status,
     /// The last log line, if the row or instance did not pass.

@@ -12,7 +12,8 @@ use crate::critical_path::critical_path;
 use crate::status::{Class, Status};
 use crate::usual::is_flaky;
 
-/// More rows make a live page slow. Above this limit, only the most important rows are shown.
+/// The maximum number of rows in the timeline, because more would slow down live updates. The most important rows are
+/// kept.
 const ROWS_MAX: usize = 500;
 
 /// An idle period, such as the wait before a retry, is drawn no longer than the busy time divided by this number.
@@ -64,7 +65,7 @@ enum Phase {
 }
 
 impl<'a> Timeline<'a> {
-    /// Each of `groups` is a row: one step, or the instances of a large matrix.
+    /// Lays out the timeline of a run. Each of `groups` is a row: one step, or the instances of a large matrix.
     pub(crate) fn of(pipeline: &Pipeline, run: &RunView, groups: &[&[&'a StepView]], now: Millis) -> Self {
         let ready = ready_times(pipeline, run);
         let critical = critical_path(pipeline, run, now);

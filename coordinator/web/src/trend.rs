@@ -33,7 +33,7 @@ const WINDOW: usize = 10;
 
 #[derive(Deserialize)]
 pub(crate) struct Wanted {
-    /// The default is the run's own branch. An empty string selects all branches.
+    /// The branch to show. The default is the run's own branch. An empty string selects all branches.
     branch: Option<String>,
 }
 
@@ -84,7 +84,7 @@ fn columns(newest_first: &[RunSummary]) -> Vec<Column<'_>> {
     columns.collect()
 }
 
-/// The steps that fail in the newest run that passed or failed.
+/// Finds the failed steps of the newest run that either passed or failed, and since when each step has been failing.
 async fn red_steps(service: &Service, newest_first: &[RunSummary]) -> Result<Vec<Value>, ApiError> {
     let is_judged = |run: &&RunSummary| matches!(run.outcome, Some(RunOutcome::Passed | RunOutcome::Failed));
     let Some(run) = newest_first.iter().filter(is_judged).find(|run| !run.labels.contains_key(REPEATS)) else {

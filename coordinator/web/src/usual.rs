@@ -41,7 +41,8 @@ fn median(mut durations: Vec<Millis>) -> Option<Millis> {
     durations.get(durations.len() / 2).copied()
 }
 
-/// How long the command of a step's last attempt took, if it ran for this step.
+/// How long the command of a step's last attempt took. `None` if the command did not start, or the result came from the
+/// cache.
 pub(crate) fn command_ms(step: &StepView) -> Option<Millis> {
     let attempt = step.attempts.last().filter(|attempt| attempt.started_at_ms.is_some() && !step.cached)?;
     Some(attempt.phases?.exec_ms)

@@ -70,7 +70,8 @@ impl Collector {
     pub async fn run(&self) {
         let Retention { keep_ms, uploads_ms, queues_ms, .. } = self.retention;
         let interval = keep_ms.unwrap_or(u64::MAX).min(uploads_ms).min(queues_ms).clamp(INTERVAL_MIN_MS, INTERVAL_MS);
-        // The schedule spans all terms, so that a series of short terms cannot postpone the cleanup for ever.
+        // The schedule spans all terms of leadership, so that a series of short terms cannot postpone the cleanup for
+        // ever.
         let started = Instant::now();
         let due = &Notify::new();
         let timer = while_leading(self.own.leading.clone(), move |_| async move {
@@ -80,8 +81,9 @@ impl Collector {
                 due.notify_waiters();
             }
         });
-        // The end of a term must not drop a cleanup: between deleting a run and removing its log files, that would leak
-        // the files. A cleanup that outlives its term stops at its next request to the writer.
+        // Run cleanups outside the leader's term, so that its end does not cancel them. Cancelling between the deletion
+        // of a run and the removal of its log files would leak the files. A cleanup that outlives the term stops at its
+        // next request to the writer.
         let cleanups = async {
             loop {
                 due.notified().await;
@@ -117,8 +119,8 @@ impl Collector {
         if let Some(SharedCleanup(collect)) = &self.shared_cleanup {
             return collect(&self.own, &mut known.runs, dry_run).await;
         }
-        // A blob is first uploaded, then in use, then referred to by a record. Reading in the same order misses no
-        // reference.
+        // A blob is first uploaded, then used by an open run, and then referred to by a stored record. Reading these
+        // three in the same order misses no reference.
         let now = wall_ms();
         let store = &*self.own.shared.store;
         let blobs = &self.own.shared.blobs;

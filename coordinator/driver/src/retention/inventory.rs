@@ -18,7 +18,8 @@ use super::references::References;
 /// Runs or cache records that are listed at a time.
 const PAGE: u32 = 1000;
 
-/// Reads what runs keep. It caches the result for runs that are done, whose journals change only with a retry.
+/// Finds the blobs and snapshots that runs refer to. The result is cached for finished runs, whose journals change only
+/// with a retry.
 #[derive(Debug, Default)]
 pub struct Inventory {
     done: BTreeMap<RunId, KeptRun>,
@@ -27,7 +28,7 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    /// Forgets earlier readings of runs that have changed or are gone.
+    /// Begins an inventory by forgetting the references of runs that have changed or were deleted.
     pub async fn begin(&mut self) -> Result<(), StoreError> {
         self.references.forget_all_but(self.done.values()).await
     }
@@ -104,19 +105,19 @@ impl Inventory {
         Ok((runs, all_read))
     }
 
-    /// Reads a run that has a store for itself.
+    /// Reads a run that has its own SQLite file.
     async fn read_file(&mut self, file: &Path, summary: RunSummary) -> Result<KeptRun, StoreError> {
         let mut open = None;
         let run = self.read_in(&mut open, file, summary).await;
         close(open).await;
-        // Even a store with few rows has a page for each table and index.
+        // Count at least the file's size, because even a store with few rows has a page for each table and index.
         let mut run = run?;
         run.bytes = run.bytes.max(file.metadata().map_or(0, |file| file.len()));
         self.done.entry(run.summary.run).and_modify(|done| done.bytes = run.bytes);
         Ok(run)
     }
 
-    /// Opens the file unless it is `open` already.
+    /// Reads a run from a SQLite file. Opens the file first, unless `open` already holds it.
     async fn read_in(
         &mut self,
         open: &mut Option<(SqliteStore, Engines)>,

@@ -14,7 +14,7 @@ use longshore_wire::retention::KeptSnapshot;
 use super::kept::{KeptRun, Named};
 use super::references::References;
 
-/// Closed rows that are read at a time.
+/// How many finished data rows are read at a time.
 const PAGE_ROWS: u32 = 100;
 
 /// The Docker Engine of each worker that has ever joined.
@@ -155,7 +155,8 @@ impl KeptRun {
     }
 }
 
-/// Estimates the size of a step's staged snapshot as the size of its largest base. An update is too small to count.
+/// Estimates the size of a step's staged snapshot, which is an image or a cached snapshot with the step's sources
+/// added. The estimate is the largest source archive that has deltas. The deltas are too small to count.
 fn staged_bytes(step: &PlannedStep) -> Option<u64> {
     let with_deltas = step.sources.iter().filter(|source| !source.deltas.is_empty());
     with_deltas.filter_map(|source| Some(source.blob.as_ref()?.1)).max()
@@ -170,7 +171,8 @@ impl Named {
         }
     }
 
-    /// Each host makes its own staged snapshot, under the same name (P36).
+    /// Records that a host has a staged snapshot: an image or a cached snapshot with sources added. Each host makes its
+    /// own copy under the same name (P36).
     fn add_staged(&mut self, id: &SnapshotId, on_host: KeptSnapshot) {
         let engine = on_host.engine.clone();
         let kept = self.snapshots.entry(id.clone()).or_insert(on_host);

@@ -15,7 +15,7 @@ use crate::request::{Request, ask};
 /// Why a cleanup ended early. The next one does the rest.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanupError {
-    /// Only the leader changes the store.
+    /// This coordinator is not the leader, so it cannot change the store.
     #[error("this coordinator does not lead")]
     NotLeading,
     /// A store failed.
@@ -59,7 +59,8 @@ impl OwnRuns {
         Ok(true)
     }
 
-    /// Deletes a run's rows. Returns `false` if it was pinned or retried since the plan was made.
+    /// Deletes a run from the store. Returns `false` if the run is in use, or was pinned or retried since the cleanup
+    /// chose it.
     pub async fn delete(&self, planned: &RunSummary) -> Result<bool, CleanupError> {
         let run = planned.run;
         let _no_pin = self.deleting.lock().await;

@@ -13,11 +13,11 @@ use super::kept::KeptRun;
 use super::own_runs::CleanupError;
 use super::references::References;
 
-/// The default grace period. A day exceeds the time from any upload to the submission of its run, and most repairs of a
-/// host.
+/// The default grace period for unreferenced uploads and for the queues of lost workers. A day is longer than the time
+/// from any upload to the submission of its run, and longer than most repairs of a host.
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// How many snapshots the report of a cleanup lists. Each of a million rows may have one.
+/// How many snapshots the report of a cleanup lists. A run with a million data rows can have a snapshot for each row.
 const SNAPSHOTS_NAMED: usize = 10_000;
 
 /// How long things are kept. The default deletes no run.
@@ -72,14 +72,14 @@ impl Retention {
         Ok(expired)
     }
 
-    /// Blobs that were uploaded after this moment stay.
+    /// The cutoff time for deleting unreferenced blobs. Blobs that were uploaded later are kept.
     pub fn uploaded_before(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.uploads_ms)
     }
 }
 
-/// Reports the `deleted` runs and the snapshots that only they refer to. The runs stay [chosen](References::choose)
-/// afterwards.
+/// Reports the `deleted` runs and the snapshots that only they refer to. Also [selects](References::choose) `runs` for
+/// later queries of `references`.
 pub async fn garbage_of(
     runs: &[KeptRun],
     deleted: &BTreeSet<RunId>,
@@ -126,8 +126,9 @@ pub async fn add_blobs(
     Ok(())
 }
 
-/// For a disk that is nearly full, after [`add_blobs`] with `removed_before`: adds the recent blobs of
-/// the deleted runs too. A blob that was uploaded again after the last of those runs stays, because a new run wants it.
+/// Like [`add_blobs`], but for the recently uploaded blobs of the deleted runs. Call this when the disk is nearly full,
+/// after calling [`add_blobs`] with the cutoff `removed_before`. A blob that was uploaded again after the last deleted
+/// run ended is kept, because a new run needs it.
 pub async fn add_recent_blobs(
     garbage: &mut Garbage,
     references: &mut References,

@@ -26,7 +26,7 @@ pub(super) async fn lost_workers(shared: &Shared) -> Result<BTreeMap<WorkerId, M
     Ok(lost)
 }
 
-/// Returns whether the worker's queues are gone.
+/// Deletes a worker's queues, and returns whether all of them are gone.
 pub(super) async fn delete(shared: &Shared, worker: &WorkerId) -> bool {
     let jobs = (0..Shard::COUNT).map(|shard| shared.topology.worker_jobs(Shard(shard), worker));
     for queue in jobs.chain([shared.topology.control(worker)]) {

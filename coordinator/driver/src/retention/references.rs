@@ -18,10 +18,11 @@ use sqlx::{Connection as _, QueryBuilder, Sqlite, SqliteConnection};
 use super::kept::{KeptRun, Named, Reading};
 use super::own_runs::CleanupError;
 
-/// Rows of one statement, and of one page.
+/// How many rows one statement inserts or reads.
 const PAGE: usize = 500;
 
-/// A run that is read again gets a new `reading`. Only the readings in `chosen` count.
+/// The index's schema. `reading` identifies one read of a run's journal, so a run that is read again gets a new number.
+/// Queries consider only the reads that are in the table `chosen`.
 const TABLES: &str = "
     CREATE TABLE listed (blob TEXT PRIMARY KEY, bytes INT, uploaded_at_ms INT, tenants TEXT) WITHOUT ROWID;
     CREATE TABLE named (blob TEXT, reading INT, PRIMARY KEY (blob, reading)) WITHOUT ROWID;
@@ -30,7 +31,7 @@ const TABLES: &str = "
     CREATE TABLE chosen (reading INTEGER PRIMARY KEY, run TEXT, place INT, is_settled INT, goes INT);
     CREATE INDEX chosen_by_run ON chosen (run);";
 
-/// The chosen runs that refer to the blob `l`.
+/// A subquery for the runs in the table `chosen` that refer to the blob `l`.
 macro_rules! naming {
     () => {
         "(SELECT place, goes FROM named n CROSS JOIN chosen USING (reading) WHERE n.blob = l.blob \
@@ -83,7 +84,8 @@ impl References {
         .await
     }
 
-    /// Notes layers of cache records, each with the run that has the record's log.
+    /// Records the snapshot layers that cache records refer to. Each layer belongs to the run that has the record's
+    /// log.
     pub(super) async fn add_layers(&mut self, layers: &[(BlobHash, RunId)]) -> Result<(), StoreError> {
         self.insert("INSERT OR IGNORE INTO layers ", "", layers, |mut values, (blob, run)| {
             values.push_bind(blob.to_string()).push_bind(run.to_string());
@@ -91,7 +93,7 @@ impl References {
         .await
     }
 
-    /// Forgets all layers, and all readings but those of these runs.
+    /// Forgets all layers, and all references except those that were read for these runs.
     pub(super) async fn forget_all_but(&mut self, runs: impl Iterator<Item = &KeptRun>) -> Result<(), StoreError> {
         self.choose(runs, &BTreeSet::new()).await?;
         self.execute(
@@ -182,7 +184,7 @@ impl References {
         query.fetch_all(self.open().await?).await?.into_iter().map(snapshot).collect()
     }
 
-    /// Describes each snapshot as recorded by the first chosen run that refers to it.
+    /// Looks up each snapshot's description in the first [selected](Self::choose) run that refers to the snapshot.
     pub async fn keepers(&mut self, ids: &[SnapshotId]) -> Result<BTreeMap<SnapshotId, KeptSnapshot>, StoreError> {
         let mut kept = BTreeMap::new();
         for ids in ids.chunks(PAGE) {

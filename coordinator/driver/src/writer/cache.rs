@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 use super::Writer;
 use super::changes::Changes;
 
-/// Each hit in a chain leads to the next lookup. After this many queries the batch is saved, and the next batch
-/// continues: a transaction must come before the epoch lapses (P21).
+/// The maximum number of cache queries in one batch. In a chain of steps, each hit leads to another lookup. The next
+/// batch continues the chain, because a transaction must renew the leader's epoch before it expires (P21).
 const QUERIES_MAX: usize = 64;
 
 /// How many keys one batch looks up. Each hit writes four entries, and the transaction must stay short.
@@ -27,7 +27,7 @@ const CHECK_MAX: Duration = Duration::from_millis(700);
 const CHECKS_MAX: usize = 64;
 
 impl Writer {
-    /// Answers the core's lookups, and puts its changes of records into the batch.
+    /// Answers the core's cache lookups, and adds the cache records that the core has changed to the batch.
     pub(super) async fn serve_cache(&mut self, changes: &mut Changes) -> Result<(), StoreError> {
         self.change_records(changes).await?;
         let mut room = KEYS_MAX;
@@ -49,8 +49,8 @@ impl Writer {
         self.change_records(changes).await
     }
 
-    /// A record whose outputs are gone is a miss. The blobs of the other records are renewed, so that no cleanup
-    /// deletes them.
+    /// Drops the cache records whose output blobs are gone, so that they count as misses. The existing blobs are marked
+    /// as just uploaded, so that no cleanup deletes them.
     async fn drop_incomplete(&self, records: &mut BTreeMap<CacheKey, CacheRecord>) {
         let blobs_of = |record: &CacheRecord| -> Vec<BlobHash> {
             record.shared.result.outputs.iter().flat_map(|outputs| outputs.blobs()).cloned().collect()
@@ -88,7 +88,7 @@ impl Writer {
         Ok(records.into_iter().map(|record| (record.key.clone(), record)).collect())
     }
 
-    /// Shows the records of a saved batch to the other runs on this machine.
+    /// Writes the cache records of a saved batch to the files that all runs on this machine share.
     pub(super) async fn share_records(&self, changes: &mut Changes) {
         let Some(history) = self.shared.history.as_ref().filter(|_| !changes.batch.cache.is_empty()).cloned() else {
             return;

@@ -20,9 +20,9 @@ pub(super) struct Changes {
     pub(super) cache: Vec<(CacheKey, CacheChange)>,
     /// Secrets that are not in the outbox yet.
     pub(super) secrets: Vec<SecretsWanted>,
-    /// Rows to read once the batch is saved.
+    /// Data rows to read once the batch is saved.
     pub(super) rows_wanted: Vec<RowsWanted>,
-    /// Rows that closed, by their first steps.
+    /// The data rows that finished, keyed by the execution id of each row's first step.
     pub(super) closed_rows: BTreeMap<ExecutionId, ClosedRow>,
     /// Runs whose summary changed.
     pub(super) runs: BTreeSet<RunId>,
@@ -47,13 +47,13 @@ pub(super) struct Changes {
 pub(super) struct Replies {
     pub(super) submits: Vec<(oneshot::Sender<SubmitReply>, SubmitReply)>,
     pub(super) saved: Vec<oneshot::Sender<()>>,
-    /// These callers get `true`. Refusals are sent at once.
+    /// The callers whose requests were accepted, and who will receive `true`. Refusals are sent at once.
     pub(super) accepted: Vec<oneshot::Sender<bool>>,
     pub(super) retries: Vec<oneshot::Sender<Result<(), NotRetried>>>,
 }
 
 impl Replies {
-    /// A client that went away gets no reply.
+    /// Sends all replies, and ignores callers that are no longer waiting.
     pub(super) fn send(self) {
         for (reply, answer) in self.submits {
             reply.send(answer).ok();
@@ -71,9 +71,9 @@ impl Replies {
 }
 
 impl Changes {
-    /// P9: drops the `heard` entry that a newer one replaces. Workers send many events in a batch, and replay reads
-    /// only the last `heard`. An entry before a claim that a heartbeat reported (P7) stays: the claim counts from its
-    /// number.
+    /// Removes from the batch the `EventsProcessed` entry that `by` replaces (P9). A worker sends many events in one
+    /// batch, and a replay reads only its last such entry. The older entry stays if it is followed by a claim that a
+    /// heartbeat reported (P7), because that claim takes its event number from the entry.
     pub(super) fn drop_superseded(&mut self, by: &Entry) {
         let Entry::EventsProcessed { worker, incarnation, .. } = by else { return };
         let older = self.batch.entries.iter().rposition(|row| match &row.entry {
@@ -92,8 +92,8 @@ impl Changes {
     pub(super) fn is_empty(&self) -> bool {
         let Batch {
             entries,
-            archived: _, // only with entries
-            results: _,  // likewise
+            archived: _, // empty unless there are entries
+            results: _,  // empty unless there are entries
             runs,
             steps,
             outbox,

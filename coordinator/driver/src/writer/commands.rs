@@ -19,7 +19,7 @@ const REOPEN_MAX: Duration = Duration::from_secs(1);
 impl Writer {
     pub(super) async fn command(&mut self, command: Request, changes: &mut Changes) -> Result<(), StoreError> {
         if command.is_abandoned() {
-            // The request may have waited since an earlier term, and its sender was told that it failed.
+            // The request may have waited since an earlier term of leadership, and its sender was told that it failed.
             return Ok(());
         }
         let (command, mut audit) = match command {
@@ -120,7 +120,8 @@ impl Writer {
     ) -> Result<(), NotRetried> {
         let forgotten = self.core.run_summary(run).is_none();
         if forgotten && let Err(reason) = self.recall(run).await {
-            // A damaged run, or readers that keep the store busy, must not end the term for all other runs (P21).
+            // A damaged run, or readers that keep the store busy, must not end the leader's term for all other runs
+            // (P21).
             tracing::error!(reason, %run, "cannot reopen a run");
             return Err(NotRetried::Unknown);
         }

@@ -35,7 +35,7 @@ impl Writer {
         match decode(&delivery.body) {
             Ok(message) => {
                 // Free the body, because the delivery is only kept to be acknowledged. A batch holds megabytes of
-                // output, in three forms already.
+                // output, of which there are already three copies in memory.
                 delivery.body = Vec::new();
                 handle(self, message, changes);
                 changes.acks.push(delivery);
@@ -44,8 +44,9 @@ impl Writer {
         }
     }
 
-    /// A task moves the message, because the broker may be away and consumers must not wait (P1). The prefetch bounds
-    /// the number of these tasks: each message stays unacknowledged until it is moved.
+    /// Moves an unreadable message to the dead-letter queue. A background task does so, because the broker might be
+    /// unreachable and consumers must not wait (P1). The prefetch limit bounds the number of these tasks, because each
+    /// message stays unacknowledged until it is moved.
     fn dead_letter(&self, delivery: Delivery, reason: Unreadable) {
         let broker = self.shared.broker.clone();
         let topology = self.shared.topology.clone();
@@ -71,16 +72,17 @@ impl Writer {
         }
     }
 
-    /// A tick came back. At most one is in flight, so each number counts once; ticks of an earlier term do not (P8).
+    /// Handles a tick of the lease clock that came back through the broker. At most one tick is in flight, and each
+    /// number counts once. Ticks from an earlier epoch are ignored (P8).
     fn tick(&mut self, epoch: Epoch, number: u64, changes: &mut Changes) {
         if epoch != self.epoch {
             return;
         }
         let Some(arrival) = self.ticks.returned(number, self.shared.lease) else { return };
         self.tasks.tick_returned.send_replace(number);
-        // P6: a worker cannot claim a job that is still in the outbox, and a killed broker may need half a minute to
-        // accept it. If the core gave up the attempt meanwhile, two attempts would run at once, in the same parent's
-        // container.
+        // Tell the core which workers have unpublished jobs. P6: a worker cannot claim a job that is still in the
+        // outbox, and a killed broker may need half a minute to accept it. If the core gave up the attempt meanwhile,
+        // two attempts would run at once, in the same parent's container.
         self.apply(&Input::Unpublished { workers: self.outbox.jobs.workers_with_unconfirmed() }, changes);
         match arrival {
             Arrival::InTime => self.apply(&Input::Tick { epoch }, changes),

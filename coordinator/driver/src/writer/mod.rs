@@ -50,7 +50,8 @@ use crate::tasks::TaskHandles;
 use crate::usage::TenantUsage;
 use crate::wall_clock::WallClock;
 
-/// The writer of one term. After an error, memory is ahead of the store and the term is over.
+/// The only writer of the store during one term of leadership. After an error, its state in memory can be ahead of the
+/// store, so the term must end.
 pub(crate) struct Writer {
     shared: Shared,
     epoch: Epoch,
@@ -60,11 +61,12 @@ pub(crate) struct Writer {
     counters: Counters,
     tasks: TaskHandles,
     outbox: Outbox,
-    /// Confirmed messages, whose rows the next transaction deletes. A transaction of their own would delay the answers
-    /// to workers, and what a crash leaves behind is published again, which is harmless (P3).
+    /// The messages that the broker has confirmed. The next transaction deletes them from the outbox, because a
+    /// separate transaction would delay the replies to workers. After a crash they are published again, which is
+    /// harmless (P3).
     confirmed: Vec<i64>,
-    /// Attempts whose output came before their `accepted`. The writer asks for that output again as soon as they are
-    /// claimed.
+    /// Attempts whose output came before the worker's `accepted` event. The writer asks for that output again as soon
+    /// as they are claimed.
     early: BTreeSet<(RunId, ExecutionId, Attempt)>,
     ticks: ReturnedTicks,
     open_steps: OpenSteps,
@@ -110,8 +112,8 @@ impl Writer {
         }
     }
 
-    /// The first transaction of a term: confirms the stored output of open logs, then tells the core that it leads
-    /// (P8).
+    /// The first transaction of a leader's term: confirms the stored output of open logs, then tells the core that it
+    /// leads (P8).
     pub(crate) async fn begin(&mut self) -> Result<(), StoreError> {
         let mut changes = Changes::default();
         self.read_clock(&mut changes);
@@ -166,7 +168,7 @@ impl Writer {
         }
     }
 
-    /// Ends the term. Deletes the confirmed rows, so that the next term does not publish them again.
+    /// Ends the leader's term. Deletes the confirmed rows, so that the next term does not publish them again.
     pub(crate) async fn end(&mut self) -> Result<(), StoreError> {
         if self.confirmed.is_empty() { Ok(()) } else { self.save(Changes::default(), 0).await }
     }
@@ -218,7 +220,8 @@ impl Writer {
         }
     }
 
-    /// Appends an entry to the journal. Returns the claimed attempt if its output came too early.
+    /// Appends an entry to the journal. If the entry records the claim of an attempt whose output arrived before the
+    /// claim, returns that attempt.
     fn append(&mut self, entry: Entry, changes: &mut Changes) -> Option<AttemptId> {
         self.note_row(self.counters.seq + 1, &entry, changes);
         let mut claimed = None;

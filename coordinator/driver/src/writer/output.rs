@@ -1,4 +1,4 @@
-//! Output of steps: stored if it comes from the attempt's owner and continues the log (P12, P14).
+//! Stores the output of steps, if it comes from the worker that owns the attempt and continues the log (P12, P14).
 
 use longshore_core::OutputCheck;
 use longshore_core::journal::Input;

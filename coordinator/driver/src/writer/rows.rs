@@ -1,4 +1,4 @@
-//! Saves the results of rows, and takes closed rows out of journal and memory (P32).
+//! Saves the results of data rows, and removes finished rows from the journal and from memory (P32).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::Writer;
 use super::changes::Changes;
 
 impl Writer {
-    /// Tracks, for its data row, an entry that is about to get the number `seq`.
+    /// Assigns a journal entry to its data row, if it has one. `seq` is the number that the entry is about to get.
     pub(super) fn note_row(&mut self, seq: u64, entry: &Entry, changes: &mut Changes) {
         if let Entry::LogClosed { run, execution, attempt, .. } = entry
             && self.rows.has(*execution)
@@ -26,7 +26,8 @@ impl Writer {
 
     /// Adds the views of the rows that changed.
     pub(super) fn add_results(&mut self, changes: &mut Changes) {
-        // A blob that was made by hand may have a row number twice, and Postgres would refuse the batch.
+        // Deduplicate the results. A blob that was made by hand may have a row number twice, and Postgres would refuse
+        // the batch.
         let mut results = BTreeMap::new();
         for (run, mut view) in changes.steps.iter().filter_map(|(run, at)| Some((*run, self.core.row_view(*run, *at)?)))
         {

@@ -37,10 +37,10 @@ impl Writer {
         Ok(())
     }
 
-    /// Adds the changed rows of the read tables.
+    /// Adds the changed views of runs and steps to the batch, for the tables that the API reads.
     fn add_views(&mut self, changes: &mut Changes) {
-        // Write the steps first, so that readers see a run settle after its last step. Write a placeholder after its
-        // instances.
+        // Write the steps first, so that readers see a run settle after its last step. Write the instances of a
+        // computed matrix before the placeholder step that represents the whole matrix.
         let (instances, others): (Vec<&_>, Vec<&_>) =
             changes.steps.iter().partition(|(run, index)| self.core.is_instance(*run, *index));
         for (run, index) in instances.into_iter().chain(others) {
@@ -64,7 +64,8 @@ impl Writer {
         }
     }
 
-    /// The batch is on disk. Only now does anything of it become visible outside.
+    /// Publishes messages, sends replies, wakes readers and acknowledges deliveries. Call this only once the batch is
+    /// on disk, because none of its effects must be visible earlier.
     pub(super) async fn after_save(&mut self, mut changes: Changes) {
         self.publish(&mut changes);
         self.wake_webhook_sender(&changes.batch);
@@ -135,13 +136,15 @@ impl Writer {
     fn forget(&mut self, run: RunId) {
         self.core.forget(run);
         self.logs.forget_run(run);
-        // Attempts that nobody ever claimed would fill the set, and no early output would be requested again.
+        // Without this, attempts that no worker claimed would fill the set. Output that arrives before its claim would
+        // then no longer be requested again at once.
         self.early.retain(|(early, ..)| *early != run);
         self.open_steps.forget(run);
         self.usage.forget(run);
     }
 
-    /// Starts to seal the logs whose open end is long enough for a chunk.
+    /// Starts tasks that move log lines from the database into chunk files, for each log that has enough lines for a
+    /// chunk.
     fn seal_logs(&mut self) {
         for order in self.logs.to_seal() {
             let store = self.shared.store.clone();
@@ -151,7 +154,8 @@ impl Writer {
             self.tasks.tracker.spawn(async move {
                 let sealing = async {
                     let chunks = files.seal(&*store, &order).await;
-                    // If the term is over, nobody receives this: the log stays open, and the next term seals it.
+                    // If the leader's term is over, nobody receives this: the log stays open, and the next term seals
+                    // it.
                     drop(reports.send(TaskResult::Sealed { claim: order.claim, chunks }).await);
                 };
                 stop.run_until_cancelled(sealing).await;
@@ -160,7 +164,7 @@ impl Writer {
     }
 }
 
-/// Acks all messages at once: one after the other, each would cost a hop to the connection's task.
+/// Acknowledges all messages concurrently. Done in sequence, each would cost a round trip to the connection's task.
 async fn ack(deliveries: Vec<Delivery>) {
     for acked in join_all(deliveries.into_iter().map(Delivery::ack)).await {
         // After an error the connection is gone, and the broker delivers the message again, as a repeat.

@@ -1,4 +1,4 @@
-//! Sends secrets to the workers that the core names, sealed to their keys (P29).
+//! Sends secrets to the workers that the core names, encrypted with each worker's public key (P29).
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,8 @@ impl Writer {
         let mut found: BTreeMap<(String, String), Found> = BTreeMap::new();
         for SecretsWanted { worker, incarnation, key, claim, tenant, names } in std::mem::take(&mut changes.secrets) {
             let mut values = Vec::new();
-            // P33. A worker gets its pass before it takes a job.
+            // P33: a pass records that the worker has presented a valid token. A worker gets its pass before it takes a
+            // job.
             if self.shared.strict_workers && !WorkerPass::exists(&*self.shared.store, &worker, &key, self.now).await? {
                 tracing::warn!(%worker, "a worker without a pass gets no secrets");
                 let reason = format!(
@@ -57,8 +58,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns the reason if the run may not have this secret. It is checked for each attempt, so a new rule also
-    /// applies when an older run is retried.
+    /// Returns the reason if the run is not allowed to use this secret. The check is made for each attempt, so a new
+    /// rule also applies when an older run is retried.
     async fn why_not(&self, run: RunId, tenant: &str, name: &str) -> Result<Option<String>, StoreError> {
         let hint = "skip the step with `when: not event.fork`";
         if self.core.run_summary(run).is_some_and(|run| run.labels.contains_key(DEPENDABOT)) {

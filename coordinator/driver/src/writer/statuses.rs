@@ -28,7 +28,8 @@ impl Writer {
             else {
                 continue;
             };
-            // The batch has the summary if the entry has changed anything that a status says.
+            // The batch contains the run's summary whenever the entry has changed anything that a commit status
+            // reports.
             let found = runs.binary_search_by_key(run, |row| row.summary.run).map(|at| &runs[at].summary);
             let Some(run) = found.ok().filter(|run| run.labels.contains_key(STATUS)) else { continue };
             let Some(repository) = repository_of(run) else { continue };
@@ -68,7 +69,8 @@ impl Writer {
     }
 }
 
-/// Cancellations count too, because rejecting an approval cancels the step.
+/// Whether the entry requests or decides an approval. Cancellations count too, because rejecting an approval cancels
+/// the step.
 fn is_about_approval(entry: &Entry) -> bool {
     matches!(entry, Entry::ApprovalAsked { .. } | Entry::Approved { .. } | Entry::StepCancelAsked { .. })
 }

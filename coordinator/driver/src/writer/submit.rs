@@ -11,7 +11,7 @@ use super::Writer;
 use super::changes::Changes;
 use crate::request::{Submit, SubmitReply};
 
-/// An idempotency key lasts longer than any client repeats a request.
+/// How long an idempotency key is kept. This is longer than any client keeps retrying a request.
 const KEY_MS: Millis = 24 * 60 * 60 * 1000;
 
 impl Writer {
@@ -44,7 +44,7 @@ impl Writer {
             return Ok(in_batch.as_ref().and_then(|document| serde_json::from_str(&document.json).ok()));
         }
         match self.shared.store.get_for_writer::<SubmitKeys>(key).await {
-            // A damaged document must not end the term, so its key counts as unused.
+            // A damaged document must not end the leader's term, so its key counts as unused.
             Err(StoreError::Unreadable { .. }) => Ok(None),
             found => found,
         }

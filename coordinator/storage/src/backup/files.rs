@@ -1,4 +1,4 @@
-//! Copies blobs and sealed logs between a coordinator's directory or bucket and a backup. A file has the same name in
+//! Copies blobs and log chunks between a coordinator's directory or bucket and a backup. A file has the same name in
 //! all three places, and never changes once it has that name.
 
 use std::collections::BTreeSet;
@@ -112,7 +112,7 @@ fn copy(from: &Path, to: &Path, name: &Path) -> io::Result<()> {
         fs::copy(from.join(name), &draft).map_err(at(&place))?;
     }
     fs::rename(&draft, &place).map_err(at(&place))?;
-    // A rename leaves the draft in place if both names were already hard links to one file.
+    // A rename leaves the temporary file in place if both names were already hard links to one file.
     unless_missing(fs::remove_file(draft)).map(drop)
 }
 

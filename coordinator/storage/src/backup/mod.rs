@@ -101,7 +101,7 @@ pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
         ));
     }
     let source = Source::of(from).await?;
-    // A coordinator with a bucket also has a blob directory, but without an owner file.
+    // A coordinator with a bucket also has a blob directory, but without the file `owner`, which names the database.
     let blobs = from.dir.join(BLOB_DIR);
     if from.bucket.is_none() && !(if source.id.is_some() { blobs.join(blobs::OWNER) } else { blobs }).exists() {
         return Err(refused(

@@ -19,11 +19,11 @@ use crate::store::contents::{Adjustment, Contents, Credentials};
 use crate::store::documents::Kind;
 use crate::store::{Store, postgres_dump};
 
-/// Workers ignore a lower epoch than they have seen (P21). A restore raises the epoch by this number, plus one for each
-/// second since the backup, so that it also exceeds the epoch of an earlier restore.
+/// How much a restore raises the epoch, because workers ignore a leader with a lower epoch than they have seen (P21).
+/// The restore also adds one for each second since the backup, so that the epoch exceeds that of an earlier restore.
 const EPOCHS_SKIPPED: u64 = 1000;
 
-/// What the operator allows.
+/// The risky actions that the operator allows a restore to take.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RestoreOptions {
     /// Allows replacing a database that has runs, or cannot be read.
@@ -69,8 +69,8 @@ pub struct Credential {
     pub tenant: Option<String>,
 }
 
-/// Restores a backup. No coordinator may be running. Files are restored first, so an interrupted restore leaves the
-/// database unchanged.
+/// Restores a backup. All coordinators must be stopped first. Files are restored first, so an interrupted restore
+/// leaves the database unchanged.
 pub async fn restore(from: &Path, to: &Place, options: RestoreOptions) -> Result<Restored, BackupError> {
     let no_backup =
         || refused(format!("{} has no complete backup", from.display()), "name the directory of `longshore backup`");
@@ -89,7 +89,8 @@ pub async fn restore(from: &Path, to: &Place, options: RestoreOptions) -> Result
     let copied = files::restore(&from.join(BLOB_DIR), to).await?;
     files::sync(&to.dir)?;
 
-    // A coordinator that was started on an empty directory knows nothing of the old tokens.
+    // Use the current credentials only if the current database is the one that was backed up. A coordinator that was
+    // started on an empty directory has a new database, without the old tokens.
     let newer = |backup: &Contents| current.as_ref().filter(|current| current.id == backup.id);
     let decide = |backup: &Contents| {
         let skipped = backup.epoch + EPOCHS_SKIPPED + wall_ms().saturating_sub(dump.at_ms) / 1000;

@@ -23,7 +23,8 @@ use super::listed::{Listed, StoredBlob, name};
 /// S3 cannot update an object's timestamp, so an empty object with this suffix records when a blob was renewed.
 const RENEWED: &str = ".renewed";
 
-/// The suffix of a source's second copy. Nothing could rebuild a source that somebody deletes.
+/// The suffix of a source blob's second copy. The copy exists because a source cannot be rebuilt if somebody deletes
+/// it.
 const HELD: &str = ".held";
 
 /// How long a request is retried. This is less than the minute for which workers and clients wait for a response.
@@ -32,7 +33,7 @@ const RETRY_FOR: Duration = Duration::from_secs(20);
 /// How many parts of one upload are held in memory. Each part has 10 MiB.
 const PARTS_MAX: usize = 4;
 
-/// Where blobs and sealed logs are kept instead of a directory.
+/// An S3-compatible bucket that stores blobs and log chunks instead of a directory.
 #[derive(Clone)]
 pub struct Bucket {
     url: String,
@@ -40,7 +41,7 @@ pub struct Bucket {
 }
 
 impl fmt::Debug for Bucket {
-    /// Omits the credentials (promise 8).
+    /// Prints only the URL, so that no credentials reach a log (promise 8 in `docs/internals/architecture.md`).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.url)
     }
@@ -109,7 +110,7 @@ impl Bucket {
         object.shutdown().await
     }
 
-    /// The name and size of every object, except for marks and second copies.
+    /// The name and size of every object, except for the `.renewed` timestamps and the `.held` copies.
     pub async fn objects(&self) -> io::Result<Vec<(String, u64)>> {
         let all = self.store.list(None).map_ok(|object| (object.location.to_string(), object.size));
         let mut all: Vec<_> = all.try_collect().await?;
@@ -142,7 +143,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// A blob's bytes and size. A blob that was deleted while a run holds it is restored from its second copy.
+    /// A blob's bytes and size. A blob that was deleted while a run needs it is restored from its second copy.
     pub(super) async fn read_blob(
         &self,
         hash: &BlobHash,
@@ -167,7 +168,7 @@ impl Bucket {
         unless_missing(self.store.get_range(&name(hash).into(), range).await.map(Vec::from).map_err(io::Error::from))
     }
 
-    /// Copies a deleted blob back, if a run holds it.
+    /// Restores a deleted blob from its second copy, if there is one.
     async fn restore(&self, hash: &BlobHash) -> io::Result<Option<ObjectMeta>> {
         let held = name(hash) + HELD;
         let Some(found) = self.head(&held).await? else { return Ok(None) };

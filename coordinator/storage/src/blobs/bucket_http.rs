@@ -15,8 +15,8 @@ use object_store::client::{
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// The read timeout. A whole download has no limit, because a layer may have gigabytes.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// Uploads need a longer timeout, because nothing is received while sending. This is enough for an upload's parts at 1
-/// Mbit/s.
+/// The read timeout for uploads. It is longer because nothing is received while sending, and is enough to send an
+/// upload's parts at 1 Mbit/s.
 const UPLOAD_MAX: Duration = Duration::from_mins(6);
 
 #[derive(Clone, Debug)]

@@ -13,16 +13,18 @@ use walkdir::WalkDir;
 use super::incoming::INCOMING;
 use super::listed::{Listed, StoredBlob, name};
 
-/// The directory of hard links to the sources that runs refer to. Nothing could rebuild a source that somebody deletes.
+/// The directory of hard links to the sources that runs refer to. The links exist because a source cannot be rebuilt if
+/// somebody deletes it.
 pub(crate) const HELD: &str = "held";
 
-/// Holds the id of the database whose runs refer to the blobs. The only file whose content may change.
+/// The file with the id of the database whose runs refer to the blobs. It is the only file whose content can change.
 pub(crate) const OWNER: &str = "owner";
 
 /// The marker file that ties a directory to the coordinators of one database.
 pub const SHARED_BY: &str = "shared-by";
 
-/// Layers must leave a tenth of the disk free, or this many bytes if that is less.
+/// The upper limit of the space that uploads of snapshot layers must leave free. Below this limit, they must leave a
+/// tenth of the disk.
 const RESERVE_BYTES_MAX: u64 = 4 << 30;
 
 pub(super) fn has_room(dir: &Path, bytes: u64) -> io::Result<bool> {
@@ -31,7 +33,7 @@ pub(super) fn has_room(dir: &Path, bytes: u64) -> io::Result<bool> {
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize) >= reserve.saturating_add(bytes))
 }
 
-/// Opens a blob. A blob that was deleted while a run holds it is restored from its hard link.
+/// Opens a blob. A blob that was deleted while a run needs it is restored from its hard link.
 pub(super) fn open(dir: &Path, hash: &BlobHash) -> io::Result<Option<File>> {
     let file = dir.join(name(hash));
     if let Some(open) = unless_missing(File::open(&file))? {
@@ -91,7 +93,7 @@ fn held(dir: &Path, hash: &BlobHash) -> PathBuf {
     dir.join(HELD).join(hash.as_str())
 }
 
-/// The files of all blobs. Each item may block.
+/// Lists the files of all blobs. Advancing the iterator blocks on the disk.
 pub(super) fn list(dir: PathBuf) -> impl Iterator<Item = io::Result<Listed>> {
     let folders = (0..=u8::MAX).map(|first| format!("{first:02x}")).chain([HELD.to_owned()]);
     let entries = folders.flat_map(move |folder| {
@@ -141,8 +143,8 @@ pub(crate) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(File::open(to)?)?)
 }
 
-/// Removes a blob unless it was renewed after `before_ms`. Its tenant marks are removed last, and only if the blob was
-/// removed.
+/// Removes a blob unless it was renewed after `before_ms`. The marker files that give tenants access to the blob are
+/// removed last, and only if the blob was removed.
 pub(super) fn remove(dir: &Path, blob: &StoredBlob, before_ms: u64) -> io::Result<()> {
     let marks = blob.marks().map(|mark| dir.join(mark));
     for file in [held(dir, &blob.hash), dir.join(name(&blob.hash))].into_iter().chain(marks) {
@@ -160,7 +162,7 @@ fn modified_ms(metadata: &Metadata) -> io::Result<u64> {
     Ok(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// `None` for a file that does not exist.
+/// Turns a "not found" error into `None`.
 pub(crate) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 
-/// An upload that was cut off may leave a file. No upload takes this long, so older files are abandoned. Younger ones
-/// may belong to another process, because processes share the directory.
+/// The age at which the file of an unfinished upload counts as abandoned. No upload takes this long. A younger file
+/// might still be in use by another process that shares the directory.
 const ABANDONED: Duration = Duration::from_hours(24);
 
 /// The directory of unfinished uploads. It is inside the blob directory, because a rename must not cross file systems.
@@ -43,7 +43,8 @@ impl Incoming {
 
 impl Drop for Incoming {
     fn drop(&mut self) {
-        // A placed file has another name by now. If removing fails, a later cleanup does it.
+        // After `place`, the file has another name and is not affected. If the removal fails, a later cleanup removes
+        // the file.
         log_failed_removal(&self.0, std::fs::remove_file(&self.0));
     }
 }
@@ -58,7 +59,7 @@ pub(super) fn remove_abandoned(blob_dir: &Path) -> io::Result<()> {
         let modified = entry.metadata().and_then(|metadata| metadata.modified());
         let age = modified.ok().and_then(|at| SystemTime::now().duration_since(at).ok());
         if age.is_some_and(|age| age > ABANDONED) {
-            // An archive is unpacked into a directory.
+            // The entry can also be a directory, into which an archive was unpacked.
             let path = entry.path();
             log_failed_removal(&path, std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path)));
         }

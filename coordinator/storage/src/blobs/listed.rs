@@ -2,10 +2,11 @@
 
 use longshore_protocol::BlobHash;
 
-/// Separates the blob's name from the tenant's hash in the file name of a tenant mark.
+/// Separates the blob's name from the tenant's hash in the file name of a tenant mark, which is an empty file that
+/// gives a tenant access to a blob.
 const OF_TENANT: &str = ".of-";
 
-/// A file in a listing. A blob may have several files: its content, a hard link or second copy, and marks.
+/// A file in a listing. A blob may have several files: its content, a hard link or second copy, and empty marker files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
     /// The blob.
@@ -14,7 +15,7 @@ pub struct Listed {
     pub bytes: u64,
     /// When the blob was last uploaded or renewed, in milliseconds since the Unix epoch.
     pub uploaded_at_ms: u64,
-    /// The hash of the tenant's name, if this file is a tenant mark.
+    /// The hash of the tenant's name, if this file is the marker that gives a tenant access to the blob.
     pub tenant: Option<String>,
 }
 
@@ -47,7 +48,8 @@ pub(super) fn name(hash: &BlobHash) -> String {
     format!("{}/{hash}", &hash.as_str()[..2])
 }
 
-/// The file name of a tenant mark. It contains a hash, because a tenant's name may have any character.
+/// The name of the marker file that gives a tenant access to a blob. The tenant's name is hashed, because it can
+/// contain any character.
 pub(super) fn mark(hash: &BlobHash, tenant: &str) -> String {
     format!("{}{OF_TENANT}{}", name(hash), &blake3::hash(tenant.as_bytes()).to_hex()[..32])
 }

@@ -75,7 +75,7 @@ impl BlobError {
 /// The kind of content in an upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlobKind {
-    /// Content that cannot be rebuilt. It may use the disk space that layers must leave free.
+    /// Content that cannot be rebuilt. It is allowed to use the disk space that layers must leave free.
     Source,
     /// Part of a snapshot. Readers check its hash, and a damaged one is pushed again (P23).
     Layer,
@@ -158,7 +158,7 @@ impl Blobs {
         }
     }
 
-    /// Protects a source from being deleted by hand.
+    /// Protects a source blob against manual deletion, by making a hard link or a second copy.
     pub async fn hold(&self, hash: &BlobHash) {
         let Some(bucket) = &self.bucket else { return self.in_dir(hash, dir::hold).await };
         if let Err(error) = bucket.hold(hash).await {

@@ -22,8 +22,8 @@ impl Blobs {
         if is_marked { self.renew(hash).await } else { Ok(None) }
     }
 
-    /// Records that the tenant has uploaded the blob's content. The mark is synced to disk, because a step's outputs
-    /// cannot be uploaded a second time.
+    /// Records that the tenant has uploaded the blob's content. The marker file is synced to disk, because a step's
+    /// outputs cannot be uploaded a second time.
     pub async fn add_tenant(&self, tenant: &str, hash: &BlobHash) -> Result<(), BlobError> {
         let name = mark(hash, tenant);
         if let Some(bucket) = &self.bucket {
@@ -31,7 +31,8 @@ impl Blobs {
         }
         let file = self.dir.join(name);
         let create = move || match file.parent() {
-            // An existing mark may be owned by another user, whose coordinator shares the directory.
+            // Leave an existing marker file alone. It might belong to another user, whose coordinator shares the
+            // directory.
             Some(folder) if !file.exists() => {
                 fs::create_dir_all(folder)?;
                 File::create(&file)?;

@@ -25,7 +25,8 @@ impl History {
         records
     }
 
-    /// Replaces a record atomically. Nothing is synced: a record that a crash damages is a miss. Blocks.
+    /// Replaces a record atomically. Nothing is synced: a record that a crash damages counts as a cache miss. Blocks on
+    /// the disk.
     pub fn write_record(&self, record: &CacheRecord) -> io::Result<()> {
         fs::create_dir_all(self.records_dir())?;
         let draft = self.records_dir().join(format!(".{}", uuid::Uuid::new_v4()));

@@ -33,7 +33,7 @@ pub struct Listing {
 /// What this process knows of the stores.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    /// `None` until the file is read.
+    /// The index entry of each run. `None` until `index.json` is read.
     rows: Option<BTreeMap<RunId, Row>>,
     /// The stores for which a warning was logged. Each is logged once, because the web UI lists runs every few seconds.
     warned: BTreeSet<PathBuf>,
@@ -41,9 +41,9 @@ pub(super) struct Index {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Row {
-    /// `None` if a process may write the store, so it is read each time.
+    /// The store's fingerprint. `None` if a process might still write to the store, which is then read each time.
     version: Option<Version>,
-    /// `None` if the process ended before it saved the run.
+    /// The run's summary. `None` if the process ended before it saved the run.
     summary: Option<RunSummary>,
 }
 
@@ -56,7 +56,8 @@ struct Version {
 }
 
 impl History {
-    /// At most `limit` runs. A store that cannot be read does not hide the others.
+    /// Lists at most `limit` runs, newest first. If one store cannot be read, the runs of the other stores are still
+    /// listed.
     pub async fn list(&self, filter: &RunFilter, limit: u32) -> Result<Listing, StoreError> {
         let mut index = self.index.lock().await;
         let unreadable = self.refresh(&mut index).await?;
@@ -119,7 +120,8 @@ impl History {
         Ok(unreadable)
     }
 
-    /// Each run of `longshore run`, and the version of its store unless it has a lock.
+    /// Lists the runs of `longshore run`, each with its store's fingerprint. A run that has a lock file gets no
+    /// fingerprint.
     fn versions(&self) -> io::Result<Vec<(RunId, Option<Version>)>> {
         let runs = self.runs_with_store()?;
         let locked: BTreeSet<RunId> = runs_in(&self.locks_dir(), "")?.collect();

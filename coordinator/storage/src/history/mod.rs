@@ -1,6 +1,7 @@
 //! The runs of one machine, whichever process made them.
 //!
-//! A store has one writer, so each `longshore run` has its own, and so has `longshore up`. They share all else:
+//! A store has only one writer, so each `longshore run` has its own store, and so does `longshore up`. These processes
+//! share all other files:
 //!
 //! ```text
 //! runs/RUN.db        the store of one `longshore run`
@@ -136,7 +137,8 @@ impl History {
         self.blobs_of_format_4().filter(|_| self.owner(run) == Owner::Up).unwrap_or_else(|| self.blobs())
     }
 
-    /// Before format 6, `longshore up` shared nothing. Its blobs are here until they are [moved](StoppedUp::open).
+    /// The private blob directory that `longshore up` had before storage format 6. `None` once its blobs have been
+    /// [moved](StoppedUp::open).
     fn blobs_of_format_4(&self) -> Option<PathBuf> {
         Some(self.up_dir().join("blobs")).filter(|dir| dir.exists())
     }
@@ -172,7 +174,8 @@ impl History {
         if pinned { fs::write(file, "") } else { unless_missing(fs::remove_file(file)).map(drop) }
     }
 
-    /// Whether a run is pinned, if `longshore up` has [format 6](StoppedUp::open).
+    /// Whether a run is pinned. Pins that `longshore up` made before storage format 6 count only once they are
+    /// [moved](StoppedUp::open).
     pub fn is_pinned(&self, run: RunId) -> bool {
         self.pin_file(run).exists()
     }

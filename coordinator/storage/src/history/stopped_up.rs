@@ -37,7 +37,8 @@ impl StoppedUp {
         Ok(Self(history.clone()))
     }
 
-    /// Becomes the store's one writer. `None` for three seconds after a process was killed (P21).
+    /// Becomes the store's only writer. Returns `None` until the previous writer's epoch has expired, which takes three
+    /// seconds after that process was killed (P21).
     pub async fn writer(&self) -> Result<Option<UpWriter>, StoreError> {
         let store = SqliteStore::open(&self.0.up_store()).await?;
         Ok(store.take_epoch("longshore gc").await?.map(|epoch| UpWriter { store, epoch }))
@@ -52,7 +53,7 @@ pub struct UpWriter {
 }
 
 impl UpWriter {
-    /// Deletes the rows of a run. `false` if it is not done.
+    /// Deletes a run from the store. Returns `false` if the run has not finished.
     pub async fn delete(&self, run: RunId) -> Result<bool, StoreError> {
         let batch = Batch { deleted: vec![run], ..Batch::default() };
         while let Some((_, true)) = self.store.summary(run).await? {

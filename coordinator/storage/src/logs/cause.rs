@@ -1,6 +1,6 @@
 //! The error that explains why a command failed, with the log lines around it.
 
-/// Longer lines are truncated, because they would not fit on a screen.
+/// The maximum length of a line. Longer lines are truncated, because they would not fit on a screen.
 const LINE_CHARS_MAX: usize = 400;
 
 /// The first error of a log.

@@ -1,4 +1,5 @@
-//! Chunks: sealed lines of a log in files that do not change any more, with an index in the store.
+//! Chunks are immutable files of log lines, with an index in the store. *Sealing* moves lines from the store into
+//! chunks.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -20,14 +21,14 @@ use crate::store::{Store, StoreError};
 /// thousand chunks.
 pub const CHUNK_BYTES: u64 = 1024 * 1024;
 
-/// How many logs are sealed concurrently. Each holds its open end in memory, and one of the store's connections while
-/// it reads. Hundreds of logs of a fleet may be due at the same time.
+/// How many logs are sealed concurrently. Each task holds the log's unsealed lines in memory, and uses one of the
+/// store's connections while it reads. Hundreds of logs of a fleet may be due at the same time.
 const SEALS_MAX: usize = 2;
 
 /// The folder of all chunks.
 const LOGS: &str = "logs";
 
-/// A request to seal saved lines of one log.
+/// A request to move saved lines of one log from the store into chunk files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealOrder {
     /// The attempt whose log it is.
@@ -36,16 +37,16 @@ pub struct SealOrder {
     pub first_line: u64,
     /// The line after the last saved one.
     pub end_line: u64,
-    /// Offsets before the first line.
+    /// The byte offsets of stdout and stderr before `first_line`.
     pub before: Offsets,
 }
 
-/// Describes the output that was moved from a log's open end into a chunk.
+/// Describes the output that was moved from the store into a chunk file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sealed {
-    /// Offsets after the chunk's last line.
+    /// The byte offsets of stdout and stderr after the chunk's last line.
     pub after: Offsets,
-    /// Size of the chunk's output, by [its weight](Segment::weight).
+    /// The size of the chunk's output, as measured by [`Segment::weight`].
     pub raw_bytes: u64,
 }
 
@@ -102,10 +103,11 @@ impl ChunkFiles {
         blocking(move || unless_missing(std::fs::remove_dir_all(dir))).await.map(drop)
     }
 
-    /// Seals as many whole chunks as there are; the rest stays open. A chunk takes effect once its index row is saved.
-    /// After a crash in between, sealing again writes the same files.
+    /// Writes as many full chunks as the lines allow. The remaining lines stay in the store. A chunk takes effect once
+    /// its index row is saved. After a crash in between, sealing again writes the same files.
     pub async fn seal(&self, store: &dyn Store, order: &SealOrder) -> Result<Vec<(ChunkRow, Sealed)>, ChunkError> {
-        // Nobody closes the semaphore. Without a permit there would only be one more seal at once.
+        // Acquiring cannot fail, because the semaphore is never closed. A failure would only let one more task run
+        // concurrently.
         let _permit = self.seals.acquire().await.ok();
         let rows = store.open_rows(&order.claim, order.first_line, order.end_line).await?;
         let mut chunks = Vec::new();

@@ -20,7 +20,7 @@ const END_LINES: u64 = 10_000;
 
 /// How many last lines an excerpt shows if no error was found.
 const LAST_LINES: usize = 15;
-/// How many last lines it shows after an error.
+/// How many last lines an excerpt shows after an error.
 const LAST_LINES_AFTER_CAUSE: usize = 8;
 
 /// How many excerpts are cached. This is enough for ten web pages, and takes a few megabytes at most.

@@ -9,7 +9,8 @@ use regex_automata::util::syntax;
 use super::cause::{Cause, PlainLine};
 use super::panics::{self, Panics};
 
-/// Lines around the cause. A test runner shows the code before its error, a compiler after it.
+/// How many lines of context are shown before and after the error. A test runner prints the code before its error, and
+/// a compiler prints it afterwards.
 const BEFORE: usize = 3;
 const AFTER: usize = 7;
 
@@ -63,7 +64,8 @@ fn compile(patterns: &[&str]) -> Regex {
     Regex::builder().syntax(syntax).build_many(patterns).expect("the tests use each pattern")
 }
 
-/// Reads a log in pieces. A certain error wins over a verdict before it, and a verdict over a likely error.
+/// Searches a log, piece by piece, for the cause of a failure. A match of [`CERTAIN`] wins over an earlier match of
+/// [`VERDICTS`], which wins over a match of [`LIKELY`].
 #[derive(Default)]
 pub(super) struct Finder {
     /// The first match for each entry of [`PATTERNS`].
@@ -74,7 +76,8 @@ pub(super) struct Finder {
 }
 
 impl Finder {
-    /// `text` has whole lines without colours, of which the first has the number `first`.
+    /// Searches the next piece of the log. `text` has whole lines without colours, and `first` is the number of its
+    /// first line.
     pub(super) fn read(&mut self, first: u64, text: &str) {
         let text = text.strip_suffix('\n').unwrap_or(text);
         let cause_at = |line, is_certain| {

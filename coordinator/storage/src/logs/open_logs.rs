@@ -29,11 +29,11 @@ fn claim((run, execution, attempt): Key) -> AttemptId {
     AttemptId { run, execution, attempt }
 }
 
-/// The logs that may still grow, and those that are not sealed yet.
+/// The logs that can still grow, and the closed logs that still have lines to move into chunk files.
 #[derive(Debug, Default)]
 pub struct OpenLogs {
     open: BTreeMap<Key, OpenEnd>,
-    /// Closed logs whose open end is still long enough for a chunk.
+    /// Closed logs that still have enough lines in the store to fill a chunk.
     closed: BTreeMap<Key, OpenEnd>,
     /// Logs with lines that are in no batch yet.
     unwritten: BTreeSet<Key>,
@@ -41,20 +41,21 @@ pub struct OpenLogs {
     due: BTreeSet<Key>,
 }
 
-/// The end of one log.
+/// The state of one log's *open end*: the lines that are not in a chunk file yet.
 #[derive(Debug, Default)]
 struct OpenEnd {
-    /// INVARIANT: all output from 0 up to these offsets has arrived, and the store never has more.
+    /// How many bytes of each stream were accepted. INVARIANT: all output from 0 up to these offsets has arrived, and
+    /// the store never has more.
     stored: Offsets,
     lines: u64,
     /// Output that is in no batch yet.
     unwritten: Vec<Segment>,
     unwritten_lines: u64,
-    /// Lines in chunks. The open end begins after them.
+    /// How many lines are in chunk files.
     sealed_lines: u64,
-    /// Offsets at the beginning of the open end.
+    /// The byte offsets of stdout and stderr after the last chunk.
     sealed: Offsets,
-    /// Size of the open end's rows.
+    /// The size of the log's rows that are not in a chunk yet.
     open_bytes: u64,
     /// Whether a task is sealing this log.
     sealing: bool,
@@ -78,7 +79,7 @@ pub struct Added {
 }
 
 impl OpenLogs {
-    /// Continues the logs that were open when the last term ended.
+    /// Continues the logs that were open when the last leader's term ended.
     pub fn recovered(logs: Vec<OpenLog>) -> Self {
         let ends = logs.into_iter().map(|log| {
             let end = OpenEnd {
@@ -131,8 +132,8 @@ impl OpenLogs {
         Some(Added { stored: end.stored, new, gap, ended_partial })
     }
 
-    /// Keeps the beginning of lines that have not ended, to be shown. `false` if output before one of them is missing
-    /// (P14).
+    /// Records a log's unfinished lines, so that readers can see them. Returns `false` if output before one of the
+    /// lines is missing (P14).
     pub fn set_partial(&mut self, claim: &AttemptId, partial: Vec<Segment>) -> bool {
         let Some(end) = self.open.get_mut(&key(claim)) else { return true };
         let mut complete = true;
@@ -194,8 +195,8 @@ impl OpenLogs {
         }
     }
 
-    /// Returns requests to seal the logs whose open end is long enough for a chunk, at most one at a time for each log.
-    /// Call this after the batch is saved: sealing reads the rows.
+    /// Returns requests to seal the logs that have enough lines in the store to fill a chunk, at most one at a time for
+    /// each log. Call this after the batch is saved: sealing reads the rows.
     pub fn to_seal(&mut self) -> Vec<SealOrder> {
         let mut orders = Vec::new();
         for due in std::mem::take(&mut self.due) {

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 
 use super::plain::plain;
 
-/// The lines of a terminal that a cursor can reach.
+/// The assumed height of the terminal, which limits how far up the cursor can move.
 const HEIGHT: usize = 200;
 
 /// Which line of a log each row of a terminal shows.
 pub(super) struct Screen {
-    /// Empty until a cursor moves: then its rows are the last lines.
+    /// The number of the log line on each row. Empty until the cursor first moves up, and then filled with the latest
+    /// lines.
     rows: VecDeque<u64>,
     /// The row on which the next line begins.
     cursor: usize,

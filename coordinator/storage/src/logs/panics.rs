@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use super::cause::Cause;
 
-/// The lines that [`Panics::read`] needs. Anchored at the start of a line.
+/// A regular expression for the lines that [`Panics::read`] needs. It is anchored at the start of a line.
 pub(super) const LINES: &str =
     r"^ *(thread '.*' (\(\d+\) )?panicked at|test .* \.\.\.|test result: |running \d+ tests?$|(ok|FAILED)$)";
 
@@ -75,7 +75,8 @@ impl Panics {
         self.suspects.first().is_some_and(|suspect| suspect.cause.line < line)
     }
 
-    /// The first panic of a failed test or of another program; else the first of a thread that a test has started.
+    /// Returns the first panic of a failed test, or of a program that is not a test. If there is none, returns the
+    /// first panic of a thread that a test has started.
     pub(super) fn finish(self) -> Option<Cause> {
         let unexpected = self.suspects.into_iter().filter(|it| self.verdicts.get(&it.thread) != Some(&true));
         let is_doubtful = |it: &Suspect| it.program.is_some() && !self.verdicts.contains_key(&it.thread);

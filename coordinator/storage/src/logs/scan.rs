@@ -16,7 +16,7 @@ const SCAN_BYTES: usize = 32 * 1024 * 1024;
 /// A call ends once it has found about this many results.
 const FOUND_MAX: usize = 2_000;
 
-/// Longer group titles are truncated, because they would not fit on a line.
+/// The maximum length of a group's title. Longer group titles are truncated, because they would not fit on a line.
 const TITLE_CHARS_MAX: usize = 200;
 
 /// Finds the lines with this text, whatever its case and its colours. `reader` is at line `from`.

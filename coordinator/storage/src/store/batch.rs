@@ -14,14 +14,14 @@ use serde::{Deserialize, Serialize};
 use super::documents::DocumentChanges;
 use super::row_journal::RowJournal;
 
-/// What one transaction writes. The writer assigns all numbers (`seq`, `change`, `id`). A `change` numbers the changes
-/// of runs, steps and logs in one order, so that clients can resume after it.
+/// What one transaction writes. The writer assigns all numbers (`seq`, `change`, `id`). `change` is one sequence for
+/// all changes to runs, steps and logs, so that a client can resume after the last change that it saw.
 #[derive(Debug, Default)]
 pub struct Batch {
     /// Journal entries, in order.
     pub entries: Vec<EntryRow>,
-    /// The numbers of entries that leave the journal, because their rows are closed (P32). Some may be in `entries` of
-    /// this same batch.
+    /// The numbers of entries that leave the journal, because their data rows have finished (P32). Some may be in
+    /// `entries` of this same batch.
     pub archived: BTreeSet<u64>,
     /// Runs that changed.
     pub runs: Vec<RunRow>,
@@ -104,14 +104,14 @@ pub struct StepRow {
     pub view: StepView,
 }
 
-/// The step of a row in the table of results.
+/// The result of one step for one data row, as it is written to the results table.
 #[derive(Debug)]
 pub struct ResultRow {
     /// The run.
     pub run: RunId,
     /// The step as people see it.
     pub view: RowView,
-    /// The journal entries of the data row. Set only for the row's head step, once the row is closed.
+    /// The journal entries of the data row. Set only for the step with `for_each`, once the row has finished.
     pub journal: Option<RowJournal>,
     /// Whether `journal` refers to blobs or snapshots.
     pub keeps: bool,

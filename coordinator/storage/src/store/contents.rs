@@ -13,7 +13,7 @@ pub struct Contents {
     pub runs: u64,
     /// The runs that are not settled.
     pub open: Vec<RunSummary>,
-    /// Who may do what, and with which secrets.
+    /// The database's tokens, secrets and other credentials.
     pub credentials: Credentials,
 }
 
@@ -22,7 +22,7 @@ pub struct Contents {
 pub struct Credentials {
     /// Tokens, sessions, webhooks, repositories and the limits of secrets: kind, id, expiry and content.
     pub documents: Vec<(String, String, Option<i64>, String)>,
-    /// Tenant, name, when it was set, and the sealed value.
+    /// For each secret: its tenant, its name, when it was set, and its encrypted value.
     pub secrets: Vec<(String, String, i64, String)>,
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The epoch lapses after this long without a transaction, by the store's clock. Long enough for the fsync of a slow
-/// disk, short enough that a fleet hardly notices a takeover.
+/// How long a leader keeps the epoch without a transaction, by the store's clock. This is long enough for an fsync on a
+/// slow disk, and short enough that a fleet hardly notices a takeover.
 pub const LAPSE_MS: u64 = 3_000;
 
 /// How often an idle leader renews the epoch: three times within [`LAPSE_MS`].

@@ -45,8 +45,9 @@ pub enum StoredContent {
     },
     /// Bytes that never arrived.
     Gap(LogGap),
-    /// A placeholder for the run's newest log row, if that belongs to a data row and so is not selected. A follower
-    /// continues after the placeholder, and does not scan the same million rows again at every change.
+    /// An empty marker in place of the run's newest log row, when that row belongs to a data row and so is not
+    /// selected. A reader that follows the logs continues after the marker, so it does not scan the same million rows
+    /// at every change.
     LeftOut,
 }
 

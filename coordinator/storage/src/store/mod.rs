@@ -1,4 +1,5 @@
-//! The store: the journal, the read tables, the outbox and the open end of each log.
+//! The store, which is the coordinator's database. It holds the journal, the *read tables* with the current views of
+//! runs and steps, the outbox, and the log lines that are not in chunk files yet.
 //!
 //! [`Store`] is the contract. [`sqlite`] keeps everything in one file, [`postgres`] on a server. By concern:
 //!
@@ -64,9 +65,10 @@ pub type Answer<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
 ///   any number at once, and do not wait for the writer.
 /// * A future that is dropped before its end has written everything or nothing.
 pub trait Store: std::fmt::Debug + Send + Sync {
-    /// Takes the epoch if it was released or has lapsed, which means: not renewed for [`LAPSE_MS`](epoch::LAPSE_MS) by
-    /// the store's own clock, whatever the callers' clocks say. `None` if another process leads. If several try at
-    /// once, one gets it. `holder` tells others who leads.
+    /// Makes this process the leader by taking the next epoch. That succeeds if the current epoch was released, or was
+    /// not renewed for [`LAPSE_MS`](epoch::LAPSE_MS) by the store's own clock. The callers' clocks do not matter.
+    /// Returns `None` if another process leads. If several processes try at once, one succeeds. `holder` tells the
+    /// others who leads.
     fn take_epoch<'a>(&'a self, holder: &'a str) -> Answer<'a, Option<Epoch>>;
 
     /// Renews the epoch without writing anything else, for an idle leader. Fails with [`StoreError::Deposed`] like
@@ -77,19 +79,20 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     fn release_epoch(&self, epoch: Epoch) -> Answer<'_, ()>;
 
     /// The only way to write: saves the whole batch or nothing, and renews the epoch. Fails with
-    /// [`StoreError::Deposed`] if another epoch was taken since. A plain read before the transaction would not fence
-    /// (P21). Called by the one writer of a term, one batch at a time.
+    /// [`StoreError::Deposed`] if another epoch was taken since. The check is part of the transaction, because a read
+    /// before it would not keep a deposed leader from writing (P21). Only the leader's writer calls this, one batch at
+    /// a time.
     fn save<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()>;
 
     /// Whether a run exists. Used by the writer, which must not wait for readers.
     fn is_known(&self, run: RunId) -> Answer<'_, bool>;
 
-    /// The entries of the workers and of every run that is not done, in order. Of a worker's
-    /// `heard` entries only the newest matters, because each replaces the one before.
+    /// The entries of the workers and of every run that is not done, in order. Only a worker's newest `EventsProcessed`
+    /// entry matters, because each replaces the one before.
     fn entries_to_replay(&self) -> Answer<'_, Vec<JournalRow>>;
 
-    /// The entries that restore a run that is done: its own entries and those of the workers, in order, without
-    /// `heard`, which no longer matters.
+    /// The journal entries that are needed to load a finished run into the core again, in order. These are the run's
+    /// entries and the workers' entries, except for `EventsProcessed`, which no longer matters.
     fn entries_to_recall(&self, run: RunId) -> Answer<'_, Vec<(Millis, Entry)>>;
 
     /// The journal's entries about workers, in order.
@@ -99,7 +102,7 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// moment. `None` if the run is unknown.
     fn journal_and_view(&self, run: RunId) -> Answer<'_, Option<(Vec<JournalRow>, RunState)>>;
 
-    /// The last numbers that were assigned.
+    /// The last numbers that were assigned to a journal entry, a change and an outbox message.
     fn counters(&self) -> Answer<'_, Counters>;
 
     /// At most `limit` messages of the outbox after this id, in order.
@@ -108,7 +111,7 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The logs that may still grow, of runs that are not done.
     fn open_logs(&self) -> Answer<'_, Vec<OpenLog>>;
 
-    /// The rows of one log from line `from` to before line `before` that are in no chunk, each
+    /// Reads a log's rows that are not in a chunk yet, from line `from` up to but excluding line `before`. Each row is
     /// [packed](longshore_wire::logs::packed::pack).
     fn open_rows<'a>(&'a self, claim: &'a AttemptId, from: u64, before: u64) -> Answer<'a, Vec<Vec<u8>>>;
 
@@ -124,10 +127,10 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// A run without its steps, and whether it is done.
     fn summary(&self, run: RunId) -> Answer<'_, Option<(RunSummary, bool)>>;
 
-    /// One step of a run by its name, which may be that of a row.
+    /// Looks up one step of a run by name. The name can also be that of a data row, such as `solve#17`.
     fn step<'a>(&'a self, run: RunId, step: &'a StepName) -> Answer<'a, Option<StepView>>;
 
-    /// One page of the rows of a step that have begun. Do not call this on a store older than format 7, which has no
+    /// One page of a step's data rows that have started. Do not call this on a store older than format 7, which has no
     /// steps with rows.
     fn results<'a>(&'a self, run: RunId, query: ResultQuery<'a>) -> Answer<'a, Vec<RowView>>;
 
@@ -158,7 +161,7 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The cache records that exist for these keys, in any order. For the writer, which must not wait for readers.
     fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>>;
 
-    /// At most `limit` records whose snapshots were pushed, in the order of their keys.
+    /// At most `limit` cache records whose snapshots were pushed, in the order of their keys.
     fn pushed_records<'a>(&'a self, after: Option<&'a CacheKey>, limit: u32) -> Answer<'a, Vec<CacheRecord>>;
 
     /// A tenant's secret. For the writer, which must not wait for readers.
@@ -179,10 +182,11 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The contents of some documents, sorted by id.
     fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>>;
 
-    /// One row of a step, if it has opened.
+    /// The stored result of one step for one data row. `None` if the row has not started.
     fn result<'a>(&'a self, run: RunId, step: &'a StepName, id: RowId) -> Answer<'a, Option<StoredResult>>;
 
-    /// At most `limit` closed rows that refer to blobs or snapshots, in order.
+    /// At most `limit` finished data rows that refer to blobs or snapshots, in order. `head` is the step with
+    /// `for_each`.
     fn rows_keeping<'a>(
         &'a self,
         run: RunId,
@@ -223,7 +227,7 @@ pub enum StoreError {
     /// The disk of a SQLite file has no bytes or no inodes left.
     #[error("cannot open {0}: its disk is full (see `df` and `df -i`); free some megabytes there, and try again")]
     DiskFull(PathBuf),
-    /// The database did not answer. It may have done what was asked.
+    /// The database did not respond in time. The operation might still have taken effect.
     #[error("the store did not answer within {} s", .0.as_secs())]
     Silent(Duration),
     /// A pooler in front of the database shares sessions between connections.
@@ -268,12 +272,12 @@ impl From<std::io::Error> for StoreError {
     }
 }
 
-/// Converts a number for SQL. Ours (bytes, lines, milliseconds) stay far below 2^63.
+/// Converts a number to SQL's signed type. The stored numbers (bytes, lines, milliseconds) stay far below 2^63.
 pub fn sql(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// Converts a number from SQL. None of ours is negative.
+/// Converts a number from SQL's signed type. The stored counts are never negative.
 pub fn count(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }

@@ -19,23 +19,23 @@ use super::migrations::{POSTGRES, migrator};
 
 type Db = Postgres;
 
-/// Updating the epoch's row locks it. That is all the isolation that the writer needs, and it is what fences (P21). The
-/// level is explicit, because with a stricter default the second of two writers would fail instead of seeing the first
-/// one's row.
+/// Begins a write transaction. Updating the epoch's row locks that row, which fences off a deposed leader (P21) and is
+/// all the isolation that the writer needs. The level is explicit in case the server has a stricter default. There, the
+/// second of two writers would fail instead of seeing the first writer's update.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
-/// All reads of a transaction see the same moment.
+/// Begins a read transaction, in which all queries see the same snapshot.
 const BEGIN_READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY";
 
-/// `lock_not_available`: the holder of the lock on the epoch's row leads.
+/// The error code `lock_not_available`. It means that another process has locked the epoch's row, and so is the leader.
 const LOCKED: &str = "55P03";
 
-/// How long a leader or a standby waits for an answer. Another coordinator may lead after 3 s without a renewal (P21).
-/// The remaining time is for the largest run, which takes two seconds to write.
+/// How long a leader or a standby waits for an answer. Another coordinator can take over after 3 s without a renewal
+/// (P21). The remaining time is for the largest run, which takes two seconds to write.
 const WRITE_MAX: Option<Duration> = Some(Duration::from_secs(10));
 
-/// How long a read waits. The journal of a million steps takes a fraction of that. A host that is gone never answers,
-/// and sqlx sets no keepalive.
+/// The timeout for a read. Reading the journal of a million steps takes a fraction of this time. A timeout is needed
+/// because a dead host never responds, and sqlx sets no TCP keepalive.
 const READ_MAX: Option<Duration> = Some(Duration::from_mins(5));
 
 /// The current time by the server's clock, in ms. `now()` would be the beginning of the transaction.
@@ -53,11 +53,11 @@ mod sql;
 /// One connection for the transaction of the writer (P21), and a spare one while a lost connection is cleaned up.
 const WRITERS: u32 = 2;
 
-/// More connections than the server has cores would only queue there. Two coordinators and other clients share the
-/// server's 100 connections.
+/// The number of connections for reads. More connections than the server has cores would only queue there. Two
+/// coordinators and other clients share the server's 100 connections.
 const READERS: u32 = 8;
 
-/// How long a request waits for a connection while the server is away. The client can retry.
+/// How long a request waits for a connection while the server is unreachable. The client can retry.
 const ACQUIRE_MAX: Duration = Duration::from_secs(5);
 
 /// How long migrating the tables may take, including the wait for another coordinator that does so already.
@@ -66,7 +66,7 @@ const MIGRATE_MAX: Duration = Duration::from_mins(5);
 /// How long a used connection may take to answer a ping, before it goes back to the pool.
 const PING_MAX: Duration = Duration::from_secs(2);
 
-/// How often two connections are compared at the start. Each comparison takes three round trips.
+/// How many times [`check_sessions`] compares two connections. Each comparison takes three round trips.
 const SESSION_ROUNDS: u32 = 3;
 
 /// Settings of the writer's sessions. The server ends a transaction that is idle for 2 s: its client is frozen or gone,
@@ -79,7 +79,8 @@ const WRITER_SESSION: &str = "SET idle_in_transaction_session_timeout = '2s'; SE
 const READER_SESSION: &str = "SET idle_in_transaction_session_timeout = '60s'; SET statement_timeout = '300s'";
 
 /// The address of a Postgres database: `postgres://user:password@host:5432/database`, with sqlx's parameters
-/// (`sslmode=verify-full`, `sslrootcert=…`). Printing it does not show the password (promise 8).
+/// (`sslmode=verify-full`, `sslrootcert=…`). Printing it does not show the password (promise 8 in
+/// `docs/internals/architecture.md`).
 #[derive(Clone)]
 pub struct PostgresAddress(Box<PgConnectOptions>);
 
@@ -113,7 +114,7 @@ impl fmt::Display for PostgresAddress {
 impl FromStr for PostgresAddress {
     type Err = String;
 
-    /// The error does not repeat the text, which may hold a password.
+    /// Parses an address. The error does not quote the text, which might contain a password.
     fn from_str(text: &str) -> Result<Self, String> {
         if !text.starts_with("postgres://") && !text.starts_with("postgresql://") {
             return Err("it does not begin with postgres://".to_owned());
@@ -148,8 +149,8 @@ impl PostgresStore {
         Self { writer: pool(address, WRITERS, WRITER_SESSION), readers: pool(address, READERS, READER_SESSION) }
     }
 
-    /// The marker of the directory that the coordinators of this database share. The first coordinator sets it to
-    /// `mine`.
+    /// Returns the marker that identifies the directory which this database's coordinators share. If the database has
+    /// no marker yet, stores `mine`.
     pub async fn shared_marker(&self, mine: &str) -> Result<String, StoreError> {
         sqlx::query("INSERT INTO directory (id, marker) VALUES (1, $1) ON CONFLICT (id) DO NOTHING")
             .bind(mine)
@@ -175,8 +176,9 @@ pub async fn probe(address: &PostgresAddress) -> Result<String, StoreError> {
 /// Makes sure that each connection has a session of its own. The store needs that for timeouts (P21), prepared
 /// statements and the advisory lock of migrations.
 ///
-/// A pooler that shares sessions picks one for each transaction: the last one used, or each in turn. So this asks one
-/// connection twice, then another one. It repeats that, because others may use the pooler too.
+/// A connection pooler that shares sessions picks a session for each transaction: either the last one used, or each in
+/// turn. To detect both, this function queries the session id twice on one connection, and then on a second connection.
+/// The check is repeated, because other clients might be using the pooler too.
 async fn check_sessions(address: &PostgresAddress) -> Result<(), StoreError> {
     let mut one = PgConnection::connect_with(&address.0).await?;
     let mut other = PgConnection::connect_with(&address.0).await?;
@@ -205,8 +207,8 @@ fn pool(address: &PostgresAddress, connections: u32, session: &'static str) -> P
             Ok(())
         })
     });
-    // A request that timed out leaves a connection that may never answer again, and the pool would wait for it for
-    // ever.
+    // Ping each connection when it is released. A request that timed out leaves a connection that may never answer
+    // again, and the pool would wait for it for ever.
     let options = options.after_release(|connection, _| {
         Box::pin(async move {
             let answered = tokio::time::timeout(PING_MAX, connection.ping()).await;

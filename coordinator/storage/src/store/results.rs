@@ -10,7 +10,7 @@ use longshore_protocol::StepName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// One page of the rows of a step that have begun.
+/// A query for one page of a step's data rows. Only rows that have started are found.
 #[derive(Clone, Copy, Debug)]
 pub struct ResultQuery<'a> {
     /// The step whose rows are read.

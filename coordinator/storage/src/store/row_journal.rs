@@ -1,4 +1,4 @@
-//! The journal entries of closed rows, which are kept with their results (P32).
+//! The journal entries of finished data rows, which are kept with their results (P32).
 
 use std::collections::BTreeMap;
 
@@ -13,21 +13,21 @@ use super::{Store, StoreError, from_json, to_json};
 /// The zstd level. The single writer compresses each row, so speed counts. Higher levels gain little on two kilobytes.
 const LEVEL: i32 = 1;
 
-/// The entries of one row with all its members, from its opening to before its closing.
+/// The compressed journal entries of all steps of one data row, from `RowOpened` up to but excluding `RowClosed`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowJournal(pub Vec<u8>);
 
-/// A row's step as it is stored.
+/// The stored result of one step for one data row.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoredResult {
     /// The row as the API shows it.
     pub view: RowView,
-    /// The journal entries of the data row. Set only for the row's head step, once the row is closed.
+    /// The journal entries of the data row. Set only for the step with `for_each`, once the row has finished.
     pub journal: Option<RowJournal>,
 }
 
 impl RowJournal {
-    /// Packs entries.
+    /// Serializes and compresses journal entries.
     pub fn of(rows: &[JournalRow]) -> Self {
         let json = to_json(&rows.iter().map(|row| (row.seq, row.at_ms, &row.entry)).collect::<Vec<_>>());
         Self(zstd::bulk::compress(json.as_bytes(), LEVEL).expect("zstd compresses any bytes in memory"))
@@ -44,8 +44,8 @@ impl RowJournal {
 }
 
 impl dyn Store + '_ {
-    /// The entries that explain a step: those that [restore its run](Store::entries_to_recall). For a closed row they
-    /// include its own, and end with them.
+    /// The entries that explain a step: those that [restore its run](Store::entries_to_recall). For a finished data
+    /// row, the row's archived entries are added, and all later entries are left out.
     pub async fn entries_of_step(&self, run: RunId, step: &StepName) -> Result<Vec<(Millis, Entry)>, StoreError> {
         let Some((member, id)) = RowId::of_name(step.as_str()) else { return self.entries_to_recall(run).await };
         // Read the journal first. A row that closes in between then appears in both reads instead of in neither.

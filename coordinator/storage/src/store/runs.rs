@@ -123,7 +123,7 @@ impl FromStr for Cursor {
     }
 }
 
-/// A run, and where its next changes begin.
+/// A run's current state, with the change number from which a client can follow further changes.
 #[derive(Debug)]
 pub struct RunState {
     /// The run with its steps.

@@ -16,13 +16,14 @@ use crate::reserve::Room;
 
 type Db = Sqlite;
 
-/// Takes the write lock at once. Upgrading a read transaction fails with BUSY whatever the timeout.
+/// Begins a write transaction, and takes the write lock at once. Upgrading a read transaction fails with BUSY whatever
+/// the timeout.
 const BEGIN: &str = "BEGIN IMMEDIATE";
 
-/// With the WAL, all reads of a transaction see the moment of the first one.
+/// Begins a read transaction. With the write-ahead log, all its queries see the same snapshot as the first query.
 const BEGIN_READING: &str = "BEGIN";
 
-/// `SQLITE_BUSY`: another process writes, so it leads.
+/// The error code `SQLITE_BUSY`. It means that another process is writing, and so is the leader.
 const LOCKED: &str = "5";
 
 /// Operations on a local file either finish or fail, so they need no timeout.
@@ -41,19 +42,21 @@ macro_rules! now_ms {
 #[allow(clippy::duplicate_mod)] // intended: the same SQL is compiled for each database
 mod sql;
 
-/// SQLite has one writer at a time. More connections would only wait for each other.
+/// The number of connections for writes. SQLite has one writer at a time. More connections would only wait for each
+/// other.
 const WRITERS: u32 = 1;
 
-/// Readers do not wait for the writer (WAL). Each connection costs a thread; API requests queue for them.
+/// The number of connections for reads. Readers do not wait for the writer (WAL). Each connection costs a thread; API
+/// requests queue for them.
 const READERS: u32 = 4;
 
 /// How long a transaction waits for another process, such as a standby, whose transactions take milliseconds. If it
 /// takes longer, something is wrong with the file.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pages of 4 KiB in the write-ahead log before they are copied into the file. With SQLite's default of 1,000, a batch
-/// of output is written twice and synced three times. With 16 MiB, sealed chunks have freed most pages by then, so that
-/// they are reused and written once.
+/// How many pages of 4 KiB the write-ahead log holds before a checkpoint copies them into the database file. With
+/// SQLite's default of 1,000, a batch of output is written twice and synced three times. With 16 MiB, most output has
+/// moved to chunk files before the checkpoint, so its pages are reused and written only once.
 const WAL_PAGES: &str = "4096";
 
 /// How often a migration is tried while another process migrates the same new file.
@@ -116,19 +119,20 @@ impl SqliteStore {
         let mut transaction = store.writer.begin_with(BEGIN).await?;
         let contents = Self::adjust(&mut transaction, decide).await?;
         transaction.commit().await?;
-        // The last connection moves the write-ahead log into the file.
+        // Closing the last connection moves the write-ahead log into the file.
         store.writer.close().await;
         Ok(contents)
     }
 }
 
-/// A connection to a file does not get lost, so testing it before each use would only cost a round trip to its thread.
+/// The options of a connection pool. Connections are not tested before use: a connection to a file cannot be lost, and
+/// the test would cost a round trip to its thread.
 fn pool(connections: u32) -> SqlitePoolOptions {
     SqlitePoolOptions::new().max_connections(connections).test_before_acquire(false)
 }
 
-/// SQLite has no lock for migrations. If two processes open a new file at once, one may find half of the other's
-/// tables, so it tries again.
+/// Migrates the tables, and retries after an error. SQLite has no lock for migrations, so if two processes open a new
+/// file at once, one can find only half of the other's tables.
 async fn migrate(pool: &SqlitePool) -> Result<(), StoreError> {
     let migrator = migrator(SQLITE);
     let mut tries = 1;

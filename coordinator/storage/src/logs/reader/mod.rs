@@ -22,8 +22,8 @@ const PAGE_ROWS: u32 = 16;
 /// Rows read at a time to find the last lines, without their bytes.
 const TAIL_ROWS: u32 = 256;
 
-/// Unpacked chunks that a reader keeps, because several logs of a run alternate. Others are unpacked again, which takes
-/// a few milliseconds.
+/// How many unpacked chunks a reader caches, because the lines of a run's logs are interleaved. Any other chunk is
+/// unpacked again, which takes a few milliseconds.
 const CHUNKS_CACHED: usize = 8;
 
 /// A position in the order in which lines were stored: the id of an SSE event. The client has everything up to it.
@@ -97,7 +97,8 @@ impl LogReader {
         self.position = position;
     }
 
-    /// Reads one log from a line on, counted from 1. If the log is shorter, it reads what comes next.
+    /// Moves the reader to line `n` of one log, counted from 1. If the log is shorter, the reader starts at the log's
+    /// current end.
     pub async fn from_line(mut self, execution: ExecutionId, attempt: Attempt, n: u64) -> Result<Self, StoreError> {
         if let Some(row) = self.store.row_of_line(execution, attempt, n).await? {
             let lines = (n - row.first_line).min(row.lines.max(1));
@@ -106,11 +107,11 @@ impl LogReader {
         Ok(self)
     }
 
-    /// Reads the last `lines` lines that exist now, and what comes next.
+    /// Moves the reader to the start of the last `lines` lines that exist now.
     pub async fn tail(mut self, lines: u64) -> Result<Self, StoreError> {
         let mut found = 0;
         let mut before = i64::MAX as u64;
-        // Rows that are added meanwhile are newer, so they are read as what comes next.
+        // Rows that are added during this search are newer, so the reader returns them afterwards.
         loop {
             let rows = self.store.rows_before(&self.selection, before, TAIL_ROWS).await?;
             for row in &rows {

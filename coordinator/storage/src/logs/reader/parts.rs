@@ -132,7 +132,7 @@ fn gap(LogName { step, attempt }: LogName<'_>, gap: Missing) -> LogPart {
     LogPart::Gap { step: step.clone(), attempt, gap, text: gap.log_text() }
 }
 
-/// A gap for lost lines. Joins it with a gap that ends right before them, which it takes from the page.
+/// Returns a gap for lost lines. If the page ends with an adjacent gap, that gap is removed and merged into the result.
 fn lost_lines(log: LogName<'_>, first: u64, count: u64, page: &mut Page) -> LogPart {
     if let Some((_, LogPart::Gap { step, attempt, gap: Missing::Lines { first: from, count: before }, .. })) =
         page.last()

@@ -48,7 +48,8 @@ impl SqlStore {
     }
 }
 
-/// A damaged record is a miss: its step runs and replaces it.
+/// Parses cache records and skips damaged ones. A skipped record is a cache miss, so its step runs and replaces the
+/// record.
 fn readable(rows: &[(String,)]) -> Vec<CacheRecord> {
     let records = rows.iter().map(|(record,)| from_json("a cache record", record));
     records

@@ -42,7 +42,7 @@ pub(super) async fn write(batch: &Batch, to: &mut Connection) -> Result<(), Stor
 
 pub(super) async fn one(pool: &Pool<Db>, kind: Kind, id: &str) -> Result<Option<String>, StoreError> {
     if id.contains('\0') {
-        return Ok(None); // Postgres rejects such a text
+        return Ok(None); // Postgres rejects text that contains a NUL
     }
     let query = sqlx::query_scalar("SELECT json FROM documents WHERE kind = $1 AND id = $2");
     Ok(query.bind(kind.word()).bind(id).fetch_optional(pool).await?)

@@ -7,8 +7,8 @@ use super::{Connection, SqlStore};
 use crate::store::epoch::LAPSE_MS;
 use crate::store::{StoreError, count, sql};
 
-// If the row was renewed in the future, the store's clock was set back since. Its holder would have renewed it again by
-// now, so `ABS` treats it as lapsed.
+// Takes the epoch if it has expired. A renewal time in the future means that the store's clock was set back. A live
+// leader would have renewed the epoch again by now, so `ABS` treats that case as expired too.
 const TAKE: &str = concat!(
     "UPDATE epoch SET epoch = epoch + 1, holder = $2, renewed_at_ms = ",
     now_ms!(),
@@ -56,7 +56,8 @@ fn is_locked(error: &sqlx::Error) -> bool {
     error.as_database_error().and_then(sqlx::error::DatabaseError::code).is_some_and(|code| code == LOCKED)
 }
 
-/// P21: renews the epoch only if it is still the current one. This update is what fences; a plain read would not.
+/// P21: renews the epoch only if it is still the current one. This update keeps a deposed leader from writing, which a
+/// plain read would not do.
 pub(super) async fn renew(connection: &mut Connection, epoch: Epoch) -> Result<(), StoreError> {
     let renewed = sqlx::query(RENEW).bind(sql(epoch.0)).execute(connection).await?.rows_affected();
     if renewed == 1 { Ok(()) } else { Err(StoreError::Deposed(epoch)) }

@@ -7,7 +7,8 @@ use super::super::Db;
 use super::Connection;
 use crate::store::StoreError;
 
-/// Rows in one statement. SQLite allows 32,766 bound values in one, Postgres 65,535. The widest row has 10.
+/// The maximum number of rows in one statement. SQLite allows 32,766 bound values per statement, and Postgres 65,535.
+/// The widest row has 10 values.
 pub(super) const ROWS: usize = 500;
 
 /// Statements with at most this many rows, as for a single event, stay prepared. The frequently used ones then fit into

@@ -9,8 +9,8 @@ use crate::store::{StoreError, count, from_json, from_text, sql};
 
 type RawRow = (i64, String, String, i64, i64, i64, Option<Vec<u8>>, Option<String>, Option<i64>, bool);
 
-/// Whether the log `l` is that of a data row (`solve#17.2`) or of its rebuild (`solve#17~1`). A step may have such a
-/// name too.
+/// Whether the log `l` is that of a data row (`solve#17.2`) or of its rebuild (`solve#17~1`). An ordinary step can have
+/// such a name too, so the condition also checks the table of steps.
 macro_rules! is_of_data_row {
     () => {
         "(rtrim(l.step, '0123456789.~') LIKE '%#' AND NOT EXISTS (SELECT 1 FROM steps s WHERE s.run = l.run \
@@ -18,7 +18,8 @@ macro_rules! is_of_data_row {
     };
 }
 
-/// The columns of a [`RawRow`]. The chunk of a sealed row is the last one that begins before it.
+/// Builds a query for the columns of a [`RawRow`]. If a row's lines were moved to a chunk, that chunk is the last one
+/// that begins at or before the row's first line.
 macro_rules! rows_where {
     ($condition:expr) => {
         rows_where!($condition, "FALSE")

@@ -60,7 +60,7 @@ impl SqlStore {
     }
 }
 
-/// Fails if the answer does not come in time. The dropped future has written everything or nothing.
+/// Applies a timeout to a store operation. An operation that times out has written either everything or nothing.
 fn within<'a, T: 'a>(
     limit: Option<Duration>,
     answer: impl Future<Output = Result<T, StoreError>> + Send + 'a,
@@ -69,7 +69,7 @@ fn within<'a, T: 'a>(
     Box::pin(async move { tokio::time::timeout(limit, answer).await.unwrap_or(Err(StoreError::Silent(limit))) })
 }
 
-/// The methods are in one file per concern, where [`Store`] documents what they do.
+/// Delegates to methods that are in one file per concern. [`Store`] documents what they do.
 impl Store for SqlStore {
     fn take_epoch<'a>(&'a self, holder: &'a str) -> Answer<'a, Option<Epoch>> {
         within(WRITE_MAX, self.take_epoch(holder))

@@ -103,7 +103,8 @@ impl SqlStore {
         .await?;
         let mut open = Vec::with_capacity(logs.len());
         for log in logs {
-            // Saves the queries for the logs of steps that wait in a queue, perhaps ten thousand.
+            // Skip the queries for an empty log. Ten thousand steps might be waiting in a queue, each with an empty
+            // log.
             if log.2 == 0 {
                 let stored = log.1;
                 let open_before = log.1;
@@ -158,7 +159,7 @@ impl SqlStore {
     }
 }
 
-/// The entries of a run, and those of the workers before its last one except `heard`.
+/// Reads a run's journal entries, and the workers' entries up to the run's last entry. Leaves out `EventsProcessed`.
 async fn entries_to_recall(reading: &mut Connection, run: RunId) -> Result<Vec<JournalRow>, StoreError> {
     let rows: Vec<(i64, i64, String)> = sqlx::query_as(
         "SELECT seq, at_ms, entry FROM \

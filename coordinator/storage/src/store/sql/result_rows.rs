@@ -34,7 +34,8 @@ fn id_of(number: i64, repeat: i64) -> RowId {
 }
 
 impl SqlStore {
-    /// The store of a past `longshore run` is read without migration, so it may lack the results table.
+    /// Whether the database has the results table. The store of a past `longshore run` is read without migration, so it
+    /// may lack the results table.
     async fn has_results(&self) -> Result<bool, StoreError> {
         let query = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations WHERE description = 'results'");
         let count: i64 = query.fetch_one(&self.readers).await?;

@@ -36,7 +36,8 @@ impl SqlStore {
     }
 }
 
-/// Postgres rejects an empty list, and a text with a NUL.
+/// Whether the query cannot match any row. Such a query must not be sent, because Postgres rejects an empty list and
+/// any text with a NUL.
 fn matches_nothing(wanted: &ResultQuery<'_>) -> bool {
     let has_nul = |text: &str| text.contains('\0');
     has_nul(wanted.step.as_str())
@@ -57,7 +58,8 @@ fn select(query: &mut QueryBuilder<Db>, columns: &'static str, run: RunId, wante
             query.push(" AND verdict = ").push_bind(state.word());
         }
         Rows::ByKey(prefix) => {
-            // SQLite starts at one bound only, so a cursor replaces the bound on its side.
+            // SQLite uses only one bound to start an index scan, so leave out the prefix's bound if the cursor is
+            // tighter.
             let after = wanted.after.map(|after| after.key.as_str());
             let end = format!("{prefix}{}", char::MAX);
             if wanted.descending || after.is_none_or(|after| after < prefix) {

@@ -6,10 +6,12 @@ use super::{Connection, SqlStore};
 use crate::store::batch::Batch;
 use crate::store::{StoreError, count, from_text};
 
-/// Rows of one table that a transaction deletes: far less than a second, so that the epoch does not lapse (P21).
+/// How many rows of one table a transaction deletes. Deleting them takes far less than a second, so the leader's epoch
+/// does not expire (P21).
 const PAGE_ROWS: u32 = 10_000;
 
-/// The tables in which a run may have millions of rows. Cache records go first: none may outlive its log.
+/// The statements that delete one page from each table in which a run can have millions of rows. Cache records are
+/// deleted first, because a record must not outlive its log.
 const DELETE_PAGE: [&str; 4] = [
     "DELETE FROM cache WHERE key IN (SELECT key FROM cache WHERE run = $1 LIMIT $2)",
     "DELETE FROM log_rows WHERE change IN (SELECT change FROM log_rows WHERE run = $1 LIMIT $2)",

@@ -12,12 +12,12 @@ use crate::store::runs::{Changed, RunFilter, RunState, Submitted};
 use crate::store::{StoreError, count, from_json, sql};
 
 impl SqlStore {
-    /// If the filter has no name, state or label, this query also works on files of older formats, which are never
-    /// migrated.
+    /// Lists runs, newest first. If the filter has no name, state or label, this query also works on files of older
+    /// formats, which are never migrated.
     pub(super) async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
         let RunFilter { tenant, name, search, state, labels, before } = filter;
         if [tenant, name, search].into_iter().flatten().chain(labels).any(|text| text.contains('\0')) {
-            return Ok(Vec::new()); // Postgres rejects such a text
+            return Ok(Vec::new()); // Postgres rejects text that contains a NUL
         }
         let mut query = QueryBuilder::<Db>::new("SELECT summary FROM runs WHERE TRUE");
         if let Some(tenant) = tenant {
@@ -94,7 +94,7 @@ impl SqlStore {
         Ok(row.map(|(pipeline_hash, tenant)| Submitted { pipeline_hash, tenant }))
     }
 
-    /// Uses the writer's connections, so that it does not wait for readers.
+    /// Whether a run exists. The query uses the writer's connections, so that it does not wait for readers.
     pub(super) async fn is_known(&self, run: RunId) -> Result<bool, StoreError> {
         let row: Option<(i64,)> = sqlx::query_as("SELECT CAST(1 AS BIGINT) FROM runs WHERE run = $1")
             .bind(run.to_string())
@@ -113,14 +113,14 @@ impl SqlStore {
 
     pub(super) async fn step(&self, run: RunId, step: &StepName) -> Result<Option<StepView>, StoreError> {
         if step.as_str().contains('\0') {
-            return Ok(None); // Postgres rejects such a text
+            return Ok(None); // Postgres rejects text that contains a NUL
         }
         let row: Option<(String,)> = sqlx::query_as("SELECT view FROM steps WHERE run = $1 AND step = $2")
             .bind(run.to_string())
             .bind(step.as_str())
             .fetch_optional(&self.readers)
             .await?;
-        // In a pipeline without rows, a step may be called `fix #12`.
+        // Prefer an ordinary step to a data row, because a pipeline without data rows can have a step called `fix #12`.
         match (row, RowId::of_name(step.as_str())) {
             (Some((view,)), _) => from_json("a step", &view).map(Some),
             (None, Some((member, id))) => self.step_of_row(run, &member, id).await,

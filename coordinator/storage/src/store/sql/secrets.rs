@@ -1,4 +1,4 @@
-//! Sealed secrets (P29).
+//! Reads and writes encrypted secrets (P29).
 
 use std::collections::BTreeMap;
 

@@ -19,7 +19,7 @@ impl SqlStore {
         let written = transaction(batch, epoch, &mut connection).await;
         if written.is_err() {
             // On a full disk SQLite rolls back by itself, but sqlx still considers the transaction open. So this
-            // connection would reject every later one.
+            // connection would reject every later transaction.
             connection.close_on_drop();
         }
         written
@@ -30,8 +30,8 @@ async fn transaction(batch: &Batch, epoch: Epoch, connection: &mut Connection) -
     let mut transaction = connection.begin_with(BEGIN).await?;
     super::epoch::renew(&mut transaction, epoch).await?;
     write(batch, epoch, &mut transaction).await?;
-    // Writing a run of ten thousand steps takes a while. A standby that waited for the lock must not find an epoch that
-    // looks lapsed.
+    // Renew the epoch again after a large batch, such as a run of ten thousand steps. Otherwise a standby that waited
+    // for the lock could find the epoch expired.
     if batch.entries.len() + batch.steps.len() + batch.log_rows.len() > ROWS {
         super::epoch::renew(&mut transaction, epoch).await?;
     }
@@ -116,7 +116,8 @@ async fn write_views(batch: &Batch, to: &mut Connection) -> Result<(), StoreErro
     .await
 }
 
-/// Labels never change, so only the first row of a run has them written: the one with the pipeline's hash.
+/// Writes the labels of new runs. Labels never change, so they are written only with a run's first `RunRow`, which is
+/// the one that has the pipeline's hash.
 async fn write_labels(batch: &Batch, to: &mut Connection) -> Result<(), StoreError> {
     let new = batch.runs.iter().filter(|row| !row.pipeline_hash.is_empty()).map(|row| &row.summary);
     let labels: Vec<_> = new.flat_map(|run| run.label_texts().map(|label| (run.run, label))).collect();
@@ -136,7 +137,7 @@ async fn write_outbox(batch: &Batch, to: &mut Connection) -> Result<(), StoreErr
     delete(to, "DELETE FROM outbox WHERE id IN (", &batch.outbox_done).await
 }
 
-/// Runs a statement that ends with an open list, for all these ids.
+/// Deletes the rows with these ids. `statement` must end with `IN (`.
 async fn delete(to: &mut Connection, statement: &'static str, ids: &[i64]) -> Result<(), StoreError> {
     for ids in ids.chunks(ROWS) {
         let mut query = QueryBuilder::<Db>::new(statement);
@@ -150,8 +151,8 @@ async fn delete(to: &mut Connection, statement: &'static str, ids: &[i64]) -> Re
     Ok(())
 }
 
-/// Deletes the `heard` entries that a newer one replaces, since a fleet adds some with every batch. Older versions left
-/// many behind, so each call deletes only a part.
+/// Deletes the `EventsProcessed` entries that a newer one replaces, since a fleet adds some with every batch. Older
+/// versions left many behind, so each call deletes only a part.
 async fn delete_older_heard(batch: &Batch, to: &mut Connection) -> Result<(), StoreError> {
     let mut newest = BTreeMap::new();
     for row in &batch.entries {
@@ -216,8 +217,8 @@ async fn write_logs(batch: &Batch, to: &mut Connection) -> Result<(), StoreError
     Ok(())
 }
 
-/// Adds the chunk's index row and drops the rows' bytes. It happens in one transaction, so that readers see either of
-/// them.
+/// Adds a chunk to the index, and clears the data of the log rows that the chunk replaces. Both happen in one
+/// transaction, so readers always find the lines in one of the two places.
 async fn write_chunk(to: &mut Connection, chunk: &ChunkRow) -> Result<(), StoreError> {
     sqlx::query(
         "INSERT INTO log_chunks (execution, attempt, first_line, lines, stdout, stderr, bytes) \
