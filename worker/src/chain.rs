@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::costs::{COMMIT_AT_LEAST, Costs};
 
-/// A chain is committed when its uncommitted work has taken this many times as long as the commit is expected to take.
-/// Checkpoints then cost at most 5 % of the time.
+/// A container is committed when its uncommitted work has taken this many times as long as the commit is expected to
+/// take. Checkpoints then cost at most 5 % of the time.
 const WORTH: u32 = 20;
 
-/// If the commit of a layer below this size is slow, the size is not the cause: the containerd store compares whole
-/// file trees. The commit would be just as slow in a new container.
+/// The smallest layer for which moving to a new container can speed up commits. If a smaller layer is slow to commit,
+/// the cause is that the containerd store compares whole file trees. The commit would be just as slow in a new
+/// container.
 const HEAVY_BYTES_MIN: u64 = 10_000_000;
 
 /// The work done in a container since its last commit: what would be lost with it.
@@ -20,9 +21,9 @@ const HEAVY_BYTES_MIN: u64 = 10_000_000;
 pub(crate) struct Chain {
     /// How long commands have run in the container since its last commit, or since it was created.
     pub(crate) ran_ms: u64,
-    /// How many bytes its last commit wrote.
+    /// How many bytes the container's last commit wrote.
     pub(crate) layer_bytes: Option<u64>,
-    /// How long its last commit took. After a restart the worker measures again.
+    /// How long the container's last commit took. After a restart the worker measures again.
     #[serde(skip)]
     pub(crate) commit_took: Option<Duration>,
 }
@@ -45,8 +46,8 @@ impl Chain {
         Duration::from_millis(self.ran_ms) > expected * WORTH
     }
 
-    /// Whether a chain that commits every step is faster in a new container. Every commit writes again all that changed
-    /// since the container's own image, and a new container's commits start empty.
+    /// Whether commits have become so slow that the next step is better off in a new container. Every commit writes
+    /// again all that changed since the container was created, whereas a new container starts with no changes.
     pub(crate) fn is_heavy(&self, costs: &Costs) -> bool {
         self.layer_bytes.is_some_and(|bytes| bytes >= HEAVY_BYTES_MIN)
             && self.commit_took.is_some_and(|took| took > COMMIT_AT_LEAST + costs.create())

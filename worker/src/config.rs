@@ -23,7 +23,8 @@ use crate::limits::HostLimits;
 /// How long the coordinator counts a silent worker as alive (P8).
 pub const LEASE: Duration = Duration::from_secs(30);
 
-/// A sixth of the lease (P7): five heartbeats may get lost before the worker counts as lost.
+/// The default interval between heartbeats. It is a sixth of the lease (P7), so five heartbeats can be missed before
+/// the worker counts as lost.
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// P15: how much output one step may have on the worker's disk before the coordinator has stored it.
@@ -35,15 +36,15 @@ pub const OUTPUT_BYTES_MAX: u64 = 4 * SPOOL_BYTES_MAX;
 /// The default of [`Config::outputs_bytes_max`].
 pub const OUTPUTS_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
-/// How long a container stays parked. If the chain's next step has not arrived by then, the chain is not urgent, so the
-/// container is committed and removed.
+/// How long a container stays parked, waiting for a child step. A child that has not arrived by then is not urgent, so
+/// the container is committed and removed.
 pub const PARKED_FOR: Duration = Duration::from_mins(10);
 
 /// P31: how long `longshore worker` and `up` keep the container of a failed step. This is long enough for a user to
 /// come back from a lunch break.
 pub const FAILED_FOR: Duration = Duration::from_hours(1);
 
-/// P31: how many debug sessions a worker has at once. They take no slots.
+/// P31: how many debug sessions a worker can have at once. They take no slots.
 pub const DEBUG_SESSIONS_MAX: usize = 4;
 
 /// P17: how long a container lives without its worker. This is longer than a restart of the worker or its host, and
@@ -71,7 +72,7 @@ pub const SOURCES_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub struct Config {
-    /// The prefix of the fleet's queue names.
+    /// The prefix of the fleet's queue names on the broker.
     pub prefix: String,
     /// The pool whose queue the worker reads, besides its own queue.
     pub pool: PoolName,
@@ -85,12 +86,12 @@ pub struct Config {
     pub millicpus: Option<u64>,
     /// The devices for `resources.gpus`, as [`parse_devices`](longshore_engine::parse_devices) returns them.
     pub gpus: Vec<String>,
-    /// Holds what must survive the process: the worker's id, its attempts and their output. One process uses it at a
-    /// time.
+    /// The directory for what must survive the process: the worker's id, its attempts and their output. One process
+    /// uses it at a time.
     pub state_dir: PathBuf,
     /// The time between two heartbeats (P7).
     pub heartbeat: Duration,
-    /// The coordinator's lease. Heartbeats expire in their queue after this time.
+    /// How long the coordinator counts a silent worker as alive. Heartbeats expire in their queue after this time.
     pub lease: Duration,
     /// The blob store: it has the sources of steps, and pushed snapshots unless there is a registry.
     pub blobs: BlobSource,
@@ -113,7 +114,8 @@ pub struct Config {
     /// How often a worker of this id was started with another state directory, if known. Incarnation numbers continue
     /// from this count (P10).
     pub starts_before: u64,
-    /// The embedded worker gets its id here. `None`: the worker creates an id and keeps it in the state directory.
+    /// A fixed id, which is set for the embedded worker. With `None`, the worker creates an id and keeps it in the
+    /// state directory.
     pub worker_id: Option<WorkerId>,
     /// P15: how many bytes of one step's spool may be on the disk before the coordinator has stored them. With a
     /// supervisor the step waits at this limit; without one the rest of its output is dropped and counted, and the log
@@ -121,8 +123,8 @@ pub struct Config {
     /// output has been stored. That output takes 2 MiB of frames if every line is one byte.
     pub spool_bytes_max: u64,
     /// P15: how many bytes the spools of all steps may take together, beyond 8 MiB that every step always has. A step
-    /// that finds no space waits in line if it has a supervisor. `None`: a quarter of the free space on the state
-    /// directory's disk when the worker starts, at least 64 MiB.
+    /// that finds no space left waits in line if it has a supervisor. `None` means a quarter of the free space on the
+    /// state directory's disk when the worker starts, at least 64 MiB.
     pub spools_bytes_max: Option<u64>,
     /// P15: how many bytes of output one step may write in total, if its pipeline does not say. The rest is dropped and
     /// counted, and the log says so.
@@ -140,7 +142,8 @@ pub struct Config {
     pub runtime: Option<String>,
     /// The Unix user whose cache directories the worker uses, if the worker serves only that user's runs.
     pub caches_of: Option<u32>,
-    /// How many containers may be parked, each for a child that continues in it. `None`: as many as there are slots.
+    /// How many containers may be parked, each for a child that continues in it. `None` means as many as there are
+    /// slots.
     pub parked_max: Option<u32>,
     /// How long a container stays parked.
     pub parked_for: Duration,
@@ -148,26 +151,28 @@ pub struct Config {
     pub failed_for: Duration,
     /// P31: the coordinator that relays debug sessions. Without one the worker ignores them.
     pub relay: Option<Relay>,
-    /// P34: if set, opens the link for sandboxes instead of an HTTP request to `relay`.
+    /// P34: if set, this opens the connection that carries calls to sandboxes. Otherwise that connection is opened by
+    /// an HTTP request to `relay`.
     pub dial: Option<Dial>,
     /// Use no supervisors, even where they would work: every command is its container's first process, and nothing is
     /// parked or adopted.
     pub direct: bool,
     /// P17: how long a container lives without its worker.
     pub orphan: Duration,
-    /// Set for a new worker that lives for a single run. See
-    /// [`WorkerSetup::findings`](longshore_engine::WorkerSetup::findings).
+    /// The file that caches what earlier workers detected about the Engine. It is set for a worker that lives for a
+    /// single run. See [`WorkerSetup::findings`](longshore_engine::WorkerSetup::findings).
     pub findings: Option<PathBuf>,
     /// The pull policy for steps that set none. With `None`, missing images are pulled, and the worker does not cause
     /// runs to pin their images (P24).
     pub pull: Option<PullPolicy>,
-    /// Holds the time of each image's last pull.
+    /// The directory that holds the time of each image's last pull.
     pub pull_times_dir: PathBuf,
     /// The operator's CA certificates in DER, which all steps and sandboxes trust.
     pub ca_certificates: Vec<Vec<u8>>,
-    /// How long running steps may finish when the worker is stopped, before they are handed back.
+    /// How long a stopping worker waits for running steps to finish, before it hands them back to the coordinator.
     pub drain: Duration,
-    /// How long a stopping worker commits parked containers; zero if no worker will need them.
+    /// How long a stopping worker may spend committing parked containers. It is zero if no worker will need their
+    /// files.
     pub leaving: Duration,
     /// Whether sandboxes keep running when the worker stops, so that its next incarnation can adopt them (P34).
     pub keeps_sandboxes: bool,
@@ -227,8 +232,8 @@ impl Config {
     /// Applies this host's settings to a step.
     pub(crate) fn adapt(&self, step: &mut StepSpec) {
         self.limits.fill(step);
-        // A sandbox gets `sudo` wherever that is allowed. Under a non-default runtime, the setting would gain it
-        // nothing.
+        // A sandbox asks for `sudo` wherever that is allowed. Turn it off under a non-default runtime, where `sudo`
+        // gains no privileges.
         step.features.shape.sudo &= step.features.sandbox.is_none() || self.runtime.is_none();
         if let Some(uid) = self.caches_of {
             for cache in &mut step.features.shape.caches {

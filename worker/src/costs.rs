@@ -12,7 +12,7 @@ pub(crate) const COMMIT_AT_LEAST: Duration = Duration::from_millis(90);
 /// The assumed time to create a container, for a worker that has only adopted containers so far.
 const CREATE_UNMEASURED: Duration = Duration::from_millis(250);
 
-/// Averages of the worker's last calls.
+/// The moving averages of how long the Engine's recent commits and container creations took.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Costs {
     commit: Option<Duration>,
@@ -20,7 +20,7 @@ pub(crate) struct Costs {
 }
 
 impl Costs {
-    /// How long a commit usually takes. `None` before the first.
+    /// How long a commit usually takes. `None` before the first commit.
     pub(crate) fn commit(&self) -> Option<Duration> {
         self.commit
     }
@@ -30,12 +30,12 @@ impl Costs {
         self.create.unwrap_or(CREATE_UNMEASURED)
     }
 
-    /// Counts a commit that succeeded.
+    /// Records how long a successful commit took.
     pub(crate) fn add_commit(&mut self, took: Duration) {
         self.commit = Some(averaged(self.commit, took));
     }
 
-    /// Counts a new container.
+    /// Records how long it took to create a container.
     pub(crate) fn add_create(&mut self, took: Duration) {
         self.create = Some(averaged(self.create, took));
     }

@@ -11,7 +11,7 @@ use longshore_protocol::broker::BrokerError;
 /// Why a worker cannot start, or must stop. No retry helps; each text says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
-    /// A worker without slots would only wait.
+    /// The worker was configured with zero slots, so it could never run a step.
     #[error("a worker needs at least one slot")]
     NoSlots,
     /// The registry's address is wrong.
@@ -62,7 +62,7 @@ pub enum WorkerError {
         /// The Engine that is responding.
         found: EngineId,
     },
-    /// The Engine failed at the start.
+    /// The Engine failed while the worker was starting.
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// The broker refuses the worker's queues.

@@ -6,7 +6,8 @@ use longshore_protocol::capacity::{Size, millicpus};
 use longshore_protocol::job::{Resources, StepSpec};
 use longshore_protocol::observed::{LimitHit, LimitKind};
 
-/// A step's default `pids` is never lower: builds, browsers and JVMs have thousands of threads.
+/// The lower bound of a step's default `pids`, unless that is more than half of the kernel's maximum. Builds, browsers
+/// and JVMs have thousands of threads.
 const PIDS_MIN: u32 = 4096;
 
 /// The limits of one container. `None` means no limit.

@@ -51,17 +51,17 @@ pub(crate) const SOURCE_BYTES: &str = "longshore_worker_source_cache_bytes";
 /// `infra`.
 const UNSCORED: &str = "unscored";
 
-/// The values of `outcome`.
+/// The values of the label `outcome`.
 const OUTCOMES: [&str; Outcome::WORDS.len() + 1] = {
     let mut all = [UNSCORED; Outcome::WORDS.len() + 1];
     all.split_at_mut(Outcome::WORDS.len()).0.copy_from_slice(Outcome::WORDS);
     all
 };
 
-/// The values of `size`: each ten times the one before.
+/// The values of the label `size`. Each size is ten times the previous one.
 const COMMIT_SIZES: [&str; 5] = ["1MB", "10MB", "100MB", "1GB", "more"];
 
-/// The Engine calls that are retried: the values of `operation`.
+/// The Engine calls that are retried: the values of the label `operation`.
 pub(crate) const OPERATIONS: [&str; 23] = [
     "begin",
     "adopt",
@@ -88,11 +88,12 @@ pub(crate) const OPERATIONS: [&str; 23] = [
     "start_service",
 ];
 
-/// The values of `what`: how a start handled an attempt or a parked container of the last incarnation (P10).
+/// The values of the label `what`. They say how a restarted worker handled an attempt or a parked container that it
+/// found (P10).
 pub(crate) const ADOPTIONS: [&str; 8] =
     ["followed", "ended", "taken", "prepared_again", "handed_back", "lost", "parked", "parked_lost"];
 
-/// The values of `kind`: why a control message was stale (P22).
+/// The values of the label `kind`: why a control message was stale (P22).
 pub(crate) const FENCES: [&str; 3] = ["worker", "incarnation", "epoch"];
 
 /// Every metric of a worker.
@@ -301,7 +302,8 @@ pub const METRICS: &[MetricDoc] = &[
     NAMESPACE_METRICS[4],
 ];
 
-/// A commit takes 50 ms plus 6 ms per megabyte on the reference machine. Its timeout is at least 10 minutes.
+/// The histogram buckets for commit times. A commit takes 50 ms plus 6 ms per megabyte on the reference machine. Its
+/// timeout is at least 10 minutes.
 const COMMIT_BUCKETS: &[f64] = &[0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
 
 /// The buckets of the histograms, for the recorder that the process installs. Without them it exports summaries.
@@ -327,7 +329,7 @@ pub(crate) fn start(slots: u32) {
     metrics::gauge!(SLOTS_FREE).set(f64::from(slots));
 }
 
-/// One of [`OUTCOMES`].
+/// The label value for an outcome, which is one of [`OUTCOMES`].
 pub(crate) fn outcome_label(outcome: &Outcome) -> &'static str {
     if outcome.cause() == Some(InfraCause::Unscored) { UNSCORED } else { outcome.word() }
 }

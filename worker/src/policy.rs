@@ -8,14 +8,14 @@
 //! - [`fate`] decides whether the container then waits for another step or is removed.
 //! - [`limit`] decides how many containers wait and for how long, from `--parked`, `--parked-for` and `--failed-for`.
 //!
-//! The coordinator's core chooses the hand-over, since it knows the step's children (`handover_of` in
-//! `decide/dispatch.rs`). A step that passes has one of these hand-overs:
+//! The hand-over says how a step's files reach later steps. The coordinator's core chooses it, since it knows the
+//! step's children (`handover_of` in `decide/dispatch.rs`). A step that passes has one of these hand-overs:
 //!
 //! - `Nothing`: the step has no child, or caches only its result. The container is not committed.
 //! - `Live`: the step has one child, which fits the container, is in the same pool and has no `retry`. The container is
 //!   committed only when needed.
-//! - `Snapshot`: the step has several children or any other kind of child (including a placeholder or a row's step), or
-//!   has services or GPUs, or is exclusive or approved. The container is committed immediately.
+//! - `Snapshot`: the step has several children or any other kind of child (including a step with a computed matrix, or
+//!   a row's step), or has services or GPUs, or is exclusive or approved. The container is committed immediately.
 //! - `Cached` or `Always`: the step caches its files, or has `snapshot: always`. The container is committed
 //!   immediately.
 //!
@@ -46,21 +46,23 @@ use crate::chain::Chain;
 use crate::config::Config;
 use crate::costs::Costs;
 
-/// How long a spare container waits. A queued sibling comes within milliseconds, and a later one loses little.
+/// How long a spare container waits for a sibling step. A queued sibling comes within milliseconds, and a later one
+/// loses little.
 const SPARE_FOR: Duration = Duration::from_secs(5);
 
-/// A retired container uses no memory, but keeps the disk space that its steps have filled.
+/// The maximum number of retired containers, which are kept for debugging failed steps. Such a container uses no
+/// memory, but keeps the disk space that its steps have filled.
 const RETIRED_MAX: usize = 16;
 
-/// If failed steps fill all places for retired containers within this time, reuse by siblings takes priority over debug
-/// sessions.
+/// The time window for detecting a flood of failures. If failed steps reach the limit of containers kept for debugging
+/// within this time, reuse by siblings takes priority over debug sessions.
 pub(crate) const FLOOD: Duration = Duration::from_mins(1);
 
-/// What is known when a command has ended.
+/// The facts that decide what happens to a container when its command has ended.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Facts<'a> {
-    /// What the job asks for.
+    /// How the job wants the step's files to be passed on.
     pub(crate) handover: &'a Handover,
     /// A clean-up step starts from the files even if this step failed.
     pub(crate) hands_over_failed: bool,
@@ -68,9 +70,9 @@ pub(crate) struct Facts<'a> {
     /// The step runs a row of a data set, so a failure is an ordinary result.
     pub(crate) is_row: bool,
     pub(crate) outcome: &'a Outcome,
-    /// The container exists, and neither the command nor a commit may still be running.
+    /// The container exists, and it is certain that neither the command nor a commit is still running.
     pub(crate) is_idle: bool,
-    /// A snapshot has the files.
+    /// The step's files have been committed to a snapshot.
     pub(crate) is_committed: bool,
     pub(crate) supervised: bool,
     /// Another command could run in the container, and this worker parks containers.
@@ -90,8 +92,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) costs: Costs,
 }
 
-/// Whether to commit before `finished` is reported. Promise 6: only files of a step that passed are kept, or those that
-/// `snapshot: always` keeps for people, or that a clean-up step asks for.
+/// Returns the reason, if any, to commit the container before `finished` is reported. Promise 6: the files of a step
+/// that did not pass are kept only for `snapshot: always` or for a clean-up step.
 pub(crate) fn commit_cause(facts: &Facts<'_>) -> Option<Cause> {
     let Facts { handover, hands_over_failed, outcome, may_park, supervised, chain, costs, .. } = *facts;
     match handover {
@@ -126,8 +128,8 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     let serves_a_child = match facts.handover {
         Handover::Nothing | Handover::Always => false,
         Handover::Live => true,
-        // The child is likely to commit too, which writes the container's whole layer again. A row's child starts from
-        // the snapshot.
+        // Do not park a container whose commits are slow: the child is likely to commit too, which writes the whole
+        // layer again. Do not park a row's container either, because a row's child starts from the snapshot.
         Handover::Snapshot | Handover::Cached { .. } => !facts.is_row && !facts.chain.is_heavy(&facts.costs),
     };
     // A container that had secrets is not kept, because the command may have copied them into files that nobody asked
@@ -163,7 +165,7 @@ pub(crate) enum Kind {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limit {
     pub(crate) count: usize,
-    /// `None` means that containers may wait until the worker has stopped.
+    /// The maximum waiting time. `None` means that containers may wait until the worker has stopped.
     pub(crate) time: Option<Duration>,
 }
 
@@ -186,15 +188,16 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
     Limit { count, time }
 }
 
-/// Whether a step may leave its container to a sibling, unless it is committed after all. A row does so through the
-/// child that continues in it, which only coordinators up to 0.3.0 ask for.
+/// Whether a sibling is allowed to reuse this step's container, provided that the container is not committed after all.
+/// If a row's child continues in the container, the sibling gets it after that child. Only coordinators up to 0.3.0 ask
+/// for this.
 pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
     let features = &job.spec.features;
     let is_passed_on = job.handover == Handover::Live && features.row.is_some() && !job.hands_over_failed;
     (is_passed_on || !may_be_committed(job)) && features.shares_containers() && !features.fresh
 }
 
-/// Whether a step's files may become a snapshot, at its end or from its parked container.
+/// Whether a step's files could become a snapshot, at its end or from its parked container.
 pub(crate) fn may_be_committed(job: &Job) -> bool {
     job.handover != Handover::Nothing || job.hands_over_failed
 }
@@ -203,7 +206,8 @@ pub(crate) fn may_be_committed(job: &Job) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum Cause {
-    /// The job asks for it: no single child can continue in the container, or a clean-up step needs the files.
+    /// The job asks for a snapshot, because no single child can continue in the container, or a clean-up step needs the
+    /// files.
     Asked,
     /// The step has a cache key.
     Key,
@@ -223,7 +227,7 @@ pub(crate) enum Cause {
     Leaving,
     /// A sandbox is snapshotted, forked, or paused without its processes.
     Sandbox,
-    /// Sources are staged for later steps (P36).
+    /// Sources are saved in a staged snapshot, so that later steps need not unpack them again (P36).
     Sources,
 }
 

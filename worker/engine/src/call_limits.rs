@@ -9,11 +9,11 @@ use tokio::time::Instant;
 /// knows whether an image has to be pulled at all.
 #[derive(Debug)]
 pub struct CallLimits {
-    /// For `create` and `start`.
+    /// The limit for `create` and `start`.
     pub start: CallLimit,
-    /// For `commit`.
+    /// The limit for `commit`.
     pub commit: CallLimit,
-    /// For batches of output: each takes some MiB while it is encoded.
+    /// The limit for batches of output, each of which takes a few MiB while it is encoded.
     pub output: Semaphore,
 }
 
@@ -64,7 +64,7 @@ const KINDS: (&str, &[&str]) = ("gate", &["start", "commit", "pull"]);
 const LIMIT: &str = "longshore_worker_gate_limit";
 const WAIT_SECONDS: &str = "longshore_worker_gate_wait_seconds";
 
-/// The limit of each kind of call.
+/// The metric for the concurrency limit of each kind of call.
 pub const LIMIT_METRIC: MetricDoc = MetricDoc {
     name: LIMIT,
     kind: MetricKind::Gauge,
@@ -72,7 +72,7 @@ pub const LIMIT_METRIC: MetricDoc = MetricDoc {
     labels: &[KINDS],
 };
 
-/// The waiting time of each kind of call.
+/// The metric for the waiting time of each kind of call.
 pub const WAIT_METRIC: MetricDoc = MetricDoc {
     name: WAIT_SECONDS,
     kind: MetricKind::Histogram,

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 pub use longshore_protocol::process::wall_ms as now_ms;
 
-/// The newest call has a weight of 1 divided by this number, so the average reflects roughly the last ten calls.
+/// The smoothing factor of the moving average. The newest call has a weight of 1 divided by this number, so the average
+/// reflects roughly the last ten calls.
 const AVERAGE_SHARE: u32 = 8;
 
 /// A moment of the host's `CLOCK_BOOTTIME`, ms. This clock also counts while the host sleeps, and the supervisors use

@@ -30,13 +30,13 @@ pub trait Commands {
         command: &CommandSpec,
     ) -> impl Future<Output = Result<Running, EngineError>> + Send;
 
-    /// Supervised: listens for the connections of a command to its [proxy](crate::Provided::proxy), replacing any
-    /// earlier listener. Any process of the container can connect. While there is no listener, connections are closed
-    /// immediately.
+    /// Needs a supervisor. Listens for the connections of a command to its [proxy](crate::Provided::proxy), replacing
+    /// any earlier listener. Any process of the container can connect. While there is no listener, connections are
+    /// closed immediately.
     fn connections(&self, container: &ContainerName) -> impl Future<Output = Result<UnixListener, EngineError>> + Send;
 
-    /// Supervised, P18: extends the [`CommandLease`] of the running command. `Ok` means that the supervisor will be
-    /// told. A lease is never shortened, and not extended once TERM was sent.
+    /// Needs a supervisor. P18: extends the [`CommandLease`] of the running command. `Ok` means that the supervisor
+    /// will be told. A lease is never shortened, and not extended once TERM was sent.
     fn extend(
         &self,
         container: &ContainerName,

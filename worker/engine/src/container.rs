@@ -16,12 +16,12 @@ use crate::clock::BootTime;
 /// The containers of steps, from their creation to their removal.
 pub trait Containers {
     /// Creates a container, ready to start a command. After an error there is no container of that name, except with
-    /// [`EngineError::Exists`]: then there was one already, so the fence was used twice. If the image has lost a layer,
-    /// the error is [`EngineError::NoImage`].
+    /// [`EngineError::Exists`]. That error means that a container was already created for this attempt. If the image
+    /// has lost a layer, the error is [`EngineError::NoImage`].
     fn create(&self, spec: &ContainerSpec) -> impl Future<Output = Result<Created, EngineError>> + Send;
 
-    /// Supervised, P10: takes over a container of an earlier incarnation of the worker. `have` is how much of the
-    /// output is on the worker's disk; the rest is sent (again). After an error the container is unusable.
+    /// Needs a supervisor. P10: takes over a container of an earlier incarnation of the worker. `have` is how much of
+    /// the output is on the worker's disk; the rest is sent (again). After an error the container is unusable.
     /// [`EngineError::Gone`] means that the container does not exist or is no longer running.
     fn adopt(
         &self,
@@ -99,13 +99,13 @@ impl fmt::Display for ContainerName {
 /// A container to be created.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ContainerSpec {
-    /// The container is named after the first attempt that runs in it. Later attempts do not change the name.
+    /// The container's name, which comes from the first attempt that runs in it. Later attempts do not change the name.
     pub name: ContainerName,
     /// An image's id or a snapshot's reference. The Engine must already have the image.
     pub image: String,
-    /// The first command.
+    /// The first command that will run in the container.
     pub command: CommandSpec,
-    /// Limits; `None` is no limit.
+    /// The container's resource limits. A value of `None` means no limit.
     pub resources: Resources,
     /// The container's network access.
     pub network: Network,
@@ -128,14 +128,14 @@ pub struct CommandSpec {
     pub argv: Vec<String>,
     /// Added to the image's environment.
     pub env: Vec<(String, String)>,
-    /// `None` means the image's working directory.
+    /// The command's working directory. `None` means the image's working directory.
     pub workdir: Option<String>,
-    /// `None` means the image's user.
+    /// The user that runs the command. `None` means the image's user.
     pub user: Option<String>,
     /// P17: the command's maximum run time, which applies whatever happens to the worker.
     pub limit: Duration,
-    /// P18: set for exclusive steps. A lease requires a supervisor, because nothing else could stop the command in
-    /// time.
+    /// P18: the deadline of an exclusive step. A lease requires a supervisor, because nothing else could stop the
+    /// command in time.
     pub lease: Option<CommandLease>,
     /// The command's secrets, the files that it appends to, and its locks.
     pub provided: Provided,
@@ -145,8 +145,8 @@ pub struct CommandSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent parts")]
 pub struct Provided {
-    /// Supervised: secrets, as environment variables and files. They are masked in the command's output, and never
-    /// reach the Engine or a snapshot.
+    /// Needs a supervisor. The command's secrets, as environment variables and files. They are masked in the command's
+    /// output, and never reach the Engine or a snapshot.
     pub secrets: Vec<Secret>,
     /// Whether the command gets an empty, world-writable [`StepFile::Values`].
     pub values: bool,
@@ -156,28 +156,29 @@ pub struct Provided {
     pub row: Option<String>,
     /// The container's caches, which are locked while the command runs. An exclusive cache requires a supervisor.
     pub caches: Vec<CacheMount>,
-    /// Supervised: the parent step's mount points, which the Engine created with root as their owner. Each is given to
-    /// the owner of the directory that contains it.
+    /// Needs a supervisor. The parent step's mount points, which the Engine created with root as their owner. Each is
+    /// given to the owner of the directory that contains it.
     pub unmounted: Vec<String>,
     /// Device names that [`parse_devices`](crate::parse_devices) has accepted. Only a container's first command can ask
     /// for devices, and the container keeps them.
     pub devices: Vec<String>,
-    /// Supervised: the command is killed when it has written more than this many bytes, including writes to caches.
+    /// Needs a supervisor. The command is killed when it has written more than this many bytes, including writes to
+    /// caches.
     pub disk_bytes: Option<u64>,
-    /// Supervised: whether the command gets a proxy at [`PROXY_PORT`](crate::PROXY_PORT) on its loopback interface.
-    /// Connections to the proxy are [forwarded](super::Commands::connections) to the worker.
+    /// Needs a supervisor. Whether the command gets a proxy at [`PROXY_PORT`](crate::PROXY_PORT) on its loopback
+    /// interface. Connections to the proxy are [forwarded](super::Commands::connections) to the worker.
     pub proxy: bool,
-    /// Supervised: if set, the supervisor starts no program and serves [calls](super::Sandboxes::calls) instead. A
-    /// sandbox's container has its own network.
+    /// Needs a supervisor. If set, the supervisor starts no program and serves [calls](super::Sandboxes::calls)
+    /// instead. A sandbox's container has its own network.
     pub sandbox: bool,
 }
 
 /// A file to which a command appends, and which the worker reads afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepFile {
-    /// `$LONGSHORE_OUTPUT`
+    /// The file of output values, `$LONGSHORE_OUTPUT`.
     Values,
-    /// `$LONGSHORE_SUMMARY`
+    /// The step's summary, `$LONGSHORE_SUMMARY`.
     Summary,
 }
 
@@ -240,7 +241,7 @@ impl CommandLease {
 /// A container that was created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Created {
-    /// The VOLUMEs that its image declares. Files in them are never handed to another step.
+    /// The VOLUMEs that the container's image declares. Files in them are never handed to another step.
     pub volumes: Vec<String>,
 }
 
@@ -255,8 +256,8 @@ pub enum Adopted {
         attempt: String,
         /// How long ago the command started.
         ran: Duration,
-        /// Behaves like a command that was just started, except that the output begins at the offsets that the caller
-        /// asked for.
+        /// The command's output and exit status. This behaves like a command that was just started, except that the
+        /// output begins at the offsets that the caller asked for.
         running: Running,
     },
 }

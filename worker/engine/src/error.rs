@@ -32,7 +32,7 @@ pub enum EngineError {
         /// What was found, and why it cannot be used.
         reason: String,
     },
-    /// The image or snapshot does not exist, here or in its registry, or may not be read.
+    /// The image or snapshot does not exist, here or in its registry, or access to it is denied.
     #[error("image {reference}: {reason}")]
     NoImage {
         /// The reference that was requested.
@@ -105,8 +105,8 @@ pub enum EngineError {
         /// The writer's error message.
         reason: String,
     },
-    /// The container has files whose names mark deletions in an image. A commit would lose them, and the files that
-    /// they seem to delete.
+    /// The container has files whose names mark deletions in an image. A commit would lose those files, and also the
+    /// files that their names mark as deleted.
     #[error(
         "an image cannot hold files whose names begin with `.wh.`, which mark deletions there: {files}; rename, remove or \
          archive them at the end of the step"
@@ -147,7 +147,7 @@ impl EngineError {
         Self::Output { reason: error.to_string() }
     }
 
-    /// What the caller can do about it.
+    /// What the caller can do about this error.
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::Unreachable { .. } | Self::Slow { .. } | Self::Input { .. } | Self::Busy { .. } => ErrorClass::Retry,

@@ -27,8 +27,8 @@ pub trait Host {
     /// Removes what the Engine kept for the worker. This is the last call that a worker makes before it exits.
     fn end(&self) -> impl Future<Output = ()> + Send;
 
-    /// P10: marks the Engine for a worker that keeps its id. [`holds`](Self::holds) finds the mark even when the Engine
-    /// has nothing else that belongs to the worker.
+    /// P10: leaves a marker on the Engine, for a worker that keeps its id across restarts. [`holds`](Self::holds) finds
+    /// the mark even when the Engine has nothing else that belongs to the worker.
     fn mark(&self, worker: &WorkerId) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// P10: whether the Engine has a mark, a container or a snapshot of this worker. This is how a worker recognizes
@@ -68,7 +68,8 @@ pub struct WorkerSetup {
 }
 
 impl WorkerSetup {
-    /// Creates a setup with supervisors, one namespace, no shared findings and no viewer.
+    /// Creates a setup with supervisors, one namespace, no [`findings`](Self::findings) file and no helper container
+    /// for reading layers.
     pub fn new(worker: WorkerId, dir: PathBuf, orphan: Duration) -> Self {
         Self {
             worker,
@@ -83,8 +84,8 @@ impl WorkerSetup {
         }
     }
 
-    /// Whether this process needs a viewer container to read layers. Root never gets a viewer: if root cannot read the
-    /// layers, the operator has chosen that restriction.
+    /// Whether this process needs a helper container (the viewer) to read the Engine's layers. Root never gets a
+    /// viewer: if root cannot read the layers, the operator has chosen that restriction.
     pub fn is_unprivileged() -> bool {
         !rustix::process::geteuid().is_root()
     }

@@ -14,7 +14,7 @@ pub struct ImageId(pub String);
 /// An image that the Engine has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
-    /// Its id on this Engine.
+    /// The image's id on this Engine.
     pub id: ImageId,
     /// A hash of the image's content, which is the same on every Engine.
     pub hash: ImageHash,
@@ -23,9 +23,9 @@ pub struct Image {
 /// The command that an image runs by default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entrypoint {
-    /// Its ENTRYPOINT.
+    /// The image's ENTRYPOINT.
     pub program: Vec<String>,
-    /// Its CMD.
+    /// The image's CMD.
     pub default_arguments: Vec<String>,
 }
 

@@ -65,8 +65,8 @@ pub use self::snapshots::Snapshots;
 /// runs. After an error, nothing has changed except what the method's documentation says.
 ///
 /// Where supervisors work ([`ExecMode::Supervised`]), a container runs several commands, and they survive the worker
-/// (P16, P17). Elsewhere ([`ExecMode::Direct`]) it runs one command and cannot be adopted. "Supervised" marks the
-/// methods that require a supervisor.
+/// (P16, P17). Elsewhere ([`ExecMode::Direct`]) it runs one command and cannot be adopted. The documentation of a
+/// method says if it needs a supervisor.
 pub trait Engine:
     Host
     + Containers

@@ -1,19 +1,19 @@
-//! The metrics of pooled namespaces.
+//! The metrics of pooled network namespaces.
 
 use longshore_protocol::metric::{MetricDoc, MetricKind};
 
-/// See [`NAMESPACE_METRICS`].
+/// The gauge of pooled network namespaces. See [`NAMESPACE_METRICS`].
 pub const POOLED: &str = "longshore_worker_namespaces";
-/// See [`NAMESPACE_METRICS`].
+/// The counter of containers that could have joined a pooled namespace. See [`NAMESPACE_METRICS`].
 pub const ASKED: &str = "longshore_worker_namespaces_asked_total";
-/// See [`NAMESPACE_METRICS`].
+/// The counter of namespaces that were created for the pool. See [`NAMESPACE_METRICS`].
 pub const MADE: &str = "longshore_worker_namespaces_made_total";
-/// See [`NAMESPACE_METRICS`].
+/// The counter of namespaces that became available for reuse. See [`NAMESPACE_METRICS`].
 pub const REUSED: &str = "longshore_worker_namespaces_reused_total";
-/// See [`NAMESPACE_METRICS`].
+/// The counter of namespaces that were discarded. See [`NAMESPACE_METRICS`].
 pub const DISCARDED: &str = "longshore_worker_namespaces_discarded_total";
 
-/// For the worker's table of metrics.
+/// The descriptions of these metrics, which the worker adds to its table of metrics.
 pub const NAMESPACE_METRICS: [MetricDoc; 5] = [
     MetricDoc {
         name: POOLED,

@@ -7,33 +7,34 @@ use crate::{ContainerName, EngineError};
 
 /// Prepares a container for another command. Only supervised containers run more than one command.
 pub trait Reuse {
-    /// Supervised: removes all that a command left behind, except its files (`docs/containers.md`), so that another
-    /// command may run in the container. After an error, or [`Cleaned::Unfit`], no further command may run in it.
+    /// Needs a supervisor. Removes all that a command left behind, except its files (`docs/containers.md`), so that
+    /// another command may run in the container. After an error, or [`Cleaned::Unfit`], no further command may run in
+    /// it.
     fn clean(&self, container: &ContainerName) -> impl Future<Output = Result<Cleaned, EngineError>> + Send;
 
-    /// Supervised: records the files of a new or clean container as its baseline, before anything is injected. Returns
-    /// a reason if [`reset`](Self::reset) will not be able to restore these files. A command may start in either case.
-    /// The baseline is lost on adoption.
+    /// Needs a supervisor. Records the files of a new or clean container as its baseline, before anything is injected.
+    /// Returns a reason if [`reset`](Self::reset) will not be able to restore these files. A command may start in
+    /// either case. The baseline is lost on adoption.
     fn set_baseline(
         &self,
         container: &ContainerName,
     ) -> impl Future<Output = Result<Result<(), ContainerUse>, EngineError>> + Send;
 
-    /// Tells the Engine that a step could have reused the container of an earlier sibling. An Engine that must start
-    /// something for [`set_baseline`](Self::set_baseline) may refuse until this is called, so that short runs do not
-    /// pay for it.
+    /// Tells the Engine that a step could have reused the container of an earlier sibling. If
+    /// [`set_baseline`](Self::set_baseline) needs a helper to be started, the Engine is allowed to refuse baselines
+    /// until this is called. Short runs then avoid that cost.
     fn expect_resets(&self);
 
-    /// Supervised: [`clean`](Self::clean)s a container, and undoes what was done to its files since its baseline. After
-    /// an error, or [`Reset::Unfit`], it may only be destroyed.
+    /// Needs a supervisor. [Cleans](Self::clean) a container, and undoes what was done to its files since its baseline.
+    /// After an error, or [`Reset::Unfit`], it may only be destroyed.
     fn reset(&self, container: &ContainerName) -> impl Future<Output = Result<Reset, EngineError>> + Send;
 
-    /// Supervised: checks that a container is still running. Call this only for a container that has not been used
-    /// since its reset.
+    /// Needs a supervisor. Checks that a container is still running. Call this only for a container that has not been
+    /// used since its reset.
     fn ping(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Supervised: changes the limits of a clean container, if they differ. Every reuse begins with this call, so the
-    /// call also rejects a container that is found to have lost a layer.
+    /// Needs a supervisor. Changes the limits of a clean container, if they differ. Every reuse begins with this call,
+    /// so the call also rejects a container that is found to have lost a layer.
     fn set_limits(
         &self,
         container: &ContainerName,

@@ -36,9 +36,9 @@ pub struct Running {
 /// A chunk of one output stream, at most 64 KiB long. It may begin and end anywhere in a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// Which stream.
+    /// Whether the chunk is from standard output or standard error.
     pub stream: Stream,
-    /// When it was read from the command's pipe, ms since the Unix epoch.
+    /// When the chunk was read from the command's pipe, ms since the Unix epoch.
     pub at_ms: u64,
     /// The bytes exactly as the command wrote them.
     pub bytes: Bytes,
@@ -47,9 +47,9 @@ pub struct Piece {
 /// How a command ended, as the kernel reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit {
-    /// The status of its first process.
+    /// The status of the command's first process.
     pub status: ExitStatus,
-    /// Whether the kernel's OOM killer ended one of its processes.
+    /// Whether the kernel's OOM killer ended one of the command's processes.
     pub oom_killed: bool,
     /// How long the command's first process ran, if known. This does not depend on when the output was read.
     pub ran: Option<Duration>,
@@ -57,18 +57,18 @@ pub struct Exit {
     pub usage: Option<Usage>,
     /// P18: the command was stopped because its lease was about to expire.
     pub out_of_lease: bool,
-    /// Supervised: [`StepFile::Summary`](super::StepFile::Summary) has content.
+    /// Whether [`StepFile::Summary`](super::StepFile::Summary) has content. Only a supervisor reports this.
     pub wrote_summary: bool,
     /// The limits that the command hit. Without a supervisor, only running out of memory can be detected.
     pub hit: Hit,
 }
 
-/// What `wait(2)` says.
+/// A process's exit status, as `wait(2)` reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExitStatus {
-    /// An exit code. Without a supervisor, `128 + n` may also be signal n.
+    /// An exit code. Without a supervisor, `128 + n` can also mean that signal n killed the process.
     Code(u8),
-    /// A signal ended it.
+    /// This signal killed the process.
     Signal(u8),
 }
 

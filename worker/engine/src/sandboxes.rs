@@ -13,7 +13,7 @@ use super::{Committed, ContainerName, EngineError};
 /// Connections of one supervisor, each ready for one [call](longshore_supervisor::calls).
 pub type Calls = BoxStream<'static, io::Result<Box<dyn Socket>>>;
 
-/// Supervised: containers whose command is a [sandbox](super::Provided::sandbox).
+/// Operations on containers whose command is a [sandbox](super::Provided::sandbox). They need a supervisor.
 pub trait Sandboxes {
     /// Listens for connections from the supervisor, replacing any earlier listener. Connections from the container's
     /// other processes are rejected.

@@ -6,9 +6,9 @@ use longshore_protocol::features::{Probe, Service};
 
 use super::{ContainerName, EngineError};
 
-/// Supervised: the services of a step's container, each known by its name. They are in that container's network, and
-/// [`destroy`](super::Containers::destroy) removes them with the container, even if the worker that started them has
-/// died.
+/// Manages the services of a step's container, each known by its name. Services need a supervisor. They are in that
+/// container's network, and [`destroy`](super::Containers::destroy) removes them with the container, even if the worker
+/// that started them has died.
 pub trait Services {
     /// Starts a service from `service.image`, which the Engine must already have. Also returns `Ok` if the service was
     /// started before. The caller decides whether it may be privileged. [`EngineError::CannotStart`] means that the
@@ -61,8 +61,8 @@ pub enum Probed {
 /// How a service has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceExit {
-    /// Its exit code; `128 + n` may be signal n.
+    /// The service's exit code. `128 + n` can mean that signal n killed the service.
     pub code: u8,
-    /// Whether the kernel's OOM killer ended one of its processes.
+    /// Whether the kernel's OOM killer ended one of the service's processes.
     pub oom_killed: bool,
 }

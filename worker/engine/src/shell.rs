@@ -33,7 +33,7 @@ pub trait Shells {
     /// Sends SIGINT to the process group of the container's shell.
     fn interrupt_shell(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// The exit code of a shell whose output has ended; `128 + n` may be signal n.
+    /// The exit code of a shell whose output has ended. `128 + n` can mean that signal n killed the shell.
     fn shell_exit(&self, id: &str) -> impl Future<Output = Result<u8, EngineError>> + Send;
 }
 
@@ -41,8 +41,8 @@ pub trait Shells {
 pub struct Shell {
     /// The Engine's id for the command.
     pub id: String,
-    /// Shutting down this writer sends end-of-file to a command that has no terminal.
+    /// The command's standard input. Shutting down this writer sends end-of-file to a command that has no terminal.
     pub stdin: Pin<Box<dyn AsyncWrite + Send>>,
-    /// The stream ends when the command ends.
+    /// The command's output. The stream ends when the command ends.
     pub output: BoxStream<'static, Result<(Stream, Bytes), EngineError>>,
 }

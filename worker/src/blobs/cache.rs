@@ -18,7 +18,8 @@ use crate::metrics::{SOURCE_BYTES, SOURCES};
 use crate::remote::store::{BlobStore, open_intact};
 use crate::remote::{Download, RemoteError};
 
-/// Each download lists the directory, which takes a few milliseconds with this many files.
+/// The maximum number of cached blobs. Each download lists the directory, which takes a few milliseconds with this many
+/// files.
 const FILES_MAX: usize = 4096;
 
 pub(super) struct Cache {
@@ -87,7 +88,8 @@ impl Cache {
         .await
     }
 
-    /// Does not check the hash: the code that reads the file does that.
+    /// Writes a download to its temporary file, and then moves the file into the cache. The hash is checked later, when
+    /// the file is read.
     async fn save(
         &self,
         mut file: Section,
@@ -131,7 +133,7 @@ fn trim(dir: &Path, bytes_max: u64) {
         if total <= bytes_max && count <= FILES_MAX {
             break;
         }
-        // Another download may have removed it just now.
+        // Another download may have removed the file just now.
         drop(fs::remove_file(path));
         count -= 1;
         total -= bytes;

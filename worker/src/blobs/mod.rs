@@ -20,7 +20,7 @@ pub(crate) const PIPE_BYTES: usize = 64 * 1024;
 /// Reads blobs from their store.
 pub(crate) struct Blobs {
     pub(crate) store: BlobStore,
-    /// `None` if the store is a directory of this host.
+    /// The local cache of downloaded sources. `None` if the store is a directory of this host.
     cache: Option<Cache>,
 }
 
@@ -39,20 +39,21 @@ impl Blobs {
         Ok(Self { store: BlobStore::new(config.blobs.clone(), config.relay.clone())?, cache })
     }
 
-    /// Cleans up after the last incarnation. Call before the first copy.
+    /// Cleans up the cache after the worker's previous process. Call before the first blob is copied.
     pub(crate) async fn clean(&self) {
         if let Some(cache) = &self.cache {
             cache.clean().await;
         }
     }
 
-    /// Streams a blob into `sink`, in constant memory. `Ok` only if the whole blob has the hash that names it: the
-    /// reader of the other end must not use the bytes before that.
+    /// Streams a blob into `sink`, in constant memory. Returns `Ok` only if the whole blob matches its hash. The reader
+    /// of the other end must not use the bytes until this has returned `Ok`.
     pub(crate) async fn copy(&self, source: &Source, mut sink: DuplexStream) -> Result<(), BlobError> {
         let failed = |reason: String| BlobError { hash: source.blob.clone(), reason };
         let mut pieces = Box::pin(self.open(source)).await.map_err(|error| failed(error.to_string()))?;
         let mut hasher = blake3::Hasher::new();
-        // The reader may stop at the end of the tar, before its padding, which the hash covers too.
+        // The reader might stop before the tar's padding. Keep reading in that case, because the hash covers the
+        // padding too.
         let mut reader_open = true;
         let reason = loop {
             let Some(piece) = pieces.try_next().await.map_err(|error| failed(error.to_string()))? else {
@@ -74,7 +75,8 @@ impl Blobs {
         Err(failed(reason))
     }
 
-    /// Reads a manifest or a survey into memory. The error is a human-readable message.
+    /// Reads a manifest or a survey (the record of what a cached step did to its sources) into memory. The error is a
+    /// human-readable message.
     pub(crate) async fn read(&self, blob: Blob) -> Result<Vec<u8>, String> {
         let source = Source::whole(blob, "");
         if source.bytes > MANIFEST_BYTES_MAX {

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::user::{Failed, User};
 
-/// Returns the exit code.
+/// Starts the container's `own` command, then runs the user's `argv` beside it. Returns the exit code of `argv`.
 pub(super) async fn run<E: Engine>(
     engine: &E,
     container: &ContainerName,

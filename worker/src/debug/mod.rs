@@ -26,7 +26,7 @@ use crate::config::DEBUG_SESSIONS_MAX;
 use crate::state::context::Context;
 use crate::step::features::support;
 
-/// An id that no step has, for a session or one of its snapshots.
+/// Creates a random execution id for a debug session or one of its snapshots. No step has this id.
 pub(crate) fn new_id() -> ExecutionId {
     ExecutionId(Uuid::from_u64_pair(random(), random()))
 }

@@ -14,7 +14,8 @@ use tokio::time::timeout;
 use crate::config::Relay;
 use crate::state::context::Context;
 
-/// Serves a session in a task of its own. Its user's request ends by itself if the worker does not attach.
+/// Serves a debug session in a new task. If the worker does not attach to the session, the user's request ends by
+/// itself.
 pub(crate) fn start<E: Engine>(context: &Arc<Context<E>>, session: ExecutionId) {
     let Some(relay) = context.config.relay.clone().filter(|_| !context.shutdown.stopping.is_cancelled()) else {
         return;
@@ -54,14 +55,14 @@ async fn serve<E: Engine>(context: &Context<E>, relay: Relay, session: Execution
     Ok(())
 }
 
-/// Returns when the user has left.
+/// Passes the user's input on to the session, until the user disconnects.
 async fn receive(mut lines: LineReader, received: mpsc::Sender<DebugInput>) {
     while let Ok(input) = lines.next().await {
         let _ = received.send(input).await; // the command has ended, and its last output is on its way
     }
 }
 
-/// The routes of one session.
+/// A client for the coordinator's HTTP routes of one debug session.
 struct Link {
     client: Client,
     session: ExecutionId,
@@ -73,8 +74,8 @@ impl Link {
         Ok(Self { client: relay.client()?, session, relay })
     }
 
-    /// Returns when all output has been sent or the session is gone. Empty requests keep the session alive, and detect
-    /// when it is gone.
+    /// Sends the session's output to the coordinator, until all of it has been sent or the session is gone. Empty
+    /// requests keep the session alive, and detect when it is gone.
     async fn send_all(&self, mut outputs: mpsc::Receiver<DebugOutput>) {
         let mut batch = Vec::new();
         while !batch.is_empty() || timeout(KEEP_ALIVE, outputs.recv_many(&mut batch, BATCH_MAX)).await != Ok(0) {

@@ -16,7 +16,7 @@ use crate::state::pool::Waiting;
 use crate::step::features::{builds, inputs};
 use crate::step::image;
 
-/// Returns the steps that have not put their sources and inputs into the session's container, oldest first.
+/// Restores the session's files. Returns the steps whose sources and inputs still have to be added, oldest first.
 pub(super) async fn restore<'a, E: Engine>(
     scratch: &mut Scratch<'_, E>,
     order: &'a DebugOrder,
@@ -62,7 +62,8 @@ pub(super) async fn restore<'a, E: Engine>(
     Ok(gone.iter().chain((!is_covered).then_some(step)).collect())
 }
 
-/// Whether this host has a step's files: as a snapshot, or in the container that it failed in.
+/// Makes a step's files the session's starting point, if this host has them as a snapshot or in the container in which
+/// the step failed. Returns whether the files were found.
 async fn start_from<E: Engine>(scratch: &mut Scratch<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
     if let Some(snapshot) = &step.snapshot
         && user.waits_for(scratch.context.find_image(snapshot.as_str())).await?.is_some()

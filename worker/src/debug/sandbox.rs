@@ -21,7 +21,7 @@ const KEY: u64 = 1;
 
 const SIGINT: u8 = 2;
 
-/// Returns the exit code.
+/// Starts the container as a sandbox, and runs the user's `argv` in it. Returns the exit code of `argv`.
 pub(super) async fn run<E: Engine>(
     engine: &E,
     container: &ContainerName,

@@ -1,5 +1,5 @@
-//! The files of a session, and the container that has them now. No call here may be dropped half-way: the Engine would
-//! finish it after [`Scratch::clear`].
+//! Holds the files of a debug session in a temporary container. Do not drop a future of this module halfway, or the
+//! Engine could finish the call after [`Scratch::clear`] has cleaned up.
 
 use std::io::Cursor;
 
@@ -15,7 +15,7 @@ use crate::workspace::{commit, container};
 
 const EMPTY_TAR: [u8; 1024] = [0; 1024];
 
-/// No real attempt has this number, so it identifies the snapshots of debug sessions.
+/// The attempt number that marks the snapshots of debug sessions. No real attempt has this number.
 const NO_ATTEMPT: Attempt = Attempt(0);
 
 pub(super) struct Scratch<'a, E> {
@@ -25,7 +25,7 @@ pub(super) struct Scratch<'a, E> {
     fence: Fence,
     /// The image from which the next container is created, unless a container already exists.
     pub(super) image: String,
-    /// Set if `image` was committed for this session.
+    /// The snapshot that `image` names, if it was committed for this session.
     own_snapshot: Option<SnapshotId>,
     container: Option<ContainerSpec>,
 }
@@ -36,8 +36,8 @@ impl<'a, E: Engine> Scratch<'a, E> {
         Self { context, lineage, fence, image: String::new(), own_snapshot: None, container: None }
     }
 
-    /// A step's command, with its row and without its secrets. Every call uses a new attempt, so that a supervisor
-    /// treats the command as new.
+    /// Builds a step's command, with its data row but without its secrets. Every call uses a new attempt, so that a
+    /// supervisor treats the command as new.
     pub(super) async fn command(&mut self, step: &PastStep, entrypoint: &Entrypoint) -> CommandSpec {
         let PastStep { name, spec, attempt, .. } = step;
         let mut env = command::environment(self.lineage.run, name, attempt.attempt, spec, Paths::default());
@@ -49,7 +49,7 @@ impl<'a, E: Engine> Scratch<'a, E> {
         rows::give(command, spec, is_supervised)
     }
 
-    /// Continues with the files of a container in which no command runs.
+    /// Commits an idle container, and makes the result the image for the session's next container.
     pub(super) async fn copy_from(&mut self, container: &ContainerName) -> Result<(), EngineError> {
         let context = self.context;
         let id = new_snapshot(&self.context.id);
@@ -104,7 +104,7 @@ impl<'a, E: Engine> Scratch<'a, E> {
 
     /// The default command of the image that the session's current files are based on.
     pub(super) async fn entrypoint(&mut self) -> Result<Entrypoint, EngineError> {
-        // The image of a container may have lost its name.
+        // Commit the current container first, because the snapshot that it was created from might have been removed.
         if let Some(name) = self.container.as_ref().map(|container| container.name.clone()) {
             self.copy_from(&name).await?;
             container::remove(self.context, &name).await;

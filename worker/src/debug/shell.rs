@@ -12,12 +12,12 @@ use super::user::{Failed, User};
 use super::{exec, sandbox};
 use crate::step::features::inputs::inject_all;
 
-/// A forgotten session ends after a working day.
+/// The time limit of a session, so that a forgotten session ends after a working day.
 const SESSION_MAX: Duration = Duration::from_hours(8);
 
 const DEFAULT_SHELL: &str = "command -v bash > /dev/null && exec bash; exec /bin/sh";
 
-/// Adds the sources and inputs of the `missing` steps first. Returns the exit code.
+/// Adds the sources and inputs of the `missing` steps, then runs the user's command. Returns the command's exit code.
 pub(super) async fn run<E: Engine>(
     scratch: &mut Scratch<'_, E>,
     order: &DebugOrder,

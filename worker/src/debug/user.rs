@@ -34,7 +34,7 @@ pub(super) struct User {
 }
 
 impl User {
-    /// Waits while the user reads slowly, but does not hold up a worker that stops.
+    /// Sends output to the user. This waits for a slow reader, unless the worker is stopping.
     pub(super) async fn send(&self, output: DebugOutput) {
         tokio::select! {
             biased;
@@ -57,7 +57,7 @@ impl User {
         }
     }
 
-    /// Drops `work` if the user leaves or the worker stops first.
+    /// Runs `work`, but cancels it with an error if the user leaves or the worker stops first.
     pub(super) async fn waits_for<T, E: Into<Failed>>(
         &self,
         work: impl Future<Output = Result<T, E>>,

@@ -2,7 +2,7 @@
 //! fsync serve all callers that wait at the same time.
 //!
 //! One file per record would cost a write, an fsync, a rename and the directory's fsync for each (0.64 ms on the
-//! reference machine). This costs 0.22 ms, shared by all attempts at the same point.
+//! reference machine). An append to this file costs 0.22 ms, which all attempts that write at that moment share.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -19,11 +19,11 @@ use crate::error::WorkerError;
 /// The file's name in the state directory.
 pub(super) const NAME: &str = "records.log";
 
-/// `length u32, checksum u32`, little-endian, then the entry.
+/// The size of a frame's header: `length u32, checksum u32`, little-endian. The entry follows the header.
 const HEADER_BYTES: usize = 8;
 
-/// This exceeds the broker's size limit for a job, which is the largest kind of entry. A greater length means that the
-/// frame is corrupt.
+/// The maximum size of an entry. It exceeds the broker's size limit for a job, which is the largest kind of entry. A
+/// greater length means that the frame is corrupt.
 const ENTRY_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The file is rewritten when it is this many times larger than its live records, but only above a minimum size. A
@@ -48,7 +48,7 @@ pub(crate) struct RecordLog {
     file: Arc<tokio::sync::Mutex<LogFile>>,
 }
 
-/// Entries that are not in the file yet. Bounded by the callers that wait for them.
+/// Entries that are not in the file yet. The queue is bounded, because each caller waits for its entry to be written.
 #[derive(Debug, Default)]
 struct Queue {
     /// INVARIANT: every queued entry is applied here, in order.

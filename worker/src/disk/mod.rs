@@ -1,5 +1,5 @@
-//! The state directory: what must survive a crash. The worker's identity, the highest epoch, and its attempts with
-//! their output.
+//! The state directory: what must survive a crash. It holds the worker's identity, the highest epoch, and its attempts
+//! with their output.
 //!
 //! ```text
 //! lock              held while the worker lives (P10)
@@ -145,7 +145,8 @@ impl Disk {
         Ok(Incarnation { start, nonce: random() })
     }
 
-    /// P10: whether the host has booted since [`note_boot`](Self::note_boot). What was not synced may be lost then.
+    /// P10: whether the host has booted since [`note_boot`](Self::note_boot). If so, writes that were not synced might
+    /// be lost.
     pub(crate) fn has_host_rebooted(&self) -> bool {
         self.noted_boot().zip(boot_id()).is_some_and(|(noted, now)| noted != now)
     }
@@ -180,8 +181,8 @@ impl Disk {
         self.write("draining.json", &draining)
     }
 
-    /// When caches and built images were last used. If the file is missing, the only effect is that they are kept
-    /// longer.
+    /// When caches and built images were last used. If the file is missing, the only effect is that the caches and
+    /// images are kept longer.
     pub(crate) fn host_cache_uses(&self) -> BTreeMap<String, u64> {
         self.read("kept.json").ok().flatten().unwrap_or_default()
     }
@@ -232,7 +233,7 @@ impl Disk {
         std::path::absolute(self.dir.join(ENGINE))
     }
 
-    /// Called when the directory gets a new worker id.
+    /// Deletes the log of records. Called when the directory gets a new worker id.
     fn remove_records(&self) -> Result<(), WorkerError> {
         let path = self.dir.join(log::NAME);
         remove_if_exists(&path).map_err(|source| WorkerError::State { path, source })
@@ -257,7 +258,7 @@ impl Disk {
     }
 }
 
-/// A subdirectory of the state directory.
+/// The subdirectory of the state directory that is shared with the Engine.
 const ENGINE: &str = "engine";
 
 /// An id that the kernel chooses at random on each boot.

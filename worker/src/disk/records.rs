@@ -48,7 +48,8 @@ pub(crate) fn attempt_id_of(job: &Job) -> AttemptId {
 pub(crate) enum Entry {
     /// P4: the worker claimed a job.
     Claimed { job: Box<Job> },
-    /// P19: the attempt took this parked container. From now on the container no longer stands for its parent's files.
+    /// P19: the attempt took this parked container. From now on the container no longer counts as a copy of the parent
+    /// step's files.
     #[serde(rename = "consumed")]
     TookContainer { claim: AttemptId, parked: Box<ParkedContainer> },
     /// The attempt was given these devices. Its container is created next.
@@ -66,8 +67,8 @@ pub(crate) enum Entry {
     Cancelled { claim: AttemptId, by: CancelledBy },
     /// The worker is stopping and stops the command. However the command ends, the attempt is handed back.
     HandedBack { claim: AttemptId },
-    /// P16: the command has ended. The container is cleaned and committed next, so the supervisor may forget the
-    /// result, and the Engine may finish the commit even if the worker dies.
+    /// P16: the command has ended. The result is recorded before the container is cleaned, because the supervisor then
+    /// forgets the result. A commit follows, which the Engine might finish even if the worker dies.
     #[serde(rename = "ended")]
     CommandEnded { claim: AttemptId, ended: Box<CommandResult> },
     /// A commit of this attempt's parked container begins.
@@ -102,19 +103,19 @@ pub(crate) struct CommandResult {
 pub(crate) struct ParkedContainer {
     /// The attempt whose files the container holds.
     pub(crate) claim: AttemptId,
-    /// A container keeps the name of the attempt that it was created for.
+    /// The container's name, which is always that of the attempt for which the container was created.
     #[serde(with = "container_name")]
     pub(crate) container: ContainerName,
     #[serde(flatten)]
     pub(crate) made_with: MadeWith,
     /// The work in the container that has not been committed.
     pub(crate) chain: Chain,
-    /// The snapshot with the same files, if it was committed.
+    /// The snapshot with the same files, if the container was committed.
     pub(crate) committed: Option<SnapshotId>,
-    /// A commit was begun and may still be running, so no child may continue in the container.
+    /// Whether a commit was begun and might still be running. If so, no child is allowed to continue in the container.
     #[serde(default)]
     pub(crate) committing: bool,
-    /// When it was parked, ms since the Unix epoch.
+    /// When the container was parked, ms since the Unix epoch.
     pub(crate) since_ms: u64,
 }
 
@@ -126,13 +127,13 @@ pub(crate) struct Unfinished {
     pub(crate) taken: Option<ParkedContainer>,
     pub(crate) devices: Vec<String>,
     pub(crate) reports: Option<Inherited>,
-    /// Its command was started. If this is false, the command may have been started all the same.
+    /// Whether the start of the command was recorded. Even if this is false, the command might have started.
     pub(crate) running: bool,
     /// The image that the attempt's files come from, if it was recorded.
     pub(crate) image: Option<ImageHash>,
     pub(crate) cancelled: Option<CancelledBy>,
     pub(crate) handed_back: bool,
-    /// Its command has ended, and a commit of its container may be running.
+    /// The command's result, once it has ended. If this is set, a commit of the container might be running.
     pub(crate) ended: Option<CommandResult>,
 }
 
@@ -400,7 +401,7 @@ pub(crate) mod tests {
         assert_eq!(serde_json::from_value::<ParkedContainer>(json).unwrap(), parked);
     }
 
-    /// Finished, and its container is parked.
+    /// The entry for a step that has finished and whose container is parked.
     pub(in crate::disk) fn finished(step: &str) -> Entry {
         Entry::Finished { finished: Box::new(finished_of(step)), parked: Some(Box::new(parked_of(step))) }
     }

@@ -1,4 +1,4 @@
-//! P15: how much disk space the spools of all steps take together.
+//! P15: how much disk space the spools (output files) of all steps take together.
 //!
 //! Every step has some space of its own. Beyond that all steps share one limit, and a step that finds no space waits in
 //! line. While a step waits, stored output is freed sooner, so that the line moves.
@@ -36,7 +36,8 @@ pub(crate) struct SpoolSpace {
 }
 
 impl SpoolSpace {
-    /// The space is `bytes_max` if that is given, and otherwise a share of the free space in the state directory.
+    /// Creates the shared space. Its size is `bytes_max` if that is given, and otherwise a share of the free space in
+    /// the state directory.
     pub(crate) fn new(dir: &Path, bytes_max: Option<u64>) -> Arc<Self> {
         let free = || rustix::fs::statvfs(dir).map_or(u64::MAX, |stat| stat.f_bavail.saturating_mul(stat.f_frsize));
         Self::of(bytes_max.unwrap_or_else(|| (free() / SHARE_OF_FREE).max(SHARED_BYTES_MIN)))
@@ -60,7 +61,7 @@ impl SpoolSpace {
     }
 }
 
-/// What one step has taken of the shared space. Returned when it is dropped.
+/// What one step has taken of the shared space. The space is released when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Share {
     of: Arc<SpoolSpace>,
@@ -101,7 +102,7 @@ impl Share {
         }
     }
 
-    /// Returns what the step does not need to hold this many bytes.
+    /// Shrinks the step's reservation to this many bytes in total, and releases the rest.
     pub(crate) fn shrink(&self, bytes: u64) {
         let mut units = self.units.lock();
         let surplus = units.saturating_sub(units_for(bytes));

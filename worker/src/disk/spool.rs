@@ -14,7 +14,7 @@ use std::path::Path;
 use longshore_protocol::output::{Ending, Offsets, SEGMENT_BYTES_MAX, Segment, Stream};
 use rustix::fs::FallocateFlags;
 
-/// A subdirectory of the state directory.
+/// The subdirectory of the state directory that holds the spools.
 pub(crate) const DIR: &str = "spool";
 
 const HEADER_BYTES: usize = 8;
@@ -28,18 +28,19 @@ const _: () = assert!(READ_BYTES > FRAME_BYTES_MAX);
 
 const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
-/// Written by the worker, on standard error.
+/// The frame kind for a message that the worker writes to the step's standard error.
 const NOTE: u8 = 3;
 const STDOUT_MISSING: u8 = 4;
 const STDERR_MISSING: u8 = 5;
-/// Everything before a position was freed, including the frames that this one replaced.
+/// The frame kind that says where the first frame after the freed space is. It overwrites the beginning of the file.
 const START: u8 = 6;
 const START_BYTES: usize = HEADER_BYTES + META_BYTES + 40;
 
-/// No spool grows by this much while [`free`] tests whether the file system can punch holes.
+/// How far past the end of the file [`free`] tests whether the file system can punch holes. No spool grows by this much
+/// during the test.
 const FAR_BYTES: u64 = 1024 * 1024 * 1024;
 
-/// Who wrote a run of lines.
+/// Who wrote a segment of output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Author {
     Command,
@@ -61,7 +62,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// Advances the totals past a run of lines. The byte offset in the file is not changed.
+    /// Advances the totals past a segment of output. The byte offset in the file is not changed.
     pub(crate) fn pass(&mut self, run: &Segment, author: Author) {
         *self.offsets.of_mut(run.stream) = run.end();
         self.notes += if author == Author::Worker { run.bytes.len() as u64 } else { 0 };
@@ -74,7 +75,7 @@ impl Position {
     }
 }
 
-/// Appends a run's frame to `out`.
+/// Encodes a segment of output as a frame, and appends the frame to `out`.
 pub(crate) fn encode(run: &Segment, author: Author, out: &mut Vec<u8>) {
     let kind = match (author, run.stream) {
         (Author::Command, Stream::Stdout) => STDOUT,
@@ -112,10 +113,10 @@ fn frame(kind: u8, ending: u8, offset: u64, at_ms: u64, data: &[u8], out: &mut V
     out[start + 4..start + HEADER_BYTES].copy_from_slice(&checksum);
 }
 
-/// Runs that were read, and the position of the next one.
+/// The segments of output from one read, and the position at which to continue.
 #[derive(Debug, Default)]
 pub(crate) struct Chunk {
-    /// In the order of the file.
+    /// The segments of output, in the order of the file.
     pub(crate) runs: Vec<Segment>,
     /// The position after the last complete frame.
     pub(crate) next: Position,
@@ -170,8 +171,8 @@ fn read_at(file: &File, bytes: &mut [u8], from: u64) -> io::Result<usize> {
     Ok(filled)
 }
 
-/// P15: frees the disk space before a position, because the coordinator has stored that output. `false` if the file
-/// system cannot do it.
+/// P15: frees the disk space before a position, because the coordinator has stored that output. Returns `false` if the
+/// file system cannot punch holes.
 pub(crate) fn free(path: &Path, position: Position) -> io::Result<bool> {
     debug_assert!(position.byte >= START_BYTES as u64);
     let file = File::options().write(true).open(path)?;
@@ -204,9 +205,9 @@ fn punch(file: &File, from: u64, bytes: u64) -> rustix::io::Result<()> {
     rustix::fs::fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, from, bytes)
 }
 
-/// The checksum only has to detect torn frames, not tampering. A cryptographic hash would be the most expensive part of
-/// handling output. Each word of eight bytes is mixed in by a reversible step, so two payloads of one length that
-/// differ in one word never have the same 64 bits.
+/// Computes a frame's checksum. It only has to detect torn frames, not tampering. A cryptographic hash would be the
+/// most expensive part of handling output. Each word of eight bytes is mixed in by a reversible step, so two payloads
+/// of one length that differ in one word never have the same 64 bits.
 fn checksum(payload: &[u8]) -> [u8; 4] {
     // An odd number with well-distributed bits, derived from the golden ratio.
     const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;

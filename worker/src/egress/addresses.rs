@@ -58,10 +58,10 @@ pub struct EgressConfig {
     pub proxies: Vec<(String, String)>,
 }
 
-/// A host as in a step's `allow`, or a range such as `10.1.0.0/16`.
+/// A destination in the operator's rules: a host as in a step's `allow`, or a range such as `10.1.0.0/16`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// A name stands for whatever it resolves to.
+    /// A host pattern. A host name covers all addresses that it resolves to.
     Host(HostPattern),
     /// An address range, on all ports.
     Range(IpNet),

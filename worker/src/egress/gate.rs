@@ -29,7 +29,8 @@ const LOOKUP_BESIDE_PROXY_MAX: Duration = Duration::from_secs(2);
 /// After this delay, a host's next address is tried in parallel with the previous one (RFC 8305).
 const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 
-/// Each DNS lookup occupies one of the worker's blocking threads, which are also needed for disk I/O.
+/// The maximum number of concurrent DNS lookups per step. Each DNS lookup occupies one of the worker's blocking
+/// threads, which are also needed for disk I/O.
 const LOOKUPS_MAX: usize = 4;
 
 pub(crate) struct Gate {
@@ -51,7 +52,7 @@ pub(crate) struct Seen {
 }
 
 impl Gate {
-    /// `of_engine` are the proxies that the Engine's operator has named for containers.
+    /// Creates the gate for a step. `of_engine` holds the Engine's proxy variables, which apply if `config` has none.
     pub(crate) fn new(wanted: Egress, config: EgressConfig, of_engine: &[(String, String)]) -> Self {
         let variables = if config.proxies.is_empty() { of_engine } else { &config.proxies };
         let of = |wanted: &str| {
@@ -116,7 +117,8 @@ impl Gate {
                 None => addresses.push(*address),
             }
         }
-        // The operator's proxy looks the name up again, and may take any of its addresses.
+        // With the operator's proxy, one forbidden address is enough to refuse. The proxy resolves the name again, and
+        // could pick any of the addresses.
         if let Some(what) = refusal.filter(|_| addresses.is_empty() || proxy.is_some()) {
             return Err(refused(format!(
                 "it leads to {what}; an operator can list it with `--network-allow {target}`"

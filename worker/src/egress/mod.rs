@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 pub use self::addresses::{Destination, EgressConfig};
 pub(crate) use self::gate::Gate;
 
-/// Matches the number of connections that a supervisor forwards. The worker needs its own limit, because a step can
-/// also connect to the socket directly.
+/// The maximum number of open connections per step. It matches the number that a supervisor forwards. The worker needs
+/// its own limit, because a step can also connect to the socket directly.
 const CONNECTIONS_MAX: usize = 256;
 
 /// The pause after an accept error such as "too many open files", which may go away when other connections close.

@@ -32,7 +32,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 pub struct Target {
     /// The host name, normalized by [`normal_host`].
     pub host: String,
-    /// Its TCP port.
+    /// The target's TCP port.
     pub port: u16,
     /// Whether the request is a `CONNECT`.
     pub is_tunnel: bool,
@@ -85,7 +85,7 @@ where
         Ok::<_, Infallible>(answer(request, connect, shared).await.unwrap_or_else(NoConnection::into_answer))
     });
     let mut builder = server::conn::http1::Builder::new();
-    // BusyBox's wget closes its side after the request.
+    // Allow half-closed connections, because BusyBox's wget closes its side after the request.
     builder.half_close(true).preserve_header_case(true).auto_date_header(false).max_buf_size(BUFFER_BYTES);
     // Ignore the error: the step has either seen it already or disconnected.
     let _ = builder.serve_connection(TokioIo::new(step), service).with_upgrades().await;

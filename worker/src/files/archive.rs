@@ -10,7 +10,7 @@ use longshore_protocol::process::blocking;
 use tar::{Builder, Header};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// Two blocks of zeros.
+/// The size of a tar's end-of-archive marker, which is two blocks of zeros.
 const END_MARK_BYTES: usize = 1024;
 
 /// A tar that is hashed while it is written.

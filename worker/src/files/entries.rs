@@ -24,7 +24,8 @@ pub(super) struct Entry {
     pub(super) padded: u64,
 }
 
-/// Reads up to an entry's content. `None` at the end mark; a tar without one is an error.
+/// Reads the headers of the next entry, and stops before its content. Returns `None` at the end-of-archive marker. A
+/// tar without that marker is an error.
 pub(super) async fn next_entry(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Entry>> {
     let mut name = None;
     let mut link = None;

@@ -19,7 +19,8 @@ pub(crate) enum Choice {
     CopyWithTime(u64),
 }
 
-/// Writes no [`END_MARK`], so that the entries of another tar can follow. `choose` gets each entry's name.
+/// Copies the entries that `choose` selects. Writes no [`END_MARK`], so that the entries of another tar can follow.
+/// `choose` gets each entry's name.
 pub(crate) async fn filter(
     mut from: impl AsyncBufRead + Unpin,
     to: &mut (impl AsyncWrite + Unpin),
@@ -36,7 +37,8 @@ pub(crate) async fn filter(
             Choice::CopyWithTime(mtime) => {
                 header.set_mtime(mtime);
                 header.set_cksum();
-                // The entry's own header comes after those of its long names.
+                // Replace only the last block. That is the entry's own header, which follows the headers for long
+                // names.
                 blocks.truncate(blocks.len() - BLOCK);
                 blocks.extend(header.as_bytes());
             }

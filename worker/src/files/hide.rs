@@ -9,13 +9,13 @@ use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _}
 
 use super::entries::{BLOCK, Entry, next_entry};
 
-/// The caches below a target, relative to it.
+/// The paths of the cache directories below `target`, relative to `target`.
 pub(crate) fn caches_below(target: &str, caches: &[CacheDir]) -> Vec<PathBuf> {
     let below = caches.iter().filter_map(|cache| Path::new(&cache.path).strip_prefix(target).ok());
     below.filter(|path| !path.as_os_str().is_empty()).map(Path::to_owned).collect()
 }
 
-/// Copies all that is not at or below one of `hidden`. Returns the first file that it left out.
+/// Copies a tar, except for the entries at or below the `hidden` paths. Returns the first file that was left out.
 pub(crate) async fn hide(
     mut from: impl AsyncBufRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

@@ -4,8 +4,8 @@ use std::pin::pin;
 
 use longshore_engine::EngineError;
 
-/// Runs both ends of a pipe, and returns the first error. The reader always runs to completion. A dropped injection
-/// would leave the supervisor waiting for the rest of the tar, which would block the next injection.
+/// Runs both ends of a pipe, and returns the first error. The reader always runs to completion. If a copy into a
+/// container were cancelled, the supervisor would keep waiting for the rest of the tar, and block the next copy.
 pub(crate) async fn feeding<W, R>(
     writer: impl Future<Output = Result<W, EngineError>>,
     reader: impl Future<Output = Result<R, EngineError>>,

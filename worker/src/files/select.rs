@@ -63,7 +63,7 @@ fn rename(name: &Path, path: &Path, is_dir: bool) -> Option<PathBuf> {
     if below.as_os_str().is_empty() && !is_dir { name.file_name().map(PathBuf::from) } else { Some(below.to_owned()) }
 }
 
-/// The blocks before an entry's content.
+/// Encodes the header blocks of an entry under its new name.
 fn encode(old: &Header, name: &Path, link: Option<&Path>) -> io::Result<Vec<u8>> {
     let mut header = Header::new_gnu();
     header.set_entry_type(old.entry_type());

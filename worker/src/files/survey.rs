@@ -1,4 +1,5 @@
-//! Passes the entries of a container's tar to a [`Surveyor`] while it streams.
+//! Passes the entries of a container's tar to a [`Surveyor`] while it streams. The surveyor records what a step has
+//! done to its sources.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -8,7 +9,8 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _};
 
 use super::entries::next_entry;
 
-/// Reads to the end of the stream. Returns whether the tar had modification times: an older supervisor sends none.
+/// Adds every entry to `surveyor`, and reads the stream to its end. Returns whether the tar had modification times: an
+/// older supervisor sends none.
 pub(crate) async fn read(mut tar: impl AsyncBufRead + Unpin, surveyor: &mut Surveyor<'_>) -> io::Result<bool> {
     let mut has_times = false;
     while let Some(entry) = next_entry(&mut tar).await? {

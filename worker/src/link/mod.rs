@@ -19,11 +19,11 @@ use crate::config::{Dial, Relay};
 use crate::remote::pass::Pass;
 use crate::state::context::Context;
 
-/// Calls wait while there is no link, so the pause between two tries stays short.
+/// The first pause before reconnecting. Pauses stay short, because calls to sandboxes wait while there is no link.
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A coordinator may wait 5 s to become the leader before it responds.
+/// The timeout for opening the link. A coordinator can wait 5 s to become the leader before it responds.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 
 /// Opens the link when the first sandbox arrives, and keeps it open until the worker has stopped.

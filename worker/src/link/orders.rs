@@ -1,4 +1,5 @@
-//! Serves one channel: joins it to a sandbox's supervisor, or commits the sandbox's files.
+//! Serves one channel of the link to the coordinator. The channel is either connected to a sandbox's supervisor, or
+//! asks for a commit of the sandbox's files.
 
 use std::io;
 use std::sync::Arc;
@@ -58,7 +59,7 @@ fn note_reach(sandbox: &Served, reach: Reach) {
     });
 }
 
-/// The reply has the size of the snapshot's own layer.
+/// Commits a sandbox's files as `snapshot`. The reply has the size of the snapshot's own layer.
 async fn commit_files<E: Engine>(
     context: &Context<E>,
     sandbox: &Served,
@@ -76,7 +77,7 @@ async fn commit_files<E: Engine>(
     }
 }
 
-/// Answers in the supervisor's place.
+/// Sends the caller a reply from the worker itself, in the format that the supervisor uses.
 async fn answer(mut channel: Channel, reply: Result<Reply, Failure>) {
     let mut frame = Vec::new();
     calls::message(&reply.unwrap_or_else(Reply::Failed), &mut frame);

@@ -1,7 +1,7 @@
 //! Cuts a stream into lines.
 //!
-//! There is one [`LineSplitter`] per stream. It returns runs of whole lines. The lines depend only on the stream's
-//! bytes, not on how the Engine cut them into pieces; joined, they are exactly the stream (P14).
+//! There is one [`LineSplitter`] per stream. It returns segments that consist of whole lines. The lines depend only on
+//! the stream's bytes, not on how the Engine cut them into pieces; joined, they are exactly the stream (P14).
 
 use longshore_protocol::output::{Ending, LINE_BYTES_MAX, Segment, Stream};
 
@@ -11,8 +11,8 @@ pub struct LineSplitter {
     stream: Stream,
     /// The offset of `partial` in the stream.
     offset: u64,
-    /// INVARIANT between calls: contains no newline and at most [`LINE_BYTES_MAX`] bytes. Only one byte more proves
-    /// that the line is too long: until then the next byte may be a newline.
+    /// The unfinished line. INVARIANT between calls: it contains no newline and at most [`LINE_BYTES_MAX`] bytes. A
+    /// line of exactly that length is not split yet, because the next byte might be a newline.
     partial: Vec<u8>,
 }
 
@@ -27,8 +27,8 @@ impl LineSplitter {
         Self { stream, offset, partial: Vec::new() }
     }
 
-    /// Takes the stream's next bytes, cut anywhere, and appends the lines that they complete to `out`, in as few runs
-    /// as possible. `at_ms` is when they were read, ms since the Unix epoch.
+    /// Takes the stream's next bytes, cut anywhere, and appends the lines that they complete to `out`, in as few
+    /// segments as possible. `at_ms` is when they were read, ms since the Unix epoch.
     pub fn push(&mut self, at_ms: u64, mut bytes: &[u8], out: &mut Vec<Segment>) {
         while !bytes.is_empty() {
             // If the window contains a newline, `partial` is not too long, and no line within the window is either.
@@ -45,8 +45,7 @@ impl LineSplitter {
         }
     }
 
-    /// The stream has ended: appends a last line that has no newline. There is none if the stream was empty or ended in
-    /// a newline.
+    /// Call when the stream has ended. Appends the last line to `out` if that line has no newline.
     pub fn finish(&mut self, at_ms: u64, out: &mut Vec<Segment>) {
         if !self.partial.is_empty() {
             self.emit(at_ms, self.partial.len(), Ending::Eof, out);
@@ -71,7 +70,7 @@ impl LineSplitter {
         self.offset + self.partial.len() as u64
     }
 
-    /// Appends a run of the first `len` bytes of `partial`. The rest begins the next line.
+    /// Moves the first `len` bytes of `partial` to `out` as one segment. The rest begins the next line.
     fn emit(&mut self, at_ms: u64, len: usize, ending: Ending, out: &mut Vec<Segment>) {
         let rest = self.partial.split_off(len);
         let bytes = std::mem::replace(&mut self.partial, rest);

@@ -12,8 +12,8 @@ use super::lines::LineSplitter;
 /// How long an unfinished line is held back before it is shown to people who follow the log.
 const SHOWN_AFTER: Duration = Duration::from_secs(1);
 
-/// The whole line is sent each time. Long lines are sent less often, so that an endless progress bar costs no more than
-/// this.
+/// The maximum data rate for showing an unfinished line, such as an endless progress bar. The whole line is sent each
+/// time, so longer lines are sent less often.
 const BYTES_PER_SEC: u64 = 16 * 1024;
 
 /// How often an unchanged line is sent again: a new leader does not have it.
@@ -22,7 +22,7 @@ const REPEATED_AFTER: Duration = Duration::from_secs(30);
 /// The unfinished lines of both streams.
 #[derive(Debug, Default)]
 pub(crate) struct PartialLines {
-    /// What the sender shows.
+    /// The unfinished lines that the sender task should send to the coordinator.
     shown: watch::Sender<Vec<Segment>>,
     streams: [OpenLine; 2],
 }
@@ -81,7 +81,7 @@ impl PartialLines {
         }
     }
 
-    /// The streams have ended, and so have their lines.
+    /// Clears the unfinished lines. Call when both streams have ended.
     pub(crate) fn end(&mut self) {
         self.streams = Default::default();
         self.shown.send_if_modified(|shown| {

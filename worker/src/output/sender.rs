@@ -24,19 +24,20 @@ use crate::state::handle::{AttemptHandle, SpoolProgress};
 /// The sender remembers a position this often, so that a resend need not read the whole spool.
 const INDEX_EVERY_BYTES: u64 = 1024 * 1024;
 
-/// The smallest window holds a whole frame.
+/// Checks that the smallest flow-control window can hold a whole frame.
 const _: () = assert!(WINDOW_BYTES_MIN > spool::FRAME_BYTES_MAX as u64);
 
 /// Stored output is freed in parts of this size, because each costs an fsync. While a step waits for space, any size is
 /// freed.
 const FREE_EVERY_BYTES: u64 = 16 * 1024 * 1024;
 
-/// A step that waits for space may depend on the coordinator's answer to its last message. After this time without an
-/// answer the sender sends a message again to get one. The time doubles up to the lease, because without a coordinator
-/// the broker stores every repeat.
+/// How long the sender waits for an acknowledgement before it repeats a message, while its step is waiting for spool
+/// space. Only acknowledged output can be freed. The time doubles up to the lease, because without a coordinator the
+/// broker stores every repeat.
 const ASK_AFTER: Duration = Duration::from_secs(1);
 
-/// Sends until the attempt is forgotten, or everything is sent and the worker flushes.
+/// Sends an attempt's output until the attempt is forgotten, or until the worker is shutting down and all output has
+/// been sent.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, attempt: AttemptHandle) {
     let forgotten = attempt.forgotten.clone();
     let mut sender = Sender::new(&context, &attempt);
@@ -45,7 +46,8 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, attempt: AttemptHan
         () = forgotten.cancelled() => {}
         () = context.shutdown.stopped.cancelled() => {}
         sent = sender.run() => if let Err(error) = sent {
-            // The log gets a gap of known size: `finished` has its final offsets.
+            // The stored log will have a gap. Its size is known, because the `finished` event has the output's final
+            // offsets.
             tracing::error!(%error, spool = %attempt.spool.display(), "cannot read the spooled output");
             // No more space will be freed, so the command must not wait for space.
             attempt.progress.send_modify(|progress| progress.cannot_free = true);
@@ -61,7 +63,7 @@ struct Sender<'a, E> {
     /// Some partial lines were not sent yet.
     partials_due: bool,
     file: Option<Arc<File>>,
-    /// What is read next.
+    /// The position in the spool that is read next.
     next: Position,
     /// Positions from which a resend can start, in order. The first position is never past the end of the stored
     /// output.
@@ -71,8 +73,8 @@ struct Sender<'a, E> {
     /// The coordinator's last answer: what it has stored, and how many resends it asked for.
     answer: (Offsets, u64),
     ask_after: Duration,
-    /// One batch is in flight while the next is read and encoded. Two batches are never in flight together, because
-    /// they could arrive out of order.
+    /// The batch that is being published while the next is read and encoded. Two batches are never in flight together,
+    /// because they could arrive out of order.
     in_flight: Option<BoxFuture<'a, bool>>,
 }
 
@@ -81,7 +83,7 @@ struct Sender<'a, E> {
 #[derive(Clone, Copy)]
 struct Status {
     progress: SpoolProgress,
-    /// Some step of this worker waits for space.
+    /// Whether any step of this worker is waiting for spool space.
     scarce: bool,
     /// The last known position before which all output is stored.
     stored: Position,
@@ -159,7 +161,7 @@ impl<'a, E: Engine> Sender<'a, E> {
         true
     }
 
-    /// Sends the lines that have not ended. They are the ends of the streams, so everything before them was sent.
+    /// Sends the unfinished last line of each stream. Call only when all earlier output has been sent.
     async fn send_partials(&mut self) -> bool {
         self.partials_due = false;
         let partials = self.partials.borrow_and_update().clone();
@@ -232,7 +234,8 @@ impl<'a, E: Engine> Sender<'a, E> {
         }
     }
 
-    /// Everything is sent: waits for more output. `false` when there will be none, because the worker flushes.
+    /// Waits for more output after everything has been sent. Returns `false` if there will be none, because the worker
+    /// is shutting down.
     async fn wait_for_output(&mut self, status: Status) -> bool {
         let Self { context, attempt, progress, partials, partials_due, .. } = self;
         tokio::select! {
@@ -243,7 +246,8 @@ impl<'a, E: Engine> Sender<'a, E> {
         }
     }
 
-    /// P15: waits until the coordinator has stored more, even while the worker flushes.
+    /// P15: waits until the coordinator has stored more output, even while the worker is sending its last messages
+    /// before it exits.
     async fn wait_for_answer(&mut self, status: Status, silence_max: Duration) -> Answer {
         let Self { context, attempt, progress, partials, partials_due, .. } = self;
         tokio::select! {
@@ -258,7 +262,7 @@ impl<'a, E: Engine> Sender<'a, E> {
 
 /// The result of waiting for the coordinator.
 enum Answer {
-    /// Something changed.
+    /// The coordinator responded, or something else happened that the sender must look at.
     Came,
     /// There has been no response for a long time, so the sent output may have been lost, for example with its queue.
     /// One message is sent again, and the response to it says what is stored. The rest is not resent, because if no
@@ -267,8 +271,8 @@ enum Answer {
     WorkerStopped,
 }
 
-/// Waits for partial lines to send, or for the first step that waits for space: then any stored output is worth
-/// freeing.
+/// Waits until there are partial lines to send, or until a step begins to wait for spool space. In the second case, any
+/// amount of stored output is worth freeing.
 async fn other_news(
     attempt: &AttemptHandle,
     partials: &mut watch::Receiver<Vec<Segment>>,
@@ -279,13 +283,13 @@ async fn other_news(
         if scarce {
             return std::future::pending().await;
         }
-        // Cannot fail: the share holds the sender.
+        // Cannot fail, because `attempt.share` keeps the channel open.
         let _ = attempt.share.waiting().wait_for(|waiting| *waiting > 0).await;
     };
     tokio::select! {
         biased;
         () = becomes_scarce => {}
-        // Cannot fail: the handle holds the sender.
+        // Cannot fail, because `attempt` keeps the channel open.
         _ = partials.changed() => *partials_due = true,
     }
 }
@@ -324,8 +328,8 @@ async fn read<E: Engine>(
     Ok(messages(context, attempt, unstored))
 }
 
-/// The first message that is not stored; none if everything is. Several reads may be needed, because the positions in
-/// the index are further apart than one read.
+/// Builds one message with the earliest output that the coordinator has not stored, if there is any. Several reads may
+/// be needed, because the positions in the index are further apart than one read.
 async fn first_unstored<E: Engine>(
     context: &Context<E>,
     attempt: &AttemptHandle,
@@ -365,7 +369,7 @@ fn is_before(position: &Position, stored: Offsets) -> bool {
     position.offsets.stdout <= stored.stdout && position.offsets.stderr <= stored.stderr
 }
 
-/// Packs runs into messages of limited size, in order.
+/// Packs segments of output into messages of limited size, in order.
 fn messages<E: Engine>(
     context: &Context<E>,
     attempt: &AttemptHandle,

@@ -46,9 +46,9 @@ pub(crate) struct SpoolWriter {
 /// P15: how much output a step may have.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OutputLimits {
-    /// Bytes of the spool that take disk space.
+    /// The maximum disk space of the step's spool, in bytes.
     pub(crate) held: u64,
-    /// Bytes of the command's output in total.
+    /// The maximum total size of the command's output, in bytes.
     pub(crate) total: u64,
 }
 
@@ -70,7 +70,7 @@ impl SpoolWriter {
         Ok(Self { file, splitters, limits, share, accepted, partials: PartialLines::default(), tail: VecDeque::new() })
     }
 
-    /// Also shows lines that have not ended.
+    /// Makes the writer also publish unfinished lines to `partials`.
     pub(crate) fn showing(self, partials: watch::Sender<Vec<Segment>>) -> Self {
         Self { partials: PartialLines::new(partials), ..self }
     }
@@ -79,9 +79,9 @@ impl SpoolWriter {
     /// it has received already.
     ///
     /// `acked` is told how much of the command's output is on the disk (P16), in whole lines. If there is no space, the
-    /// command waits until `over` is cancelled, which means that the command has ended and little more output can come.
-    /// Without `over` the output is dropped instead: only a supervisor can make a command wait, and an Engine whose
-    /// output nobody reads blocks its other calls (`docs/containers.md`).
+    /// command waits for space. The wait ends when `over` is cancelled, because the command has then ended and little
+    /// more output can come. Without `over` the output is dropped instead. Only a supervisor can make a command wait,
+    /// and an Engine whose output nobody reads blocks its other calls (`docs/containers.md`).
     pub(crate) async fn write_all(
         &mut self,
         mut output: mpsc::Receiver<Piece>,
@@ -145,7 +145,7 @@ impl SpoolWriter {
         let mut runs = Vec::new();
         self.splitter(stream).push(at_ms, accepted, &mut runs);
         if !dropped.is_empty() {
-            // The gap follows everything that was read before it.
+            // End the current line, so that all accepted output comes before the gap of dropped output.
             self.splitter(stream).finish(at_ms, &mut runs);
         }
         self.file.push(&mut runs, Author::Command);
@@ -195,12 +195,13 @@ impl SpoolWriter {
             self.note(&format!("the output was too long: {stdout} bytes of stdout and {stderr} of stderr are missing"))
                 .await?;
         }
-        // A crash of the worker loses nothing that was written; a power loss only what was not synced. Only this
-        // last sync is for durability: an unfinished attempt does not survive its host anyway.
+        // Sync so that the output survives a power loss. A crash of the worker alone loses nothing that was written.
+        // Earlier syncs are not needed for durability, because an unfinished attempt does not survive a crash of its
+        // host anyway.
         self.file.sync().await
     }
 
-    /// The limit on the command's whole output, if it has printed more.
+    /// The limit on the command's whole output, if the command has exceeded that limit.
     pub(crate) fn exceeded_limit(&self) -> Option<u64> {
         let end = self.file.written();
         let printed = end.command_output().total() + end.missing.total();
@@ -225,7 +226,7 @@ impl SpoolWriter {
     }
 }
 
-/// P15: space for the next piece.
+/// P15: methods that reserve spool space for the next piece of output.
 impl SpoolWriter {
     /// Whether one more piece fits, by the step's own limit and by that of all spools.
     fn has_space(&self) -> bool {
@@ -243,7 +244,7 @@ impl SpoolWriter {
     /// Waits for space if the command can wait. `false` if the next piece must be dropped.
     async fn wait_for_space(&self, over: Option<&CancellationToken>) -> bool {
         let Some(over) = over else { return self.has_space() };
-        // P15: `why` shows that the step waits.
+        // P15: set the flag, so that `longshore why` can show that the step is waiting.
         self.file.progress.send_modify(|progress| progress.waiting = true);
         let space = self.until_space(over).await;
         self.file.progress.send_modify(|progress| progress.waiting = false);
@@ -252,7 +253,8 @@ impl SpoolWriter {
 
     async fn until_space(&self, over: &CancellationToken) -> bool {
         let mut progress = self.file.progress.subscribe();
-        // The step needs the same amount all the time, so it keeps its place in line.
+        // Create the future once, outside the loop, so that the step keeps its place in the queue. The amount that it
+        // needs does not change.
         let mut reserved = std::pin::pin!(self.share.reserve(self.bytes_with_next_piece()));
         // Space that the step frees itself may be enough, even if other steps are ahead of it in the queue.
         while !over.is_cancelled() && !self.has_space() {

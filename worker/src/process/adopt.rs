@@ -1,4 +1,5 @@
-//! P10: continues what the last incarnation left (`docs/internals/decisions/adoption.md`).
+//! P10: after a restart, takes over the attempts and containers of the worker's previous process
+//! (`docs/internals/decisions/adoption.md`).
 //!
 //! Every unfinished attempt and every parked container is looked up on the Engine before `hello` lists them.
 
@@ -99,8 +100,9 @@ async fn adopt_attempt<E: Engine>(
     (record.clone(), attempt, Found { spool: Some(spool), taken, image: record.image, room, inherited_reports, state })
 }
 
-/// After a power cut the container may have empty files, so it must not be committed. The record may lack the start of
-/// the command, so the attempt must not begin again: its log would mix two runs.
+/// Removes an attempt's container after a reboot of the host, and decides the attempt's state. The container must not
+/// be committed, because a power cut can leave empty files. The attempt must not begin again either: its command might
+/// have started without a record, and its log would then mix two executions.
 async fn state_after_reboot<E: Engine>(
     context: &Context<E>,
     record: &Unfinished,
@@ -109,7 +111,8 @@ async fn state_after_reboot<E: Engine>(
     let container = Workspace::container_of(fence, record.taken.as_ref());
     let is_removed = container::remove(context, &container).await;
     match record.ended.clone() {
-        // The result counts unless a later step needs the files: then the commit fails.
+        // The recorded result still counts. If a later step needs the files, the commit fails because the container is
+        // gone.
         Some(result) if is_removed => ("ended", FoundState::Result(result)),
         _ if record.handed_back => ("handed_back", FoundState::Lost(InfraCause::HandedBack.into())),
         _ => {
@@ -152,7 +155,8 @@ async fn find_state<E: Engine>(
             if container::remove(context, container).await || !record.job.spec.exclusive {
                 ("prepared_again", FoundState::Nothing)
             } else {
-                // P18: the crash may have come between the command's start and the record of it.
+                // P18: do not start an exclusive step again. Its command might have started just before the crash,
+                // without a record.
                 let reason = "its container from before the worker's restart could not be removed";
                 ("lost", FoundState::Lost(reason.into()))
             }
@@ -179,7 +183,7 @@ async fn recover_spool<E: Engine>(context: &Context<E>, key: AttemptKey) -> (Pos
         tracing::error!(%error, "cannot read a spool, whose output is lost");
         [Position::default(); 2]
     });
-    // Only stored output was freed (P15).
+    // Output is freed only after the coordinator has stored it (P15), so everything before `start` counts as stored.
     let progress =
         SpoolProgress { written: end.byte, freed: start.byte, stored: start.offsets, ..SpoolProgress::default() };
     metrics::gauge!(SPOOL_BYTES).increment(progress.held() as f64);

@@ -23,7 +23,8 @@ use crate::state::stop::StopReason;
 use crate::transfer::{Order, Orders};
 use crate::workspace::{commit, evict};
 
-/// Messages are handled one after the other. Prefetching several only saves round trips.
+/// How many control messages are prefetched. They are handled one after the other, so prefetching only saves round
+/// trips.
 const PREFETCH: u16 = 16;
 
 /// How many removals can be queued for the Engine. Each takes a few hundred bytes, and a first cleanup may order
@@ -111,7 +112,8 @@ impl<E: Engine> Controller<'_, E> {
         Ok(())
     }
 
-    /// P22: drops stale messages. A new epoch is on disk before the worker obeys it.
+    /// P22: returns `false` for a stale message, which is dropped. If the message has a newer leader epoch, saves the
+    /// epoch to disk before the message is obeyed.
     async fn accept(&mut self, message: &ControlMessage) -> Result<bool, WorkerError> {
         let ControlMessage { epoch, worker, incarnation, control } = message;
         let stale = if *worker != self.context.id {
@@ -153,7 +155,8 @@ impl<E: Engine> Controller<'_, E> {
                     attempts.update_lease(AttemptKey::of(&claim), heard);
                 }
             }
-            // P33: the worker's next heartbeat asks for the secrets again.
+            // P33: the coordinator withheld the secrets because this worker has no pass (proof of identity) yet. The
+            // next heartbeat asks for them again.
             Control::Secrets { lacks_pass: true, .. } if self.context.blobs.store.can_get_pass() => {}
             Control::Secrets { claim, answer, .. } => {
                 if let Some(answer) = self.context.keys.open(answer) {
@@ -202,7 +205,7 @@ impl<E: Engine> Controller<'_, E> {
         // If the attempt is still running, its own task removes everything, starting with the container.
         if let Some(finished) = self.context.attempts.stop(key, StopReason::Abandoned) {
             self.context.attempts.forget(key).await;
-            // A snapshot with a cache key may belong to others too.
+            // Remove only the attempt's own files, because other runs might use a snapshot that has a cache key.
             let own = SnapshotId::ephemeral(&self.context.fence(claim));
             if finished.result.parked || finished.result.snapshot.as_ref() == Some(&own) {
                 self.remove_later(Removal::FilesOf(claim.clone()));
@@ -210,7 +213,8 @@ impl<E: Engine> Controller<'_, E> {
         }
     }
 
-    /// P30: a worker whose disk is full must still drain, even though it cannot save that state for its next start.
+    /// P30: starts or stops draining, and saves that state for the next start. A failure to save is only logged,
+    /// because a worker whose disk is full must still drain.
     async fn drain(&self, draining: bool) {
         let disk = Arc::clone(&self.context.disk);
         if let Err(error) = blocking(move || disk.set_draining(draining)).await {
@@ -220,7 +224,8 @@ impl<E: Engine> Controller<'_, E> {
         self.context.draining.send_replace(draining);
     }
 
-    /// Removes only Longshore's own snapshots, because the name comes from outside the worker.
+    /// Queues a snapshot for removal. The name comes from outside the worker, so only Longshore's own snapshots are
+    /// accepted.
     fn remove_snapshot(&self, snapshot: SnapshotId) {
         if snapshot.as_str().starts_with("longshore/") {
             self.remove_later(Removal::Snapshot(snapshot));

@@ -14,8 +14,8 @@ use crate::metrics::{DISK_BYTES, DISK_FULL, DISK_INODES, EVICTIONS};
 use crate::state::context::Context;
 use crate::workspace::commit;
 
-/// A ranking asks the Engine about every snapshot. The pause after a ranking is this many times as long as the ranking
-/// took.
+/// The pause after ranking snapshots by last use, as a multiple of the time that the ranking took. A ranking is
+/// expensive, because it asks the Engine about every snapshot.
 const RANKING_PAUSE: u32 = 20;
 
 /// How long to wait before recording a snapshot's use on the Engine. A step is about to start from the snapshot, and
@@ -52,12 +52,13 @@ pub(super) async fn measure<E: Engine>(context: &Context<E>) {
     }
 }
 
-/// Returns whether the value has changed.
+/// Sets a flag, and returns whether its value has changed.
 fn set(flag: &watch::Sender<bool>, value: bool) -> bool {
     flag.send_if_modified(|flag| std::mem::replace(flag, value) != value)
 }
 
-/// Ranks, touches and evicts snapshots until the worker has stopped. `allowed` has the coordinator's latest `evict`.
+/// Ranks snapshots by last use, records their uses and evicts them, until the worker has stopped. `allowed` holds the
+/// snapshots from the coordinator's latest `evict` message.
 pub(super) async fn run<E: Engine>(context: Arc<Context<E>>, allowed: watch::Receiver<Vec<SnapshotId>>) {
     if context.host_disk.free_bytes.borrow().is_none() {
         let dir = &context.engine_info.data_root;
@@ -105,8 +106,8 @@ async fn evict<E: Engine>(context: &Context<E>, mut allowed: watch::Receiver<Vec
         let snapshots = allowed.borrow_and_update().clone();
         measure(context).await;
         for id in snapshots {
-            // Evict only snapshots that are still on offer, because those are ours and not in use. A later `evict`
-            // message replaces the current one.
+            // Evict only snapshots that this worker still offers for eviction, because those are ours and not in use. A
+            // later `evict` message replaces the current one.
             if !disk.evictable().contains(&id) || !allowed.borrow().contains(&id) {
                 continue;
             }

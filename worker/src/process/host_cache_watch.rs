@@ -15,19 +15,20 @@ use tokio::time::{sleep, timeout};
 use super::disk_watch;
 use crate::state::context::Context;
 
-/// Two weeks: a weekly job keeps its cache even if it misses a run.
+/// How long an unused cache or built image is kept. With two weeks, a weekly job keeps its cache even if it misses a
+/// run.
 const IDLE_MS_MAX: u64 = 14 * 24 * 60 * 60 * 1000;
 
-/// Anything that was used in the last ten minutes stays even under disk pressure, because its step may not have its
-/// container yet.
+/// The minimum idle time before a removal. A cache or built image that was used in the last ten minutes stays even
+/// under disk pressure, because its step may not have its container yet.
 const IDLE_MS_MIN: u64 = 10 * 60 * 1000;
 
 /// The interval between two checks of the Engine while there is no disk pressure.
 const ROUND: Duration = Duration::from_hours(1);
 
-/// Under disk pressure, the interval is this many heartbeats, or one minute. A pulled image is protected for the same
-/// time after a use, because rows that each have their own image would fill a disk within [`IDLE_MS_MIN`]. An image
-/// that was pulled further in advance may have to be pulled again.
+/// Under disk pressure, the interval between two checks is this many heartbeats, which is one minute by default. A
+/// pulled image is protected for the same time after a use, because rows that each have their own image would fill a
+/// disk within [`IDLE_MS_MIN`]. An image that was pulled further in advance may have to be pulled again.
 const ROUND_HEARTBEATS: u32 = 12;
 
 /// The minimum interval between two writes of the last-use times.
@@ -54,8 +55,8 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
     tokio::join!(save(&context, uses), removing);
 }
 
-/// This future must not be dropped during a write, because the write would keep the state directory locked after the
-/// worker has ended.
+/// Writes the last-use times to disk whenever they change. This future must not be dropped during a write, because the
+/// write would keep the state directory locked after the worker has ended.
 async fn save<E: Engine>(context: &Context<E>, mut uses: watch::Receiver<BTreeMap<String, u64>>) {
     loop {
         tokio::select! {

@@ -51,7 +51,7 @@ async fn metrics<E: Engine>(State(context): State<Arc<Context<E>>>) -> Response 
     }
 }
 
-/// Ready means that the worker would run a job now.
+/// Serves `/readyz`. The worker is ready if it could run a job now.
 async fn ready<E: Engine>(State(context): State<Arc<Context<E>>>) -> Response {
     let mut missing = Vec::new();
     if !context.broker.connected() {

@@ -20,7 +20,8 @@ use crate::state::context::Context;
 const WAIT_FIRST: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// An idle Engine answers in milliseconds. This is more than the worst case seen under load.
+/// The timeout of the Engine's health check. An idle Engine answers in milliseconds. This is more than the worst case
+/// seen under load.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// How often leftover containers are looked for while the Engine answers. A removal rarely fails, and only costs a
@@ -35,7 +36,8 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
 
 async fn watch_engine<E: Engine>(context: &Context<E>) {
     let mut known = context.engine_info.id.clone();
-    // A worker whose id comes from its configuration never restarts with that id, so it needs no mark.
+    // A worker marks its Engine in order to recognize it after an upgrade. A worker whose id comes from its
+    // configuration never restarts with that id, so it needs no mark.
     let mut marked = context.config.worker_id.is_some();
     let mut swept = Instant::now();
     let mut wait = WAIT_FIRST;
@@ -101,7 +103,7 @@ async fn probe<E: Engine>(context: &Context<E>, known: &mut EngineId) -> Result<
     Ok(())
 }
 
-/// Returns whether the Engine was unreachable before.
+/// Marks the Engine as reachable. Returns whether the Engine was unreachable before.
 fn set_reachable<E: Engine>(context: &Context<E>) -> bool {
     let returned = !context.reachable.send_replace(true);
     metrics::gauge!(ENGINE_REACHABLE).set(1.0);
@@ -119,7 +121,8 @@ fn set_unreachable<E: Engine>(context: &Context<E>, error: &EngineError) {
 }
 
 /// P10: checks that an Engine is the one that the worker's id is bound to. Docker's id changes with an upgrade (from
-/// 20.10 to 24 and later), so an Engine with another id is the same one if it has something of this worker's.
+/// 20.10 to 24 and later), so an Engine with another id is the same one if it has a mark, a container or a snapshot of
+/// this worker.
 pub(super) async fn check_identity<E: Engine>(
     disk: &Arc<Disk>,
     engine: &E,

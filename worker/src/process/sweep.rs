@@ -1,7 +1,7 @@
 //! Removes leftover containers: those of the last incarnation that were not adopted, and those that could not be
 //! removed earlier.
 //!
-//! Only containers that have this worker's id in their name, never those of others (promise 7).
+//! Only containers that have this worker's id in their name are removed (promise 7).
 
 use longshore_engine::Engine;
 

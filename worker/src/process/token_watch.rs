@@ -1,5 +1,5 @@
 //! Checks that the coordinator still accepts the worker's token, so that a rejected token is noticed before a step
-//! fails. Also fetches the worker's pass and its pool's rules (P33).
+//! fails. Also fetches the worker's pass (its proof of identity) and its pool's rules (P33).
 
 use std::sync::Arc;
 

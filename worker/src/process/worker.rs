@@ -36,10 +36,11 @@ use crate::transfer::Orders;
 use crate::workspace::evict;
 use crate::{debug, link, metrics};
 
-/// How long a stopping worker sends what is queued. The rest is on its disk for the next incarnation.
+/// How long a stopping worker keeps sending queued events and output. The rest is on its disk for the next incarnation.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
 
-/// The broker's own backoff controls reconnection. This wait only keeps a failing declare from spinning.
+/// The pause before retrying to declare the queues. The broker's own backoff controls reconnection. This wait only
+/// keeps a failing declare from spinning.
 const DECLARE_WAIT: Duration = Duration::from_secs(1);
 
 /// One process beside one Engine (see the [crate's page](crate)).
@@ -133,20 +134,21 @@ impl<E: Engine> Worker<E> {
         self.ready.subscribe()
     }
 
-    /// Once cancelled, a stopping worker hands running steps back at once, instead of waiting for [`Config::drain`].
+    /// Returns a token that speeds up the shutdown. Once it is cancelled, a stopping worker hands running steps back at
+    /// once, instead of waiting for [`Config::drain`].
     pub fn hurry(&self) -> CancellationToken {
         self.context.shutdown.hurry.clone()
     }
 
-    /// Once this token is cancelled, steps no longer get a grace period. Steps that are being stopped, or are stopped
-    /// later, are killed at once.
+    /// Returns a token that kills steps. Once it is cancelled, steps no longer get a grace period. Steps that are being
+    /// stopped, or are stopped later, are killed at once.
     pub fn kill(&self) -> CancellationToken {
         self.context.kill.clone()
     }
 
-    /// Runs jobs until `shutdown`, or until an error stops the worker. Then running steps may finish for
-    /// [`Config::drain`]; the others are stopped, removed and handed back as `infra`. What cannot be sent any more is
-    /// on the disk.
+    /// Runs jobs until `shutdown`, or until an error stops the worker. Running steps then have [`Config::drain`] to
+    /// finish. Steps that take longer are stopped, removed and handed back with the outcome `infra`. Events and output
+    /// that can no longer be sent stay on the disk.
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), WorkerError> {
         let Self { context, events, epoch, records, listener, ready } = self;
         metrics::start(context.config.slots);
@@ -199,8 +201,8 @@ async fn forward(shutdown: CancellationToken, stopping: CancellationToken) {
     }
 }
 
-/// P10: adopts what the last incarnation left, sweeps the rest, and queues `hello` before any other event. The broker
-/// comes last: running steps continue without it.
+/// Starts the worker. P10: adopts the previous process's attempts, removes leftover containers, and queues `hello`
+/// before any other event. The broker is contacted last, so that running steps continue even if it is unreachable.
 async fn start<E: Engine>(
     context: &Arc<Context<E>>,
     tasks: &Tasks,
@@ -222,7 +224,7 @@ async fn start<E: Engine>(
     let (evictions, allowed) = watch::channel(Vec::new());
     tasks.spawn(disk_watch::run(Arc::clone(context), allowed));
     tasks.spawn(host_cache_watch::run(Arc::clone(context)));
-    context.attempts.request_leases(BootTime::now()); // P18: before `hello`, which lists them
+    context.attempts.request_leases(BootTime::now()); // P18: before `hello` lists the attempts
     let hello = context.reporter.send(Event::Hello(hello(context))).await;
     adopt::resume(context, adopted).await;
     // The configuration may allow fewer parked containers than before.
@@ -255,7 +257,7 @@ async fn begin_engine<E: Engine>(context: &Context<E>) -> Result<(), WorkerError
     let duty = WorkerSetup {
         worker: context.id.clone(),
         dir,
-        // One for each slot's container and for each parked one.
+        // One network namespace for each slot's container and for each parked one.
         namespaces: config.slots as usize + config.parked_max(),
         direct: config.direct,
         orphan: config.orphan,

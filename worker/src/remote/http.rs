@@ -12,13 +12,14 @@ use tokio::time::{sleep, timeout};
 
 use super::{Content, Download, RemoteError, Upload};
 
-/// A connection within a site takes milliseconds.
+/// The connect timeout. A connection within a site takes milliseconds.
 pub(super) const CONNECT_MAX: Duration = Duration::from_secs(10);
 
 /// A server that neither reads nor sends for this long is considered dead.
 const SILENCE_MAX: Duration = Duration::from_mins(1);
 
-/// After an upload's last byte the server may copy it to its own storage. The timeout assumes at least this speed.
+/// The slowest speed at which a server is assumed to store an upload after receiving its last byte. The response
+/// timeout is extended accordingly.
 const STORED_BYTES_PER_SECOND: u64 = 10_000_000;
 
 /// Sends a request and returns the response, whatever its status.
@@ -37,7 +38,8 @@ pub(super) async fn upload(request: RequestBuilder, bytes: Upload) -> Result<Res
     execute(request.body(Body::wrap_stream(bytes)), &sent).await
 }
 
-/// `sent` counts the bytes of the request's body.
+/// Sends a request, and fails if it makes no progress for too long. `sent` counts the bytes of the body that have been
+/// sent.
 async fn execute(request: RequestBuilder, sent: &watch::Sender<u64>) -> Result<Response, RemoteError> {
     let mut sent = sent.subscribe();
     let (client, request) = request.build_split();
@@ -64,7 +66,7 @@ pub(super) fn check(answer: Response) -> Result<Response, RemoteError> {
     let reason = format!("{} answers with {status}", server(answer.url()));
     Err(match status.as_u16() {
         404 => RemoteError::Missing(reason),
-        // 401: a token may have expired on the way.
+        // 401 is retried too, because a token might have expired during the request.
         401 | 408 | 429 | 500 | 502..=504 => {
             let wait = header(&answer, &RETRY_AFTER).and_then(|text| retry_after(text, wall_ms()));
             RemoteError::Transient { reason, wait: wait.unwrap_or_default() }

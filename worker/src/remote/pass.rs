@@ -10,7 +10,7 @@ use reqwest::StatusCode;
 use super::{RemoteError, collect, http};
 use crate::config::Relay;
 
-/// The worker's pass and its pool's rules, as last received from the coordinator.
+/// The worker's pass (its proof of identity) and its pool's rules, as last received from the coordinator.
 pub(crate) struct Pass {
     client: reqwest::Client,
     coordinator: Relay,
@@ -62,7 +62,7 @@ impl Pass {
     }
 
     /// The pool's rules, or `None` if it has none or they are not known yet. In either case, the coordinator has
-    /// already checked each run.
+    /// already checked each run against the rules.
     pub(crate) fn rules(&self) -> Option<PoolRules> {
         self.answer.lock().as_ref()?.rules.clone()
     }

@@ -25,13 +25,13 @@ const INCOMING: &str = "incoming";
 /// The directory in which sources have a second name, in case somebody deletes the first.
 const HELD: &str = "held";
 
-/// Blobs by their blake3 hash.
+/// A client for the blob store, in which blobs are named by their blake3 hash.
 pub(crate) struct BlobStore {
     source: BlobSource,
     client: reqwest::Client,
     /// Whether the coordinator refuses our token. Every step that needs a blob would fail.
     pub(crate) refused: watch::Sender<bool>,
-    /// `None` without a coordinator that speaks HTTP.
+    /// The worker's proof of identity (P33). `None` if the worker has no HTTP address for a coordinator.
     pub(crate) pass: Option<Pass>,
 }
 
@@ -64,7 +64,8 @@ impl BlobStore {
         Ok(Self { source, client, refused: watch::Sender::new(false), pass })
     }
 
-    /// Asks whether the token is good. If no coordinator answers, [`refused`](Self::refused) stays as it is.
+    /// Checks whether the coordinator accepts the worker's token. If no coordinator answers, [`refused`](Self::refused)
+    /// stays as it is.
     pub(crate) async fn check_token(&self) {
         let BlobSource::Http { coordinator, token } = &self.source else { return };
         // A worker without a token may be intended for steps that need no blobs.
@@ -104,7 +105,7 @@ impl BlobStore {
         }
     }
 
-    /// Whether the store has a part of a snapshot. If so, this renews it.
+    /// Whether the store has a part of a snapshot. If so, this also postpones the blob's expiry.
     pub(crate) async fn has(&self, hash: &BlobHash) -> Result<bool, RemoteError> {
         match self.place(Method::HEAD, hash) {
             Place::Request(request) => http::exists(self.send(request.query(&[("layer", true)]), None).await?),
@@ -115,7 +116,7 @@ impl BlobStore {
         }
     }
 
-    /// The caller checks the hash.
+    /// Opens a blob for reading. The caller checks the hash.
     pub(crate) async fn get(&self, hash: &BlobHash) -> Result<Download, RemoteError> {
         match self.place(Method::GET, hash) {
             Place::Request(request) => http::download(self.send(*request, None).await?),
@@ -161,7 +162,8 @@ impl BlobStore {
         }
     }
 
-    /// Whether [`post`](Self::post) works: a directory needs a blob's name in advance.
+    /// Whether [`post`](Self::post) can be used. It cannot if the store is a local directory, which needs a blob's name
+    /// in advance.
     pub(crate) fn takes_streams(&self) -> bool {
         matches!(self.source, BlobSource::Http { .. })
     }
@@ -210,7 +212,7 @@ impl BlobStore {
     }
 }
 
-/// Opens a file if it has this hash, and removes it if it has another one. Blocks.
+/// Opens a file if its content matches `hash`, and deletes the file otherwise. This call blocks.
 pub(crate) fn open_intact(path: &Path, hash: &BlobHash) -> Option<Section> {
     let file = Section::of(File::open(path).ok()?).ok()?;
     if BlobHash::finish(blake3::Hasher::new().update_reader(file.clone()).ok()?) == *hash {
@@ -221,7 +223,8 @@ pub(crate) fn open_intact(path: &Path, hash: &BlobHash) -> Option<Section> {
     None
 }
 
-/// Syncs the content to disk before giving the file its name, because a blob that exists is never uploaded again.
+/// Writes a blob into the store's directory. Syncs the content to disk before giving the file its name, because a blob
+/// that exists is never uploaded again.
 fn write(incoming: &Path, path: &Path, content: Content) -> io::Result<()> {
     path.parent().into_iter().chain([incoming]).try_for_each(fs::create_dir_all)?;
     let mut file = tempfile::NamedTempFile::new_in(incoming)?;
@@ -231,7 +234,7 @@ fn write(incoming: &Path, path: &Path, content: Content) -> io::Result<()> {
     }?;
     file.as_file().sync_all()?;
     file.persist(path)?;
-    // The blob's folder may be new too.
+    // Sync two levels of directories, because the blob's own directory might be new too.
     path.ancestors().skip(1).take(2).try_for_each(|dir| File::open(dir)?.sync_all())
 }
 

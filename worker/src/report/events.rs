@@ -11,11 +11,11 @@ use longshore_protocol::{Shard, wire};
 use crate::state::context::Context;
 use crate::state::reporter::{Content, EventQueue, Queued};
 
-/// Batches grow with the broker's latency up to this many events, so that a batch of large `records` stays below a few
-/// MiB.
+/// The maximum number of events in a batch. Batches grow with the broker's latency, and this limit keeps a batch of
+/// large `records` events below a few MiB.
 const BATCH_MAX: usize = 32;
 
-/// Sends events until the worker flushes and the queue is empty.
+/// Sends events until the worker is shutting down and the queue is empty.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, mut queue: EventQueue) {
     let mut batch = Vec::with_capacity(BATCH_MAX);
     while next_batch(&context, &mut queue, &mut batch).await {
@@ -83,7 +83,8 @@ fn message<E: Engine>(context: &Context<E>, number: u64, content: &Content) -> O
     Outgoing::new(context.topology.events(shard).address(), wire::encode(&message))
 }
 
-/// Events about the whole worker go to the only shard. More shards would need numbers of their own.
+/// The shard that an event is sent to. Events about the whole worker go to shard 0, which is the only shard. With more
+/// shards, each would need its own event numbers.
 fn shard_of(event: &Event) -> Shard {
     const { assert!(Shard::COUNT == 1) };
     match event {

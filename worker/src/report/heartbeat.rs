@@ -16,7 +16,7 @@ use crate::state::context::Context;
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let every = context.config.heartbeat;
     let mut ticks = interval(every);
-    // A late heartbeat is outdated: the next one replaces it.
+    // Do not catch up on missed ticks, because each heartbeat replaces the previous one.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stopping = false;
     let mut draining = context.draining.subscribe();
@@ -49,9 +49,9 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
 
 fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
     let BootTime(stamp_ms) = BootTime::now(); // P18: before the attempts are listed, and before the message is sent
-    // P7: the event number is read first. An attempt is in the table before its `accepted` has a number, so every
-    // attempt whose `accepted` has this number or a smaller one is listed below, or the coordinator has settled or
-    // abandoned it.
+    // P7: read the event number before listing the attempts. An attempt enters the table before its `accepted` event
+    // gets a number. So the list below has every attempt that was accepted up to this number, unless the coordinator
+    // has settled or abandoned it.
     let last_event = context.reporter.last_sent();
     let disk_free_bytes = *context.host_disk.free_bytes.borrow();
     let disk_full = *context.host_disk.full.borrow();

@@ -9,16 +9,19 @@ use quick_xml::events::{BytesStart, Event};
 
 use super::repeats::Identity;
 
-/// Test runners nest elements only a few levels deep. The depth is limited because each open element uses memory.
+/// The maximum nesting depth of elements. Test runners nest elements only a few levels deep. The depth is limited
+/// because each open element uses memory.
 const DEPTH_MAX: usize = 100;
 
 /// The name of a failure that belongs to no test.
 const OUTSIDE: &str = "(outside a test)";
 
-/// The names of reports whose runners allow two tests with one title, and write a repeated test once.
+/// The root element names that identify test runners in which two different tests can have the same title. These
+/// runners write a retried test only once.
 const WITH_EQUAL_TITLES: [&str; 3] = ["jest tests", "vitest tests", "Mocha Tests"];
 
-/// `CTest` writes a test that it could not start as skipped, and counts it as failed.
+/// The messages with which `CTest` marks a test that it could not start. It writes such a test as skipped, but counts
+/// it as failed.
 const NOT_STARTED: [&str; 3] = ["Unable to find executable", "Required Files Missing", "Fixture dependency failed"];
 
 /// An element that is open.
@@ -46,7 +49,7 @@ struct Parser {
     case: Option<TestCase>,
     /// What the case printed. Some runners put the failure's text nowhere else.
     output: String,
-    /// The identity of `case`.
+    /// The key by which retries of `case` are recognized.
     identity: Option<Identity>,
     /// Whether `case` may fail without counting as failed, as a `todo` of Node does.
     is_todo: bool,
@@ -90,8 +93,8 @@ pub(super) fn read(
     }
 }
 
-/// Tests can print arbitrary bytes, and some runners copy them into the report. Invalid bytes must not make the whole
-/// report unreadable.
+/// Decodes a report as UTF-16 or UTF-8. Tests can print arbitrary bytes, and some runners copy them into the report.
+/// Invalid bytes must not make the whole report unreadable.
 fn text_of(bytes: Vec<u8>) -> Result<String, String> {
     let is_utf16 = matches!(*bytes, [0xff | 0xfe | 0, ..] | [_, 0, ..]);
     let lossy = |error: std::string::FromUtf8Error| String::from_utf8_lossy(error.as_bytes()).into_owned();
@@ -161,8 +164,9 @@ impl Parser {
         self.open.iter().rev().find_map(|open| if let Open::Suite(suite) = open { Some(suite) } else { None })
     }
 
-    /// Returns `None` for runners in which different tests can have the same name. These include Node, whose class is
-    /// always `test`, and Gradle, which names the cases of each parameterised method `[1] …`.
+    /// Computes the key by which retries of a test are recognized. Returns `None` for runners in which different tests
+    /// can have the same name. These include Node, whose class is always `test`, and Gradle, which names the cases of
+    /// each parameterised method `[1] …`.
     fn identity_of(&self, case: &TestCase, element: &BytesStart<'_>) -> Option<Identity> {
         let suite = self.suite()?;
         let hides_failures = suite.name == "pytest" || self.root.as_deref() == Some("pytest tests");
@@ -192,7 +196,7 @@ impl Parser {
         }
     }
 
-    /// Returns the case that ends here.
+    /// Handles a closing tag, and returns the test case that it completes, if any.
     fn end(&mut self) -> Option<TestCase> {
         match self.open.pop()? {
             Open::Case | Open::SuiteFailure => {}
@@ -222,7 +226,8 @@ fn failure_of(suite: String) -> TestCase {
     TestCase { suite, state: TestState::Failed, ..TestCase::default() }
 }
 
-/// `GoogleTest` and `CTest` mark a disabled test only by an attribute.
+/// Reads a test's state from its `status` or `result` attribute. `GoogleTest` and `CTest` mark a disabled test only by
+/// an attribute.
 fn declared_state(element: &BytesStart<'_>) -> TestState {
     let state_in = |name| match &*attribute(element, name).to_ascii_lowercase() {
         "notrun" | "disabled" | "suppressed" | "skipped" | "ignored" | "pending" | "untested" => {
@@ -245,7 +250,8 @@ fn message_in<'a>(details: &'a str, message: &str) -> Option<&'a str> {
     }
 }
 
-/// If a case has several results, the worst one counts. The texts of further failures are appended.
+/// Records a result element, such as `failure`, in its test case. If a case has several results, the worst one counts.
+/// The texts of further failures are appended.
 fn ended(case: &mut TestCase, state: TestState, element: &BytesStart<'_>) -> Open {
     let adds_texts = state == case.state && case.message.is_empty() && case.details.is_empty();
     if case.state == TestState::Passed || state < case.state || adds_texts {
@@ -268,13 +274,14 @@ fn attribute(element: &BytesStart<'_>, name: &str) -> String {
     found.map(|it| unescaped(&it.value).trim().to_owned()).unwrap_or_default()
 }
 
-/// Text that contains an unknown XML entity is left unchanged.
+/// Replaces XML entities with their characters. Text that contains an unknown XML entity is left unchanged.
 fn unescaped(raw: &[u8]) -> String {
     let raw = String::from_utf8_lossy(raw);
     unescape(&raw).map_or_else(|_| raw.to_string(), std::borrow::Cow::into_owned)
 }
 
-/// Surefire has been known to write times such as `1,234.5`, or `0,5` in other locales.
+/// Converts a time in seconds to milliseconds. Surefire has been known to write times such as `1,234.5`, or `0,5` in
+/// other locales.
 fn milliseconds(seconds: &str) -> u64 {
     let seconds = seconds.replace(',', if seconds.contains('.') { "" } else { "." });
     let time = seconds.parse().ok().and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());

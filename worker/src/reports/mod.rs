@@ -15,22 +15,26 @@ use serde::{Deserialize, Serialize};
 /// The maximum total size of a step's reports, which also bounds their memory use. Surefire's reports include
 /// everything that the tests print.
 pub(crate) const REPORTS_BYTES_MAX: u64 = 128 * 1024 * 1024;
-/// Each test case uses memory until all cases are sorted, however short it is in its report.
+/// The maximum number of test cases per step. Each test case uses memory until all cases are sorted, however short it
+/// is in its report.
 const CASES_MAX: usize = 500_000;
-/// A class's name is repeated for each of its tests, so a list could be far larger than its reports.
+/// The maximum total size of the texts in a step's list of tests. A class's name is repeated for each of its tests, so
+/// a list could be far larger than its reports.
 const TEXT_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// Longer names are shortened in the middle. The names of parameterized tests can be a few hundred bytes long.
+/// The maximum length of a test's or suite's name. Longer names are shortened in the middle. The names of parameterized
+/// tests can be a few hundred bytes long.
 const NAME_BYTES_MAX: usize = 1024;
 const MESSAGE_BYTES_MAX: usize = 2 * 1024;
 const DETAILS_BYTES_MAX: usize = 8 * 1024;
 
-/// The reports that a container had before its step got any files: a hash of the name, the time and the content of
-/// each. Comparing these needs no clock, and a report that is written again with the same content still differs.
+/// The test reports that a container already had before the step's files were added. Each is stored as a hash of its
+/// name, modification time and content. Comparing hashes needs no clock, and still detects a report that is rewritten
+/// with the same content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inherited(BTreeSet<BlobHash>);
 
 impl Inherited {
-    /// The files of a tar, without those whose names `is_own` accepts.
+    /// Hashes the files of a tar, without those whose names `is_own` accepts.
     pub(crate) fn of(tar: impl Read, is_own: impl Fn(&str) -> bool) -> io::Result<Self> {
         let mut stamps = BTreeSet::new();
         for_each_file(tar, |name, _, stamp| stamps.extend((!is_own(&name)).then_some(stamp))).map(|()| Self(stamps))
@@ -41,7 +45,8 @@ impl Inherited {
 #[derive(Debug, Default)]
 pub struct Reports {
     cases: Vec<TestCase>,
-    /// Includes the text of files that were left out, because reading them took time too.
+    /// The total size of the texts read so far. It includes the text of files that were left out, because reading them
+    /// took time too.
     text_bytes: usize,
     /// Each file that was left out, and why.
     pub(crate) problems: Vec<(String, String)>,
@@ -111,7 +116,8 @@ impl Reports {
         })
     }
 
-    /// The content of a [`TestReport`](longshore_protocol::features::TestReport). `None` without a test.
+    /// Encodes the tests as the content of a [`TestReport`](longshore_protocol::features::TestReport). Returns `None`
+    /// if there are no tests.
     ///
     /// # Panics
     /// Never: texts and numbers are JSON.
@@ -131,7 +137,8 @@ impl Reports {
     }
 }
 
-/// Keeps both ends of the text, because Java's stack traces have the error at the beginning, and Python's at the end.
+/// Shortens a long text in the middle. Both ends are kept, because Java's stack traces have the error at the beginning,
+/// and Python's at the end.
 fn shortened(text: String, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text;

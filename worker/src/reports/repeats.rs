@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use longshore_protocol::features::{TestCase, TestState};
 
-/// What the elements of one test have in common.
+/// The key that all `testcase` elements of one retried test have in common.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Identity {
     pub(super) hash: blake3::Hash,
-    /// pytest writes an attempt that failed and was repeated as if it had passed.
+    /// Whether the runner writes a failed attempt that was retried as if it had passed. pytest does this.
     pub(super) hides_failures: bool,
 }
 
@@ -20,7 +20,8 @@ pub(super) struct Tests {
 }
 
 impl Tests {
-    /// A case without an identity is never taken for a repeat.
+    /// Adds a test case, or merges it into an earlier case with the same identity. A case without an identity is never
+    /// merged.
     pub(super) fn add(&mut self, case: TestCase, identity: Option<Identity>) {
         let next = self.cases.len();
         let position = identity.map_or(next, |identity| *self.positions.entry(identity).or_insert(next));
@@ -31,7 +32,8 @@ impl Tests {
     }
 }
 
-/// The last attempt that ran decides. The texts are those of the first failure.
+/// Merges a later attempt into a test. The last attempt that ran decides whether the test has failed. The message and
+/// details are those of the first failure.
 fn merge(test: &mut TestCase, later: TestCase, hides_failures: bool) {
     use TestState::{Failed, Flaky, Passed, Skipped};
     let ms = test.ms.saturating_add(later.ms);

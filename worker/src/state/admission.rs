@@ -12,7 +12,7 @@ use longshore_protocol::process::watch;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// The host's capacity, and who has or wants a part of it.
+/// The host's capacity, and the attempts that hold or are waiting for a part of it.
 #[derive(Debug)]
 pub(crate) struct Admission {
     pub(crate) capacity: Capacity,
@@ -31,7 +31,7 @@ struct Place {
     claim: AttemptId,
     size: Size,
     devices: Vec<String>,
-    /// Set until the attempt is admitted.
+    /// The channel that tells the attempt of its admission and its devices. `None` once the attempt is admitted.
     waits: Option<oneshot::Sender<Vec<String>>>,
 }
 
@@ -50,7 +50,8 @@ impl Admission {
         Self { capacity, devices, line: Mutex::default(), is_full: watch::Sender::new(false) }
     }
 
-    /// Joins the line. The attempt's devices are sent when it is admitted, which may be at once.
+    /// Adds an attempt to the admission queue. The attempt's devices are sent when it is admitted, which may be at
+    /// once.
     pub(crate) fn ask(self: &Arc<Self>, claim: &AttemptId, size: Size) -> (Room, oneshot::Receiver<Vec<String>>) {
         let (waits, admitted) = oneshot::channel();
         (self.add(Place { claim: claim.clone(), size, devices: Vec::new(), waits: Some(waits) }), admitted)
@@ -89,7 +90,7 @@ impl Admission {
             let fits = if charge == Size::ALL { is_empty } else { self.capacity.admits(taken, place.size) };
             if let Some(waits) = place.waits.take_if(|_| fits && taken != Size::ALL) {
                 place.devices = free.by_ref().take(usize::try_from(place.size.gpus).unwrap_or(0)).cloned().collect();
-                let _ = waits.send(place.devices.clone()); // it may just have been stopped
+                let _ = waits.send(place.devices.clone()); // fails if the attempt was just stopped
             }
             // Count the attempt even if it is still waiting. Later attempts must not take its share, or a large step
             // would starve.

@@ -137,7 +137,8 @@ impl Attempts {
     ) -> AttemptHandle {
         let stop = Stopper::default();
         let share = self.space.share();
-        // The spool of an earlier incarnation is on the disk, whether there is space for it or not.
+        // Ignore a failed reservation. A spool from before the restart is already on the disk, whether it fits the
+        // limit or not.
         share.try_reserve(progress.held());
         let progress = watch::Sender::new(progress);
         let lease = watch::Sender::default();
@@ -184,55 +185,59 @@ impl Attempts {
 
 /// What an attempt's task records while it runs.
 impl Attempts {
-    /// The attempt has its parent's files, or will never get them.
+    /// Records that the attempt is no longer waiting for its parent's files, because it has them or will never get
+    /// them.
     pub(crate) fn stop_waiting_for_parent(&self, key: AttemptKey) {
         if let Some(row) = self.lock().attempts.get_mut(&key) {
             row.waits_for = None;
         }
     }
 
-    /// P19: the attempt takes the parked container. The kernel has the entry when this returns, which is enough: a host
-    /// that crashes ends the container too, and nobody may use the files of a dead container.
+    /// P19: records that the attempt takes the parked container. The entry is written but not synced. That is enough,
+    /// because a crash of the host also ends the container, and the files of a dead container are never used.
     pub(crate) async fn take_container(&self, claim: &AttemptId, parked: &ParkedContainer) -> io::Result<()> {
         let entry = Entry::TookContainer { claim: claim.clone(), parked: Box::new(parked.clone()) };
         self.log.append(entry, Durable::Process).await
     }
 
-    /// P10: the next incarnation must not give these devices to another attempt. The entry has the same durability as
-    /// the entry for a taken container.
+    /// P10: records the attempt's devices, so that a restarted worker does not give them to another attempt. The entry
+    /// has the same durability as the entry for a taken container.
     pub(crate) async fn take_devices(&self, claim: &AttemptId, devices: &[String]) -> io::Result<()> {
         self.log.append(Entry::TookDevices { claim: claim.clone(), devices: devices.to_vec() }, Durable::Process).await
     }
 
-    /// P10: the next incarnation must not count these test reports as the attempt's own.
+    /// P10: records the test reports that earlier steps have left, so that a restarted worker does not count them as
+    /// this attempt's own.
     pub(crate) async fn found_reports(&self, claim: &AttemptId, reports: Inherited) {
         self.append(Entry::FoundReports { claim: claim.clone(), reports }).await;
     }
 
-    /// The command was started. If this cannot be written, a restart learns it from the Engine.
+    /// Records that the command was started. If the entry cannot be written, a restarted worker learns of the command
+    /// from the Engine.
     pub(crate) async fn running(&self, claim: &AttemptId, image: Option<ImageHash>) {
         self.set_phase(AttemptKey::of(claim), Phase::Running);
         self.append(Entry::Running { claim: claim.clone(), image }).await;
     }
 
-    /// The command is being stopped, because the attempt was cancelled.
+    /// Records that the command is being stopped, because the attempt was cancelled.
     pub(crate) async fn cancelled(&self, claim: &AttemptId, by: &CancelledBy) {
         self.append(Entry::Cancelled { claim: claim.clone(), by: by.clone() }).await;
     }
 
-    /// The command is being stopped, because the worker stops.
+    /// Records that the command is being stopped because the worker is shutting down.
     pub(crate) async fn handed_back(&self, claim: &AttemptId) {
         self.append(Entry::HandedBack { claim: claim.clone() }).await;
     }
 
-    /// The command has ended. P16: its supervisor may forget the result afterwards. P19: a commit of the container
-    /// begins; after a crash nobody may continue in the container, because the commit may still be running.
+    /// Records the command's result, after which the supervisor is free to forget it (P16). The entry also marks the
+    /// start of a commit (P19). After a crash no step is allowed to continue in the container, because that commit
+    /// might still be running.
     pub(crate) async fn ended(&self, claim: &AttemptId, ended: CommandResult) -> io::Result<()> {
         self.set_phase(AttemptKey::of(claim), Phase::Snapshotting);
         self.log.append(Entry::CommandEnded { claim: claim.clone(), ended: Box::new(ended) }, Durable::Process).await
     }
 
-    /// Changes the phase in memory only: a restart finds it out by itself.
+    /// Changes an attempt's phase in memory only. A restarted worker works out the phase by itself.
     pub(crate) fn set_phase(&self, key: AttemptKey, phase: Phase) {
         if let Some(row) = self.lock().attempts.get_mut(&key) {
             row.record.phase = phase;
@@ -306,7 +311,7 @@ impl Attempts {
         }
     }
 
-    /// P15: the coordinator has stored the output up to `stored`.
+    /// P15: records that the coordinator has stored the output up to `stored`.
     pub(crate) fn stored(&self, key: AttemptKey, stored: Offsets) {
         if let Some(row) = self.lock().attempts.get(&key) {
             row.progress.send_modify(|progress| {
@@ -323,15 +328,16 @@ impl Attempts {
         }
     }
 
-    /// P29: gives an attempt its secrets. The first answer stays: the log is masked with the values that the command
-    /// got.
+    /// P29: gives an attempt its secrets. Later answers are ignored, because the log must be masked with the values
+    /// that the command got.
     pub(crate) fn give_secrets(&self, key: AttemptKey, answer: Result<SecretValues, String>) {
         if let Some(row) = self.lock().attempts.get(&key).filter(|row| row.secrets.borrow().is_wanted()) {
             row.secrets.send_replace(Secrets::Answered(answer));
         }
     }
 
-    /// P18: `hello` is about to tell the coordinator of all adopted attempts.
+    /// P18: records the time from which the leases of all adopted attempts are counted. Call just before `hello`
+    /// reports these attempts.
     pub(crate) fn request_leases(&self, now: BootTime) {
         for row in self.lock().attempts.values() {
             row.lease.send_modify(|lease| lease.request(now));

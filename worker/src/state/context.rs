@@ -42,7 +42,7 @@ pub(crate) struct Context<E> {
     pub(crate) config: Config,
     pub(crate) id: WorkerId,
     pub(crate) incarnation: Incarnation,
-    /// P29: secrets are sealed to this incarnation.
+    /// P29: the key pair for which the coordinator encrypts secrets. Each start of the worker has a new pair.
     pub(crate) keys: KeyPair,
     /// The Engine's id as the fleet knows it. After an upgrade the Engine may report another one.
     pub(crate) engine_id: EngineId,
@@ -98,7 +98,7 @@ pub(crate) struct Shutdown {
     pub(crate) stopping: CancellationToken,
     /// Running steps are handed back without waiting any longer.
     pub(crate) hurry: CancellationToken,
-    /// Sandboxes are left to the next incarnation.
+    /// The worker stops serving its sandboxes, and leaves them running for its next start.
     pub(crate) leaving: CancellationToken,
     /// No more events come: the senders send what is queued, then end.
     pub(crate) flushing: CancellationToken,
@@ -177,8 +177,8 @@ impl<E: Engine> Context<E> {
         Fence { execution: claim.execution, attempt: claim.attempt, owner: self.id.clone() }
     }
 
-    /// Free slots; none while the Engine does not answer, its disk is nearly full, or the worker is drained or
-    /// stopping.
+    /// The number of free slots. It is zero while the worker takes no jobs, for example because the Engine is
+    /// unreachable, the disk is nearly full, or the worker is drained or stopping.
     pub(crate) fn slots_free(&self) -> u32 {
         let is_full = *self.host_disk.full.borrow() || self.attempts.values.are_too_many();
         let is_cut_off = !*self.reachable.borrow() || *self.blobs.store.refused.borrow();
@@ -188,12 +188,13 @@ impl<E: Engine> Context<E> {
         self.config.slots.saturating_sub(u32::try_from(self.slots_taken()).unwrap_or(u32::MAX))
     }
 
-    /// The attempts that have not finished, excluding running sandboxes.
+    /// The number of attempts that have not finished, excluding running sandboxes.
     pub(crate) fn slots_taken(&self) -> usize {
         self.attempts.unfinished().saturating_sub(self.sandboxes.running())
     }
 
-    /// Renews the worker's pass and its pool's rules (P33), and checks that the worker's token is still valid.
+    /// Renews the worker's pass (its proof of identity) and its pool's rules (P33), and checks that the worker's token
+    /// is still valid.
     pub(crate) async fn check_token(&self) {
         if let Some(pass) = &self.blobs.store.pass {
             pass.renew(&self.id, &self.config.pool, &self.keys.private).await;
@@ -240,7 +241,8 @@ impl<E: Engine> Context<E> {
         self.costs.lock()
     }
 
-    /// Call for every error of the Engine: while it does not answer, no jobs are claimed.
+    /// Marks the Engine as unreachable if the error says so, which stops the worker from claiming jobs. Call this for
+    /// every Engine error.
     pub(crate) fn note_engine_error(&self, error: &EngineError) {
         if matches!(error, EngineError::Unreachable { .. }) {
             self.reachable.send_if_modified(|reachable| std::mem::replace(reachable, false));

@@ -6,7 +6,8 @@ use longshore_protocol::job::Job;
 
 use crate::disk::records::AttemptKey;
 
-/// What steps must have in common to use one container.
+/// Identifies a group of sibling steps that start from the same files with the same settings, and can therefore reuse
+/// one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fork {
     /// The parent attempt, or `None` for rows that start from an image. The snapshot's name alone is not enough,

@@ -19,19 +19,19 @@ use crate::disk::space::Share;
 pub(crate) struct AttemptHandle {
     pub(crate) key: AttemptKey,
     pub(crate) claim: AttemptId,
-    /// The path of its spool.
+    /// The path of the attempt's spool.
     pub(crate) spool: PathBuf,
     pub(crate) progress: watch::Sender<SpoolProgress>,
     /// Lines that have not ended yet, to be shown meanwhile.
     pub(crate) partials: watch::Sender<Vec<Segment>>,
-    /// P15: its share of the space for all spools.
+    /// P15: the attempt's share of the space for all spools.
     pub(crate) share: Arc<Share>,
     pub(crate) stop: Stop,
     /// The lease of an exclusive attempt (P18).
     pub(crate) lease: watch::Sender<Lease>,
     /// The attempt's secrets (P29).
     pub(crate) secrets: watch::Sender<Secrets>,
-    /// Cancelled when its record is gone: nobody needs its output any more.
+    /// Cancelled when the attempt's record is deleted, after which nobody needs its output.
     pub(crate) forgotten: CancellationToken,
 }
 

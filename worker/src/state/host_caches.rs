@@ -8,7 +8,7 @@ use longshore_engine::HostCache;
 use longshore_protocol::ImageHash;
 use longshore_protocol::process::{wall_ms, watch};
 
-/// The last uses by [`HostCache::name`], ms since the Unix epoch.
+/// The time of each cache's or image's last use, in ms since the Unix epoch, keyed by [`HostCache::name`].
 #[derive(Default)]
 pub(crate) struct HostCacheUses(pub(crate) watch::Sender<BTreeMap<String, u64>>);
 

@@ -14,13 +14,13 @@ use tokio::sync::Notify;
 /// A snapshot's use is reported to the Engine at most once per this interval, however many steps start from it.
 const TOUCH_EVERY_MS: u64 = 60_000;
 
-/// The coordinator responds to an offer within one heartbeat. After this many heartbeats without an eviction, the next
-/// snapshots are offered.
+/// How many heartbeats offer the same snapshots for eviction. If none of them is evicted in that time, the next
+/// snapshots are offered. The coordinator normally responds within one heartbeat.
 const OFFERS_MAX: u32 = 3;
 
 #[derive(Default)]
 pub(crate) struct HostDisk {
-    /// `None` if the worker cannot see the disk.
+    /// The free space on the Engine's disk. `None` if the worker cannot see the disk.
     pub(crate) free_bytes: watch::Sender<Option<u64>>,
     /// True from when disk usage exceeds the high watermark until it falls below the low watermark.
     pub(crate) pressure: watch::Sender<bool>,
@@ -36,11 +36,12 @@ pub(crate) struct HostDisk {
 struct EvictionState {
     /// The snapshots that attempts and transfers are using, with one entry per user.
     held: Vec<SnapshotId>,
-    /// The last uses by this process, ms since the Unix epoch. More exact than what the Engine knows.
+    /// When this process last used each snapshot, in ms since the Unix epoch. These times are more exact than the
+    /// Engine's.
     used: BTreeMap<SnapshotId, u64>,
     /// Uses that have not been reported to the Engine yet.
     untouched: BTreeSet<SnapshotId>,
-    /// Under pressure: all snapshots, least recently used first.
+    /// All snapshots, least recently used first. The list is only filled under disk pressure.
     ranked: Vec<SnapshotId>,
     /// How many of the ranked snapshots are skipped, because none of them could be evicted.
     skipped: usize,
@@ -114,14 +115,15 @@ impl HostDisk {
         state.ranked = snapshots.into_iter().map(|info| info.id).collect();
     }
 
-    /// Stops offering a snapshot, until the next ranking finds it.
+    /// Stops offering a snapshot for eviction, until the snapshots are ranked again.
     pub(crate) fn unrank(&self, snapshot: &SnapshotId) {
         let mut state = self.state.lock();
         state.ranked.retain(|other| other != snapshot);
         state.offers = 0;
     }
 
-    /// What the next heartbeat offers. The oldest snapshots may all be needed, or belong to another fleet.
+    /// The snapshots that the next heartbeat offers for eviction. The offer moves on to newer snapshots if nothing is
+    /// evicted, because the oldest might all be needed or belong to another fleet.
     pub(crate) fn offer(&self) -> Vec<SnapshotId> {
         let mut state = self.state.lock();
         state.offers += 1;

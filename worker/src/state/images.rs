@@ -60,7 +60,7 @@ impl<'a, E: Engine> RunImages<'a, E> {
         found
     }
 
-    /// Whether any copy that the Engine has will do for a name that is not pinned.
+    /// Whether the pull policy accepts any local copy of an unpinned image, however old.
     pub(crate) fn accepts_any(&self) -> bool {
         self.policy() == PullPolicy::Missing
     }
@@ -79,8 +79,8 @@ impl<'a, E: Engine> RunImages<'a, E> {
         Ok(here.is_none_or(|here| here.digest.is_some()))
     }
 
-    /// Only a pipeline's own `pull` replaces an image that was built or loaded on this host, and never from Docker Hub,
-    /// where a stranger may own the name.
+    /// Whether a pull is allowed to replace an image that was built or loaded on this host. That requires the
+    /// pipeline's own `pull` setting. It is never allowed from Docker Hub, where a stranger could own the name.
     fn replaces_local(&self, reference: &str) -> bool {
         self.rules.required && split_registry(reference).0 != DEFAULT_REGISTRY
     }
@@ -96,7 +96,8 @@ impl<'a, E: Engine> RunImages<'a, E> {
         if let Some(image) = self.context.find_image(&tag).await?.filter(|image| image.hash == hash) {
             return Ok(LocalImage { reference: tag, image });
         }
-        // On another platform the same digest has another hash. The step runs, and its result is not shared.
+        // Accept the pinned digest without comparing hashes, because the same digest has a different hash on another
+        // platform. The step then runs, but its result is not shared.
         let name = tag.split('@').next().unwrap_or(&tag);
         let by_digest = pinned.digest.as_ref().map(|digest| format!("{name}@{digest}"));
         if let Some(reference) = by_digest.clone()
@@ -108,7 +109,7 @@ impl<'a, E: Engine> RunImages<'a, E> {
         if let Some(copy) = self.context.find_image(&reference).await? {
             return Ok(LocalImage { reference, image: Image { hash, ..copy } });
         }
-        // The tag comes first, so that later runs find the image under it.
+        // Pull by tag before pulling by digest, so that later runs find the image under its tag.
         let mut why = match self.get_by_policy(&tag).await {
             Ok(image) if image.hash == hash => return Ok(LocalImage { reference: tag, image }),
             Ok(image) => format!("this Engine has {} under that name", image.hash),
@@ -127,7 +128,7 @@ impl<'a, E: Engine> RunImages<'a, E> {
         Err(EngineError::NoImage { reference: tag, reason })
     }
 
-    /// Applies the policy once for each run, not for each step.
+    /// Finds or pulls an image according to the pull policy. The policy is applied once per run, not once per step.
     async fn get_by_policy(&self, reference: &str) -> Result<Image, EngineError> {
         if self.policy() != PullPolicy::Missing {
             let turn = self.context.refreshed.turn(self.run, reference);

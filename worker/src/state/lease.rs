@@ -14,19 +14,21 @@ pub(crate) struct Lease {
     /// When the coordinator was first told that the attempt is here: by `accepted`, or by the `hello` of a later
     /// incarnation.
     requested: Option<BootTime>,
-    /// The coordinator's `go` came in time.
+    /// Whether the coordinator's `go`, its permission to start the command, arrived in time.
     go: bool,
     /// The send time of the latest message that the coordinator is known to have received.
     heard: Option<BootTime>,
 }
 
 impl Lease {
-    /// Call before the message is sent. A resend counts from the first time: nobody knows which copy was received.
+    /// Records when the attempt is first reported to the coordinator. Call before the message is sent. A resend does
+    /// not change the time, because the worker cannot know which copy was received.
     pub(crate) fn request(&mut self, now: BootTime) {
         self.requested.get_or_insert(now);
     }
 
-    /// Handles the coordinator's `go`. A late `go` is ignored, because its lease may have expired.
+    /// Handles the coordinator's `go`, its permission to start the command. A late `go` is ignored, because its lease
+    /// may have expired.
     pub(crate) fn go(&mut self, now: BootTime, length: Duration) {
         if let Some(requested) = self.requested.filter(|requested| now < void(*requested, length)) {
             self.go = true;
@@ -34,7 +36,7 @@ impl Lease {
         }
     }
 
-    /// The coordinator received a heartbeat that was sent at `sent`.
+    /// Records that the coordinator received a heartbeat that was sent at `sent`.
     pub(crate) fn heard(&mut self, sent: BootTime, now: BootTime) {
         if sent <= now {
             self.heard = self.heard.max(Some(sent));

@@ -1,5 +1,5 @@
-//! Remembers why containers could not be reused within their fork. Each entry explains why one later sibling needs a
-//! new container.
+//! Remembers why containers could not be reused by sibling steps. Each entry explains why one later sibling needs a new
+//! container.
 
 use std::collections::VecDeque;
 
@@ -8,10 +8,11 @@ use parking_lot::Mutex;
 
 use super::fork::Fork;
 
-/// An active fork has about one entry per slot. Any further entries belong to forks that have ended.
+/// The maximum number of entries. An active fork (a group of siblings) has about one entry per slot. Any further
+/// entries belong to forks that have ended.
 const LOSSES_MAX: usize = 256;
 
-/// Oldest first.
+/// The reasons why containers could not be reused, each with its group of siblings, oldest first.
 #[derive(Default)]
 pub(crate) struct Losses(Mutex<VecDeque<(Fork, ContainerUse)>>);
 
@@ -30,7 +31,8 @@ impl Losses {
         }
     }
 
-    /// Why a sibling finds no container. `None` if none was lost: all are in use, or there never was one.
+    /// Takes the oldest reason why a container of this fork could not be reused. `None` means that the fork's
+    /// containers are all in use, or that it never had one.
     pub(crate) fn take(&self, fork: &Fork) -> Option<ContainerUse> {
         let mut losses = self.0.lock();
         let oldest = losses.iter().position(|(other, _)| other == fork)?;

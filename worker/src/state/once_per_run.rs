@@ -6,17 +6,18 @@ use std::sync::Arc;
 use longshore_protocol::RunId;
 use parking_lot::Mutex;
 
-/// Forgetting an image only means that it is built or pulled once more.
+/// The maximum number of entries. Forgetting an image only means that it is built or pulled once more.
 const REMEMBERED_MAX: usize = 1024;
 
 type Turn = (RunId, String, Arc<tokio::sync::Mutex<bool>>);
 
-/// Oldest first.
+/// One entry for each run and image, oldest first.
 #[derive(Default)]
 pub(crate) struct OncePerRun(Mutex<VecDeque<Turn>>);
 
 impl OncePerRun {
-    /// Whether the work on this image is done for this run. The caller holds the lock while it works.
+    /// Returns a lock around the flag that says whether this image has been built or pulled for this run. The caller
+    /// holds the lock while it works.
     pub(crate) fn turn(&self, run: RunId, reference: &str) -> Arc<tokio::sync::Mutex<bool>> {
         let mut all = self.0.lock();
         if let Some((.., turn)) = all.iter().find(|(of, image, _)| *of == run && image == reference) {

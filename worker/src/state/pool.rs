@@ -25,12 +25,12 @@ use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
 use crate::metrics::PARKED;
 use crate::policy::{Kind, Limit};
 
-/// A container that can be reset to the files of a fork's parent.
+/// A container that can be reset to the files of a parent step, for the next of its children.
 #[derive(Clone, Debug)]
 pub(crate) struct Spare {
     pub(crate) fork: Fork,
     pub(crate) container: ContainerName,
-    /// The container's chain as it was before the first sibling ran.
+    /// The container's record of uncommitted work, as it was before the first sibling ran.
     pub(crate) chain: Chain,
     /// Whether a snapshot of this container would be identical to a snapshot of a new container.
     pub(crate) commits_exactly: bool,
@@ -88,7 +88,7 @@ pub(crate) struct Row {
     container: Arc<tokio::sync::Mutex<Waiting>>,
 }
 
-/// A locked row of the pool. No other task can work with its container.
+/// A locked entry of the container pool. No other task can work with its container.
 #[derive(Debug)]
 pub(crate) struct Locked {
     pub(crate) row: Arc<Row>,
@@ -127,10 +127,10 @@ enum Standing {
 
 pub(crate) struct Pool {
     log: RecordLog,
-    /// Oldest first.
+    /// The waiting containers, oldest first.
     rows: Mutex<Vec<(Arc<Row>, Standing)>>,
     changed: Notify,
-    /// The containers that did not become spare.
+    /// The reasons why containers could not be kept for a sibling.
     pub(crate) losses: Losses,
 }
 
@@ -166,22 +166,22 @@ impl Pool {
         Locked { row, container }
     }
 
-    /// From now on nobody waits for this container, or chooses it.
+    /// Marks a container as leaving the pool, so that no step waits for it and no eviction chooses it.
     pub(crate) fn withdraw(&self, row: &Arc<Row>) {
         self.choose(|other, _| Arc::ptr_eq(other, row));
     }
 
-    /// Removes the row of a container that is gone.
+    /// Removes the pool entry of a container that is gone.
     pub(crate) fn forget(&self, row: &Arc<Row>) {
         self.change(|rows| rows.retain(|(other, _)| !Arc::ptr_eq(other, row)));
     }
 
-    /// All rows, including those that were chosen for eviction.
+    /// All pool entries, including those that were chosen for eviction.
     pub(crate) fn all(&self) -> Vec<Arc<Row>> {
         self.rows.lock().iter().map(|(row, _)| Arc::clone(row)).collect()
     }
 
-    /// The number of rows of a kind, including those that were chosen for eviction.
+    /// The number of containers of a kind, including those that were chosen for eviction.
     pub(crate) fn len(&self, kind: Kind) -> usize {
         self.rows.lock().iter().filter(|(row, _)| row.kind() == kind).count()
     }
@@ -198,7 +198,7 @@ impl Pool {
         self.find(|waits_for| matches!(waits_for, WaitsFor::ChildOf(claim) if AttemptKey::of(claim) == attempt))
     }
 
-    /// The retired container of an attempt.
+    /// The container that was kept for debugging a failed attempt.
     pub(crate) fn retired(&self, attempt: AttemptKey) -> Option<Arc<Row>> {
         self.find(|waits_for| *waits_for == WaitsFor::SessionOn(attempt))
     }
@@ -239,7 +239,7 @@ impl Pool {
         }
     }
 
-    /// Lets these containers expire at once, and returns their rows.
+    /// Makes the containers that `is_unneeded` selects expire at once, and returns their pool entries.
     pub(crate) fn give_up(&self, is_unneeded: impl Fn(&WaitsFor) -> bool) -> Vec<Arc<Row>> {
         let mut found = Vec::new();
         for (row, standing) in self.rows.lock().iter_mut().filter(|(row, _)| is_unneeded(&row.waits_for)) {
@@ -254,14 +254,14 @@ impl Pool {
         found
     }
 
-    /// Chooses the oldest container of a kind if there are too many.
+    /// Chooses the oldest container of a kind for eviction, if there are too many.
     pub(crate) fn choose_surplus(&self, kind: Kind, limit: Limit) -> Option<Arc<Row>> {
         let staying = self.staying(kind);
         let oldest = staying.first().filter(|_| staying.len() > limit.count)?;
         self.choose(|row, standing| standing == Standing::Stays && Arc::ptr_eq(row, oldest))
     }
 
-    /// Chooses a container that has waited for too long, or that nobody needs.
+    /// Chooses for eviction a container that has waited for too long, or that nobody needs.
     pub(crate) fn choose_expired(&self, limit: impl Fn(Kind) -> Limit) -> Option<Arc<Row>> {
         self.choose(|row, standing| match standing {
             Standing::Stays => limit(row.kind()).time.is_some_and(|time| row.since.elapsed() >= time),

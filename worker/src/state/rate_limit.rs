@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep_until};
 /// they take a third longer, and without a limit six times as long (`docs/internals/decisions/output.md`).
 const BYTES_PER_SEC: u64 = 8 * 1024 * 1024;
 
-/// Smaller batches, such as the lines of a quiet step, neither wait nor count.
+/// The smallest batch to which the rate limit applies. Smaller batches, such as the lines of a quiet step, neither wait
+/// nor count.
 const LIMITED_BYTES_MIN: usize = 64 * 1024;
 
 /// The rate limit of one worker. First come, first served.
@@ -65,7 +66,7 @@ mod tests {
             began.elapsed()
         };
         let (one, other, quiet) = tokio::join!(noisy(), noisy(), quiet);
-        // 16 MiB; the last message is sent at once, and only the next would wait for it.
+        // 16 MiB take just under 2 s, because the last message's share of the time would only delay a further message.
         assert!(one.max(other) > Duration::from_millis(1_900) && one.max(other) <= Duration::from_secs(2), "{other:?}");
         assert!(one.abs_diff(other) < Duration::from_millis(100), "{one:?} and {other:?}: they take turns");
         assert_eq!(quiet, Duration::ZERO);

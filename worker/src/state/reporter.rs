@@ -10,12 +10,12 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::disk::records::Records;
 
-/// How many answers to transfer orders may be unconfirmed. Others wait, which takes milliseconds while there is a
-/// broker.
+/// How many responses to transfer orders can be awaiting the broker's confirmation. Further responses wait, which takes
+/// milliseconds while the broker is reachable.
 pub(crate) const ANSWERS_MAX: usize = 8;
 
-/// Each sandbox may add its `started` and `finished`, and holds no slot. No host runs enough sandboxes to reach this
-/// limit, and unused queue capacity takes no memory.
+/// The queue capacity that is reserved for the events of sandboxes. Each sandbox may add its `started` and `finished`,
+/// and holds no slot. No host runs enough sandboxes to reach this limit, and unused queue capacity takes no memory.
 const SANDBOX_EVENTS_MAX: usize = 1 << 20;
 
 /// The sending end of the queue.
@@ -41,7 +41,8 @@ pub(crate) struct Queued {
 
 pub(crate) enum Content {
     Event(Box<Event>),
-    /// All records, read when the event gets its number: so they include every event with a smaller number (P9).
+    /// A `records` event. The records are read only when the event gets its number, so they reflect every event with a
+    /// smaller number (P9).
     Records,
 }
 
@@ -49,7 +50,8 @@ pub(crate) enum Content {
 struct Shared {
     /// The number of the last event that was handed to the broker.
     last_sent: AtomicU64,
-    /// `Records` is in the queue and has no number yet: it answers every sync that comes before it gets one.
+    /// Whether a `Records` event is queued and not numbered yet. That one event answers all `sync` requests that arrive
+    /// in the meantime.
     records_queued: AtomicBool,
 }
 
@@ -81,7 +83,7 @@ impl Reporter {
         drop(self.push(Content::Event(Box::new(event)), linger).await);
     }
 
-    /// Queues the answer to a sync, unless one is in the queue already.
+    /// Queues a `records` event in response to the coordinator's `sync`, unless one is already queued.
     pub(crate) async fn send_records(&self) {
         if !self.shared.records_queued.swap(true, Ordering::AcqRel) {
             drop(self.push(Content::Records, Duration::ZERO).await);

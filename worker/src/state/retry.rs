@@ -10,14 +10,16 @@ use longshore_protocol::broker::{Outgoing, PublishError};
 use super::context::Context;
 use crate::metrics::RETRIES;
 
-/// The retries wait 0.2, 0.4 and 0.8 s. After that it is faster to report `infra`, so that the step is retried on
-/// another worker.
+/// How often a failed Engine call is retried. The retries wait 0.2, 0.4 and 0.8 s. After that it is faster to report
+/// `infra`, so that the step is retried on another worker.
 const CALL_RETRIES_MAX: usize = 3;
 
-/// Long enough for a conflict in the Engine to pass, such as a removal that is still running.
+/// The pause before the first retry. It is long enough for a conflict in the Engine to pass, such as a removal that is
+/// still running.
 const CALL_WAIT_FIRST: Duration = Duration::from_millis(200);
 
-/// The broker's own backoff controls reconnection. This wait only keeps a failing publish from spinning.
+/// The pause before the first retry of a publish. The broker's own backoff controls reconnection. This wait only keeps
+/// a failing publish from spinning.
 const PUBLISH_WAIT_FIRST: Duration = Duration::from_millis(50);
 const PUBLISH_WAIT_MAX: Duration = Duration::from_secs(3);
 

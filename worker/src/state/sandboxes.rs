@@ -1,4 +1,4 @@
-//! The sandboxes that take calls (P34), and whether the worker needs its link for them.
+//! The sandboxes that take calls (P34), and whether the worker needs a connection to the coordinator for them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::disk::records::AttemptKey;
 
 #[derive(Default)]
 pub(crate) struct Sandboxes {
-    /// An entry is `None` until its sandbox is ready for calls.
+    /// The sandboxes, by attempt. An entry is `None` until its sandbox is ready for calls.
     all: Mutex<BTreeMap<AttemptKey, Option<Arc<Served>>>>,
     changed: watch::Sender<()>,
     /// Cancelled when the first sandbox arrives. A worker that never has a sandbox opens no link.
@@ -31,7 +31,7 @@ pub(crate) struct Served {
 }
 
 impl Sandboxes {
-    /// From now on a call to this sandbox waits for it, until it is [removed](Self::remove).
+    /// Registers a sandbox that is starting. Calls to it wait until it is ready or [removed](Self::remove).
     pub(crate) fn expect(&self, key: AttemptKey) {
         self.all.lock().insert(key, None);
         self.wanted.cancel();

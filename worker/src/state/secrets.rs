@@ -32,7 +32,7 @@ impl Secrets {
     }
 }
 
-/// The keys of one incarnation.
+/// The key pair for receiving encrypted secrets. Each start of the worker has a new pair.
 pub(crate) struct KeyPair {
     pub(super) private: PrivateKey,
     pub(crate) public: PublicKey,
@@ -44,7 +44,7 @@ impl KeyPair {
         Self { public: private.public(), private }
     }
 
-    /// `None` if the answer was sealed to another key.
+    /// Decrypts the coordinator's response with a step's secrets. Returns `None` if it was encrypted for another key.
     pub(crate) fn open(&self, answer: SecretsAnswer) -> Option<Result<SecretValues, String>> {
         match answer {
             SecretsAnswer::Sealed(sealed) => self.private.open(&sealed).map(Ok),

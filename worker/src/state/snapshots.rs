@@ -12,7 +12,7 @@ pub(crate) struct Snapshots(Mutex<KnownSnapshots>);
 
 #[derive(Debug, Default)]
 struct KnownSnapshots {
-    /// Newest first.
+    /// The Engine's snapshots, newest first.
     known: Vec<SnapshotId>,
     /// While a listing is in progress, holds the changes since it began, which the listing may have missed.
     during_listing: Option<Vec<SnapshotChange>>,
@@ -30,14 +30,14 @@ impl KnownSnapshots {
 }
 
 impl Snapshots {
-    /// A listing begins.
+    /// Call before asking the Engine for its snapshots. Starts collecting the changes that the listing could miss.
     pub(crate) fn begin_listing(&self) {
         self.0.lock().during_listing = Some(Vec::new());
     }
 
-    /// A listing ended with these snapshots, newest first. `None` means that the listing failed, and the old list
-    /// stays. Changes during the listing are applied again: if a new snapshot were missing from one heartbeat, the
-    /// coordinator would count it as lost.
+    /// Replaces the list with the snapshots that the Engine has listed, newest first. `None` means that the listing
+    /// failed, and the old list stays. Changes during the listing are applied again: if a new snapshot were missing
+    /// from one heartbeat, the coordinator would count it as lost.
     pub(crate) fn end_listing(&self, found: Option<Vec<SnapshotId>>) {
         let mut state = self.0.lock();
         let changes = state.during_listing.take();
@@ -48,17 +48,17 @@ impl Snapshots {
         }
     }
 
-    /// A snapshot was committed.
+    /// Records that a snapshot was committed.
     pub(crate) fn add(&self, snapshot: &SnapshotId) {
         self.apply(SnapshotChange::Made(snapshot.clone()));
     }
 
-    /// A snapshot was removed.
+    /// Records that a snapshot was removed.
     pub(crate) fn remove(&self, snapshot: &SnapshotId) {
         self.apply(SnapshotChange::Removed(snapshot.clone()));
     }
 
-    /// The Engine reported a change.
+    /// Applies a change to the list of snapshots.
     pub(crate) fn apply(&self, change: SnapshotChange) {
         let mut state = self.0.lock();
         if let Some(changes) = &mut state.during_listing {

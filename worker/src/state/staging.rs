@@ -1,4 +1,5 @@
-//! Lets one attempt at a time make a staged snapshot, and remembers those that could not be made (P36).
+//! Lets one attempt at a time make a staged snapshot, and remembers those that could not be made (P36). A staged
+//! snapshot is an image or a cached snapshot with sources already unpacked into it.
 
 use std::collections::VecDeque;
 
@@ -6,13 +7,14 @@ use longshore_engine::locks::{Locked, Locks};
 use longshore_protocol::SnapshotId;
 use parking_lot::Mutex;
 
-/// This is more staged snapshots than a worker's open runs have. Forgetting a failure only costs one more try.
+/// How many failures are remembered. A worker's open runs need fewer staged snapshots than this, and forgetting a
+/// failure only costs one more try.
 const FAILURES_MAX: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Staging {
     making: Locks<SnapshotId>,
-    /// Newest first.
+    /// The snapshots that could not be made, newest first.
     failed: Mutex<VecDeque<SnapshotId>>,
 }
 

@@ -14,7 +14,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 pub(crate) enum StopReason {
     /// The attempt belongs to another worker, so nothing is reported. This overrides the other reasons.
     Abandoned,
-    /// It was cancelled.
+    /// The attempt was cancelled.
     Cancelled(CancelledBy),
     /// The worker is stopping.
     Shutdown,
@@ -40,7 +40,7 @@ impl Stopper {
         Stop(self.0.subscribe())
     }
 
-    /// The first reason stays, but `Abandoned` overrides any other.
+    /// Asks the attempt's task to stop. The first reason stays, but `Abandoned` overrides any other.
     pub(super) fn request(&self, reason: StopReason) {
         let grace = match reason {
             StopReason::Abandoned => Some(Duration::ZERO),
@@ -53,7 +53,7 @@ impl Stopper {
         });
     }
 
-    /// A task that was told to stop collects nothing more.
+    /// Makes a task that was already told to stop give up collecting its outputs.
     pub(super) fn end_grace(&self) {
         self.0.send_modify(|current| current.iter_mut().for_each(|request| request.grace = Some(Duration::ZERO)));
     }
@@ -65,7 +65,7 @@ impl Stop {
         self.0.borrow().as_ref().map(|request| request.reason.clone())
     }
 
-    /// Waits for a reason.
+    /// Waits until the task is told to stop, and returns the reason.
     pub(crate) async fn requested(&mut self) -> StopReason {
         self.wait(|request| Some(request.reason.clone())).await
     }

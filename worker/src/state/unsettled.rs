@@ -1,4 +1,5 @@
-//! How much the values of unsettled results add to each heartbeat, `hello` and `records` (P9).
+//! Limits the size of the output values in results that the coordinator has not settled yet. These values are repeated
+//! in every heartbeat, `hello` and `records` message (P9).
 //!
 //! The broker refuses a message above 16 MiB, and results that the coordinator never hears of are never settled. So the
 //! worker claims no job while there are too many, and a step that has ended waits until there is room for its values.
@@ -8,11 +9,12 @@ use std::collections::BTreeMap;
 use longshore_protocol::event::Phase;
 use longshore_protocol::process::watch;
 
-/// Half of the broker's maximum message size. The values of one step are less than a MiB, even if JSON must escape them
-/// all.
+/// The maximum total size of unsettled values, which is half of the broker's maximum message size. The values of one
+/// step are less than a MiB, even if JSON must escape them all.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Leaves room for the values of the steps that still run, so that they seldom wait.
+/// Above this size the worker claims no jobs. That leaves room for the values of the steps that still run, so that they
+/// seldom wait.
 const CLAIMING_BYTES_MAX: usize = BYTES_MAX / 2;
 
 /// The total size of the unsettled values, as JSON.
@@ -32,7 +34,8 @@ impl Drop for ValuesRoom {
 }
 
 impl UnsettledValues {
-    /// Waits until these values fit. `None` if there are none.
+    /// Waits until these values fit within the limit, and reserves room for them. Returns `None` if there are no
+    /// values.
     pub(crate) async fn room_for(&self, values: &BTreeMap<String, String>) -> Option<ValuesRoom> {
         let bytes = json_bytes(values)?;
         let mut sum = self.0.subscribe();
@@ -47,14 +50,14 @@ impl UnsettledValues {
         Some(ValuesRoom { sum: self.0.clone(), bytes })
     }
 
-    /// A record has reached this phase.
+    /// Adds an attempt's output values to the total, if `phase` says that the attempt has finished.
     pub(super) fn add(&self, phase: &Phase) {
         if let Some(bytes) = bytes_of(phase) {
             self.0.send_modify(|sum| *sum += bytes);
         }
     }
 
-    /// A record in this phase is forgotten.
+    /// Subtracts a forgotten attempt's output values from the total.
     pub(super) fn remove(&self, phase: &Phase) {
         if let Some(bytes) = bytes_of(phase) {
             self.0.send_modify(|sum| *sum = sum.saturating_sub(bytes));
@@ -65,19 +68,19 @@ impl UnsettledValues {
         *self.0.borrow() > CLAIMING_BYTES_MAX
     }
 
-    /// Waits until no job may be claimed.
+    /// Waits until the unsettled values are so large that the worker must stop claiming jobs.
     pub(crate) async fn too_many(&self) {
         // Cannot fail: `self` is the sender.
         let _ = self.0.subscribe().wait_for(|sum| *sum > CLAIMING_BYTES_MAX).await;
     }
 
-    /// Waits until jobs may be claimed.
+    /// Waits until the unsettled values are small enough for the worker to claim jobs.
     pub(crate) async fn few_enough(&self) {
         let _ = self.0.subscribe().wait_for(|sum| *sum <= CLAIMING_BYTES_MAX).await;
     }
 }
 
-/// `None` without values.
+/// The JSON size of a finished attempt's output values, or `None` if there are none.
 fn bytes_of(phase: &Phase) -> Option<usize> {
     let Phase::Finished(finished) = phase else { return None };
     json_bytes(&finished.result.outputs.as_ref()?.values)

@@ -8,7 +8,8 @@ use crate::limits;
 use crate::state::context::Context;
 use crate::state::stop::StopReason;
 
-/// Sets [`Task::room`]. The wait does not count towards the step's timeout.
+/// Waits for the step's share of the host's memory, CPUs and devices, and stores it in [`Task::room`]. The wait does
+/// not count towards the step's timeout.
 pub(super) async fn admit<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let size = limits::size_of(&task.job.spec);
     let capacity = context.admission.capacity;

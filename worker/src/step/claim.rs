@@ -4,8 +4,8 @@
 //! while its step runs, so the broker's delivery timeout never matters.
 //!
 //! Each claim is a task: write the record, get `accepted` confirmed, ack the job, run the step. A consumer has one job
-//! at a time (prefetch 1) and gets the next one after the ack: about 3 ms later, of which the fsync takes a tenth and
-//! the broker's confirm the rest. So the number of [consumers](super::consumers) limits the rate of claims.
+//! at a time (prefetch 1) and gets the next one after the ack, about 3 ms later. The fsync takes a tenth of that time,
+//! and the broker's confirm the rest. So the number of [consumers](super::consumers) limits the rate of claims.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,8 @@ use crate::state::handle::AttemptHandle;
 use crate::state::host_disk::InUse;
 use crate::state::stop::StopReason;
 
-/// A job that cannot be claimed is given back. Without this pause its deliveries would be used up within a second.
+/// The pause before a job that could not be claimed is requeued. Without it, the job would reach the broker's delivery
+/// limit within a second.
 const AFTER_FAILURE: Duration = Duration::from_secs(3);
 
 /// Claims jobs until the worker stops.
@@ -48,8 +49,8 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     }
 }
 
-/// Waits for a free slot, room in the heartbeats (P9), a good token, and an Engine that answers and has room on its
-/// disk (P27).
+/// Waits until the worker can take a job. That needs a free slot, a valid token, room for more results in the
+/// heartbeats (P9), and a reachable Engine with free disk space (P27).
 async fn free_slot<E: Engine>(context: &Context<E>) -> OwnedSemaphorePermit {
     context.engine_back().await;
     let slot = Arc::clone(&context.slots).acquire_owned().await;
@@ -113,7 +114,8 @@ async fn consume<E: Engine>(
     }
 }
 
-/// Claims a job and runs it. P4: the delivery is acked after `cancelled`, when no surplus consumer is left.
+/// Claims a job and runs it. P4: the delivery is acked only after the future `cancelled` has cancelled all surplus
+/// consumers.
 async fn take<E: Engine>(
     context: Arc<Context<E>>,
     delivery: Delivery,
@@ -177,7 +179,7 @@ fn use_snapshots<E: Engine>(context: &Context<E>, job: &Job) -> InUse {
 }
 
 enum Claimed {
-    /// `accepted` was confirmed.
+    /// The broker has confirmed the `accepted` event.
     Accepted(Box<Job>, AttemptHandle),
     /// The worker stops before `accepted` is confirmed. The coordinator may have received it, so the end is reported
     /// too.
@@ -201,7 +203,7 @@ async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed 
         }
     };
     context.config.adapt(&mut job.spec);
-    // P33: the coordinator may have become reachable since this worker last asked for a pass.
+    // P33: the coordinator may have become reachable since this worker last asked for a pass (its proof of identity).
     let needs_pass = !job.spec.features.secrets.is_empty() || job.spec.blobs().next().is_some();
     if needs_pass && context.blobs.store.pass.as_ref().is_some_and(|pass| !pass.was_answered()) {
         context.check_token_briefly().await;
@@ -230,7 +232,7 @@ async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed 
         // `stop_all` may have run before this attempt was in the table.
         let _ = context.attempts.stop(attempt.key, StopReason::Shutdown);
     }
-    attempt.lease.send_modify(|lease| lease.request(BootTime::now())); // P18: before it is sent
+    attempt.lease.send_modify(|lease| lease.request(BootTime::now())); // P18: before `accepted` is sent
     let accepted = context.reporter.send(Event::Accepted(claim)).await;
     tokio::select! {
         biased;

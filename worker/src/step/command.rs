@@ -12,7 +12,7 @@ use longshore_protocol::{Attempt, Fence, RunId, StepName};
 /// is alive, it stops the command first.
 const LIMIT_SLACK: Duration = Duration::from_secs(10);
 
-/// P18: the variable with the number of an exclusive attempt.
+/// P18: the environment variable with the number of an exclusive attempt.
 pub(crate) const FENCE_VARIABLE: &str = "LONGSHORE_FENCE";
 
 /// The paths of the files that a command appends to and the worker reads afterwards. `None` means that the file is not
@@ -37,7 +37,8 @@ pub(crate) fn of(fence: &Fence, spec: &StepSpec, entrypoint: &Entrypoint, env: V
     }
 }
 
-/// The variables of Longshore and the pipeline, on top of the image's. A later value replaces an earlier one.
+/// The environment variables that Longshore and the pipeline add to those of the image. A later value replaces an
+/// earlier one.
 pub(crate) fn environment(
     run: RunId,
     step: &StepName,

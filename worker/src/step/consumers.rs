@@ -12,12 +12,12 @@ use crate::state::context::Context;
 
 const SHARDS: usize = Shard::COUNT as usize;
 
-/// P4: a second prefetched job would wait for as long as the first is being claimed.
+/// P4: each consumer prefetches only one job. A second job would have to wait while the first is being claimed.
 const PREFETCH: u16 = 1;
 
-/// How many jobs of one queue are claimed at once. A claim takes 3 ms, or 10 on a busy machine, so this is more than
-/// any Engine starts. Concurrent claims share a write of the records and a message of events. Each consumer costs the
-/// broker a channel.
+/// How many jobs of one queue are claimed at once. A claim takes 3 ms, or 10 on a busy machine, so this many consumers
+/// claim jobs faster than any Engine can start them. Concurrent claims share a write of the records and a message of
+/// events. Each consumer costs the broker a channel.
 const CONSUMERS_MAX: usize = 16;
 
 /// While the worker's own queue is delivering jobs, it gets one consumer per this many free slots. Rows arrive through
@@ -26,7 +26,7 @@ const SLOTS_PER_OWN_CONSUMER: usize = 4;
 
 /// All consumers of jobs. A queue may have several.
 pub(super) struct Consumers {
-    /// These consumers are polled first, because no other worker can take a job from the worker's own queue.
+    /// The consumers of the worker's own queue. They are polled first, because no other worker can take those jobs.
     own: Vec<Consumer>,
     pool: Vec<Consumer>,
     /// The consumers of the pool's second queue (P28). One per shard is enough, because its steps take much longer to

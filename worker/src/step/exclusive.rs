@@ -45,7 +45,8 @@ pub(super) async fn check_supported<E: Engine>(context: &Context<E>, job: &Job) 
     }
 }
 
-/// Waits until the command may start. `None` if it needs no lease.
+/// Waits for the coordinator's `go`, its permission to start an exclusive command, and returns the command's lease.
+/// Returns `None` at once if the step is not exclusive.
 ///
 /// A `go` that came in time stays valid as long as heartbeats are answered, like the lease of a running command:
 /// preparing a step may take longer than a lease.
@@ -93,7 +94,8 @@ pub(super) async fn extend_lease<E: Engine>(
     loop {
         let dead_by = leases.borrow_and_update().dead_by(context.config.lease);
         if let Some(dead_by) = dead_by.filter(|_| dead_by > sent) {
-            // If this fails, the next answer extends the timer, if it comes in time.
+            // A failure is only logged. The next answered heartbeat extends the timer, unless the timer has expired by
+            // then.
             if let Err(error) = context.engine.extend(container, dead_by).await {
                 tracing::warn!(%container, %error, "cannot extend the lease of an exclusive step");
             }
@@ -105,15 +107,16 @@ pub(super) async fn extend_lease<E: Engine>(
     }
 }
 
-/// The outcome of a command that was ended because of its lease. Its exit status does not count: it may have handled
-/// TERM.
+/// The outcome of a command that was stopped because its lease was about to expire. Its exit status is ignored, because
+/// the command might have caught TERM and exited normally.
 pub(super) fn out_of_lease() -> Outcome {
     let reason = "the coordinator did not answer for so long that the step was ended before its worker's lease";
     Outcome::infra(InfraStage::Lease, reason)
 }
 
-/// Removes a container in which an attempt may still run. The end of an exclusive attempt is reported only when nothing
-/// of it runs (P11): if the Engine cannot remove the container, the supervisor's timer ends the command within a lease.
+/// Removes a container in which an attempt might still be running. The end of an exclusive attempt is reported only
+/// after all its processes have ended (P11). So if the removal fails, this waits for one lease period, within which the
+/// supervisor's timer ends the command.
 pub(super) async fn remove<E: Engine>(context: &Context<E>, job: &Job, container: &ContainerName) {
     let removed = container::remove(context, container).await;
     if !removed && job.spec.exclusive {

@@ -23,8 +23,8 @@ use crate::state::handle::{AttemptHandle, SpoolProgress};
 use crate::state::sandboxes::Served;
 use crate::state::stop::StopReason;
 
-/// After a command was stopped, its exit and the end of its streams follow at once, behind output that is still being
-/// written. So this timeout guards against a dead connection, and does not limit the command.
+/// How long to wait for a stopped command's exit status while its output makes no progress. The status normally arrives
+/// right after the last output, so this timeout only guards against a dead connection.
 const AFTER_STOP_MAX: Duration = Duration::from_secs(10);
 
 /// How much time a stopping worker gives a step between TERM and KILL. Service managers kill the worker itself after 90
@@ -36,10 +36,10 @@ const SHUTDOWN_GRACE_MAX: Duration = Duration::from_secs(10);
 const BUSY_WAIT_FIRST: Duration = Duration::from_millis(20);
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// How long a `started` waits for the next event. A short command has ended by then, and both events take one publish,
-/// one confirm and one transaction. Sent at once, `started` would delay `finished` until it is confirmed, and the next
-/// step too. For rows throughput matters more than an exact start time, so their delay is long enough for a test in
-/// Python.
+/// How long a `started` event is held back, so that it can be sent with the next event. A short command has ended by
+/// then, and both events take one publish, one confirm and one transaction. If `started` were sent at once, `finished`
+/// and the next step would have to wait for its confirmation. For rows throughput matters more than an exact start
+/// time, so their delay is long enough for a test in Python.
 const LINGER: Duration = Duration::from_millis(10);
 const LINGER_OF_ROW: Duration = Duration::from_millis(50);
 
@@ -75,7 +75,7 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
             // A shell would fail with this exit status, so this counts as the user's failure. The log gives the reason.
             let reason = task.mask_text(&format!("the command cannot be started: {reason}"));
             task.note(&reason).await;
-            // A row that has not started gave no answer, and an error before the command is not scored.
+            // A row whose command could not start has given no answer, so report an error, which is not scored.
             if task.job.spec.features.row.is_some() { End::error(reason) } else { End::of(Outcome::Failed { exit }) }
         }
         Err(EngineError::CannotStart { reason, exit: None }) if !task.job.spec.features.shape.is_empty() => {
@@ -98,8 +98,8 @@ async fn noted(task: &mut Task, end: End) -> End {
     end
 }
 
-/// Starts the command once it has its `go` (P18) and its caches. The step may wait for these for as long as its
-/// timeout, and then still has the whole timeout to run.
+/// Starts the command once it has the locks on its caches and, if it is exclusive, the coordinator's permission (P18).
+/// The step may wait for these for as long as its timeout, and then still has the whole timeout to run.
 async fn start_when_free<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -125,7 +125,7 @@ async fn start_when_free<E: Engine>(
     }
 }
 
-/// This call is not retried, because the command may have started even though no response arrived.
+/// Starts the command. This call is not retried, because the command may have started even though no response arrived.
 async fn start<E: Engine>(context: &Context<E>, task: &Task, command: &CommandSpec) -> Result<Running, EngineError> {
     if task.workspace.is_supervised() {
         // Starting a command through a supervisor takes under 1 ms, and does not involve the Engine.
@@ -220,8 +220,9 @@ async fn follow<E: Engine>(
     End { may_still_run, usage: exit.and_then(|exit| exit.usage).map(Box::new), ..end }
 }
 
-/// Writes the output while the command runs, also while it is being stopped. Returns how the command ended, and whether
-/// anything of it may still run. An error of the spool ends this at once: further output would be lost.
+/// Writes the command's output to the spool while the command is running or being stopped. Returns how the command
+/// ended, and whether any of its processes might still be running. A spool error ends this function at once, because
+/// further output would be lost.
 async fn write_output_until_end<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -231,7 +232,7 @@ async fn write_output_until_end<E: Engine>(
 ) -> std::io::Result<(Ended, bool)> {
     let Running { exit, output, spooled: acked } = running;
     let stop_reading = CancellationToken::new();
-    // P15: once nothing of the command runs, its last output is written even if there is no space.
+    // P15: once all of the command's processes have ended, its last output is written even if there is no space.
     let over = stop_reading.child_token();
     let claim = task.attempt.claim.clone();
     let image = task.image;
@@ -245,7 +246,7 @@ async fn write_output_until_end<E: Engine>(
         context.reporter.send_within(Event::Started(started), linger).await;
         context.attempts.running(&claim, image).await;
     };
-    // Owns copies of what it needs from `task`, because `write_all` borrows `task.spool` meanwhile.
+    // The watcher owns copies of what it needs from `task`, because `write_all` borrows `task.spool` meanwhile.
     let watcher = Watcher {
         container: task.workspace.container().clone(),
         attempt: task.attempt.clone(),
@@ -271,13 +272,14 @@ async fn write_output_until_end<E: Engine>(
     let written = task.spool.write_all(output, &acked, command_over, stop_reading.clone());
     tokio::select! {
         biased;
-        // `watched` holds the exit, which must be dropped before the output (see `Running`).
+        // `watched` holds the receiver of the exit status, which must be dropped before the receiver of the output (see
+        // `Running`).
         both = async { tokio::try_join!(watched, written) } => both.map(|(ended, ())| ended),
         never = extend_lease => never,
     }
 }
 
-/// Waits for the end of a command, or ends it.
+/// Waits for a command to end, and stops it on a timeout or on request.
 struct Watcher {
     container: ContainerName,
     attempt: AttemptHandle,
@@ -285,12 +287,12 @@ struct Watcher {
     deadline: Instant,
     /// Cancelled when no more output will come, though its channel may stay open.
     stop_reading: CancellationToken,
-    /// Cancelled when nothing of the command runs any more.
+    /// Cancelled when all of the command's processes have ended.
     over: CancellationToken,
 }
 
 impl Watcher {
-    /// Returns how the command ended, and whether anything of it may still run.
+    /// Waits for the command to end. Returns how it ended, and whether any of its processes might still be running.
     async fn watch<E: Engine>(self, context: &Context<E>, mut exit: ExitReceiver) -> (Ended, bool) {
         let mut stop = self.attempt.stop.clone();
         let ended = tokio::select! {
@@ -315,7 +317,7 @@ impl Watcher {
             return (ended, true);
         }
         self.over.cancel();
-        // Output from before the stop belongs to the log.
+        // Keep reading, because output that was printed before the stop belongs in the log.
         let exit = exit_after_stop(&mut exit, &self.attempt.progress).await;
         if exit.is_none() {
             self.stop_reading.cancel();
@@ -339,7 +341,7 @@ impl Watcher {
                 context.attempts.cancelled(&self.attempt.claim, by).await;
                 self.grace
             }
-            // Nobody will read the last output of an abandoned attempt.
+            // An abandoned attempt gets no grace period, because nobody will read its last output.
             Ended::Stopped(StopReason::Abandoned, _) => Duration::ZERO,
             Ended::TimedOut(_) | Ended::Exited(_) => self.grace,
         }
@@ -431,8 +433,9 @@ fn end_of<E: Engine>(context: &Context<E>, ended: Ended, timeout: Duration) -> E
     }
 }
 
-/// Promise 2: an exit code is one that the kernel reported. A command that ran past its timeout has timed out, whether
-/// this worker ended it or its supervisor did while the worker was away (P17).
+/// Turns a command's exit into its outcome. Promise 2: only exit codes that come from the kernel are reported. A
+/// command that ran past its timeout has timed out, whether this worker ended it or its supervisor did while the worker
+/// was away (P17).
 fn outcome(exit: Exit, timeout: Duration) -> Outcome {
     if exit.out_of_lease {
         return exclusive::out_of_lease(); // P18

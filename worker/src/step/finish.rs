@@ -31,7 +31,8 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
         end = Box::pin(snapshot::commit_cancelled(context, &mut task, end, by)).await;
     }
     let output = finish_spool(&mut task, &mut end).await;
-    // With `hands_over_failed` a cancel was handled above, or is too late: the files could not be committed any more.
+    // With `hands_over_failed`, ignore a cancellation here. Either it was handled above, or it came too late for the
+    // files to be committed.
     let stop =
         task.attempt.stop.reason().filter(|stop| !(hands_over_failed && matches!(stop, StopReason::Cancelled(_))));
     let abandoned = stop == Some(StopReason::Abandoned);
@@ -67,7 +68,8 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     }
 }
 
-/// After adoption, the recorded outcome may be the only evidence of the cancellation.
+/// Returns who cancelled the attempt, if anyone did. After adoption, the recorded outcome may be the only evidence of
+/// the cancellation.
 fn cancelled_by(task: &Task, end: &End) -> Option<CancelledBy> {
     match (task.attempt.stop.reason(), &end.outcome) {
         (Some(StopReason::Cancelled(by)), _) => Some(by),
@@ -76,7 +78,7 @@ fn cancelled_by(task: &Task, end: &End) -> Option<CancelledBy> {
     }
 }
 
-/// Returns the final offsets of the output.
+/// Closes and syncs the spool, and returns the final offsets of the output.
 async fn finish_spool(task: &mut Task, end: &mut End) -> Offsets {
     match task.spool.finish().await {
         Ok(output) => output,
@@ -113,8 +115,8 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
     Finished { claim: task.attempt.claim.clone(), result }
 }
 
-/// Writes the record, then queues `finished` (P9). `false` if the attempt was abandoned at the last moment: it is
-/// forgotten.
+/// Writes the record, then queues `finished` (P9). If the attempt was abandoned at the last moment, forgets it and
+/// returns `false`.
 pub(super) async fn report<E: Engine>(
     context: &Context<E>,
     attempt: &AttemptHandle,
@@ -132,8 +134,8 @@ pub(super) async fn report<E: Engine>(
     true
 }
 
-/// P12: removes a stale snapshot if it is ephemeral. A cached one may be in use by others, so it stays in the result:
-/// the cleanup of runs removes only what the journal names (P27).
+/// P12: removes a stopped attempt's snapshot, unless the snapshot has a cache key. Other runs might be using a cached
+/// snapshot. It stays in the result, because the cleanup of runs removes only snapshots that the journal names (P27).
 async fn discard_ephemeral<E: Engine>(context: &Context<E>, fence: &Fence, snapshot: &mut Option<SnapshotId>) {
     if let Some(ephemeral) = snapshot.take_if(|id| *id == SnapshotId::ephemeral(fence)) {
         commit::remove_snapshot(context, &ephemeral).await;

@@ -139,7 +139,7 @@ async fn start_from_staged<E: Engine>(
     inject_files(context, task, Some(staged.has)).await.map(|()| Prepared::Container)
 }
 
-/// Takes a spare container of the fork, or creates one from `image`.
+/// Takes a container that a sibling in `fork` has left, or else creates a container from `image`.
 async fn start_from<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -199,8 +199,8 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
     Ok(())
 }
 
-/// The step's image or snapshot is gone or damaged. If it has one of Longshore's names, this removes what is left of
-/// it, so that it is fetched or rebuilt.
+/// Handles an image or snapshot that is missing or damaged. If it has one of Longshore's names, its remains are
+/// removed, so that it is fetched or rebuilt.
 async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: String, error: EngineError) -> End {
     context.host_disk.image_lost.send_replace(());
     let image = SnapshotId(image);
@@ -210,7 +210,7 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
         return End::infra(InfraStage::Prepare, InfraCause::SnapshotLost);
     }
     if image.is_cached() {
-        // A staged snapshot, which the next attempt makes again.
+        // The image is a staged snapshot (one with the sources already unpacked), which the next attempt makes again.
         commit::remove_snapshot(context, &image).await;
         return End::unprepared(error);
     }
@@ -220,7 +220,8 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
     End::infra(InfraStage::Prepare, InfraCause::ImageMissing.with(error))
 }
 
-/// If the future is dropped halfway, the container has only some of the files, and is removed.
+/// Copies the step's sources and inputs into its container. If the future is dropped halfway, the container has only
+/// some of the files, and is removed.
 async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) -> Result<(), End> {
     features::before_files(context, task, staged).await;
     let container = task.workspace.container();

@@ -23,8 +23,8 @@ use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
 use crate::workspace::Workspace;
 
-/// Runs a claimed attempt in a task of its own, or continues an adopted one from what was `found`. `held` is dropped at
-/// its end.
+/// Runs a claimed attempt in a task of its own, or continues an adopted one from what was `found`. `held` is dropped
+/// when the task ends.
 pub(crate) fn spawn<E: Engine>(
     context: &Arc<Context<E>>,
     job: Job,
@@ -45,7 +45,8 @@ pub(crate) fn spawn<E: Engine>(
     });
 }
 
-/// Frees the slot once `finished` is queued; the container is cleaned up afterwards.
+/// Runs an attempt through all its phases. Frees the slot once `finished` is queued; the container is cleaned up
+/// afterwards.
 async fn run<E: Engine>(
     context: &Arc<Context<E>>,
     job: Job,
@@ -112,7 +113,8 @@ async fn open_spool<E: Engine>(
     let limits = OutputLimits { held: context.config.spool_bytes_max, total };
     let progress = attempt.progress.clone();
     let share = Arc::clone(&attempt.share);
-    // A found spool is continued even if the attempt starts from the beginning: the coordinator may have some of it.
+    // Continue an existing spool even if the attempt starts from the beginning, because the coordinator might already
+    // have part of that output.
     let spool = SpoolWriter::open(&attempt.spool, found, progress, share, limits).await?;
     Ok(spool.showing(attempt.partials.clone()))
 }
@@ -136,7 +138,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         },
         FoundState::Command { ran, running } => exec::resume(context, task, running, ran).await,
         FoundState::Result(CommandResult { outcome, exec_ms, usage, outputs, observed }) => {
-            // The last incarnation may have begun its commit.
+            // The worker's previous process might have begun a commit, so the container must not be reused.
             task.workspace.doubt();
             task.outputs = outputs;
             task.observed = observed.map(|it| *it).unwrap_or_default();
@@ -162,7 +164,8 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
     end
 }
 
-/// A command that ran without some of its files has neither passed nor failed: the fleet retries it.
+/// Changes the outcome to `infra` if the container has lost an image layer, so that the fleet retries the step. A
+/// command that ran without some of its files has neither passed nor failed.
 async fn unless_files_lost<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
     if !end.outcome.is_passed() && !end.outcome.is_users_failure() {
         return end;

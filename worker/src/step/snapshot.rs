@@ -17,7 +17,7 @@ const DISK: &str = "disk";
 /// Commits the container if the job asks for it, or as a checkpoint: when losing it would repeat too much work
 /// ([`commit_cause`](crate::policy::commit_cause)).
 pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
-    // Something may still write to the container, or nobody will need its files.
+    // Do not commit if a process might still be writing to the container, or if nobody will need its files.
     let stopped = matches!(task.attempt.stop.reason(), Some(StopReason::Cancelled(_) | StopReason::Abandoned));
     if end.may_still_run || stopped {
         return end;
@@ -75,7 +75,7 @@ async fn commit_failed(task: &mut Task, end: End, error: EngineError) -> End {
         EngineError::ReservedNames { .. } => InfraCause::ReservedNames.with(error),
         error => error.to_string().into(),
     };
-    // The user's failure stays the outcome: no step starts from its files.
+    // A step that had already failed keeps its outcome. Only a step that passed becomes `infra`.
     let usage = end.usage.clone();
     let end = if end.outcome.is_passed() { End::infra(InfraStage::Snapshot, reason) } else { end };
     // A commit that got no response may still be running, so the container is removed before the attempt's end is
@@ -83,7 +83,7 @@ async fn commit_failed(task: &mut Task, end: End, error: EngineError) -> End {
     End { may_still_run: true, usage, ..end }
 }
 
-/// Writes the command's output and result to the disk: the next incarnation takes both from there.
+/// Writes the command's output and result to the disk, where a restarted worker can find them.
 pub(super) async fn record_result<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) -> std::io::Result<()> {
     task.spool.close().await?;
     let ended = CommandResult {

@@ -38,17 +38,17 @@ pub(crate) struct Task {
     pub(crate) image: Option<ImageHash>,
     /// The images of the step's services and the bases of its builds, as far as this incarnation has found them.
     pub(crate) other_images: ImageContents,
-    /// The staged snapshot that its run must keep (P36).
+    /// The snapshot with unpacked sources that the attempt started from, which its run must keep (P36).
     pub(crate) staged: Option<Box<SnapshotId>>,
     /// The slot that a sandbox holds until it is running (P34).
     pub(crate) slot_to_start: Option<OwnedSemaphorePermit>,
     /// The attempt is a sandbox that keeps running while this worker stops. The worker does nothing more with it.
     pub(crate) is_left: bool,
-    /// Whether its command was started.
+    /// Whether the attempt's command was started.
     pub(crate) started: bool,
     /// The step's secrets, once they have arrived (P29).
     pub(crate) secrets: Vec<Secret>,
-    /// The test reports that earlier steps have left in its container or in its caches.
+    /// The test reports that earlier steps have left in the attempt's container or caches.
     pub(crate) inherited_reports: Inherited,
     /// Whether the supervisor reported that the command wrote a summary.
     pub(crate) wrote_summary: bool,
@@ -74,11 +74,11 @@ pub(crate) struct Found {
     pub(crate) spool: Option<Position>,
     /// The parent's container, if the attempt took it.
     pub(crate) taken: Option<Box<ParkedContainer>>,
-    /// The image that its files come from, if the record has it.
+    /// The image that the attempt's files come from, if the record has it.
     pub(crate) image: Option<ImageHash>,
     /// The attempt's share of the host, unless the attempt starts from the beginning.
     pub(crate) room: Option<Room>,
-    /// The test reports that its container had before it began.
+    /// The test reports that the container had before the attempt began.
     pub(crate) inherited_reports: Inherited,
     pub(crate) state: FoundState,
 }
@@ -91,15 +91,15 @@ pub(crate) enum FoundState {
     Nothing,
     /// The attempt had taken its parent's container. No command was started there.
     TakenContainer,
-    /// Its command was started.
+    /// The attempt's command was started.
     Command {
         /// The time since the command started.
         ran: Duration,
         running: Running,
     },
-    /// Its command had ended, and its container was about to be committed.
+    /// The attempt's command had ended, and its container was about to be committed.
     Result(CommandResult),
-    /// Its container did not survive the restart, or cannot be used.
+    /// The attempt's container did not survive the restart, or cannot be used.
     Lost(InfraReason),
 }
 
@@ -112,7 +112,7 @@ pub(crate) struct End {
     pub(crate) snapshot: Option<SnapshotId>,
     /// The size of the snapshot's own layer.
     pub(crate) snapshot_bytes: Option<u64>,
-    /// Boxed, because many functions return an `End` as their error.
+    /// The command's resource usage. It is boxed, because many functions return an `End` as their error.
     pub(crate) usage: Option<Box<Usage>>,
     /// Whether any of the attempt's processes may still be running.
     pub(crate) may_still_run: bool,
@@ -121,7 +121,7 @@ pub(crate) struct End {
 }
 
 impl End {
-    /// Nothing runs, and no files are kept.
+    /// An `End` with this outcome, no running processes and no snapshot.
     pub(crate) fn of(outcome: Outcome) -> Self {
         Self {
             outcome,
@@ -134,12 +134,12 @@ impl End {
         }
     }
 
-    /// The fleet failed, not the user's command.
+    /// The `End` for a failure of the infrastructure rather than of the user's command.
     pub(crate) fn infra(stage: InfraStage, reason: impl Into<InfraReason>) -> Self {
         Self::of(Outcome::infra(stage, reason))
     }
 
-    /// An Engine call failed while the step was prepared.
+    /// The `End` for an Engine call that failed while the step was being prepared.
     #[expect(clippy::needless_pass_by_value, reason = "what `map_err` wants")]
     pub(crate) fn unprepared(error: EngineError) -> Self {
         if let EngineError::RateLimited { reference, .. } = &error {
@@ -149,17 +149,18 @@ impl End {
         Self::infra(InfraStage::Prepare, error.to_string())
     }
 
-    /// The step itself is wrong. `reason` is for its author.
+    /// The `End` for a mistake in the step itself. `reason` is a message for the step's author.
     pub(crate) fn error(reason: impl Into<String>) -> Self {
         Self::of(Outcome::Error { reason: reason.into() })
     }
 
-    /// The Engine rejected a step's custom container settings (its shape). The container may exist anyway.
+    /// The `End` for a step whose custom container settings (its shape) the Engine has rejected. The container might
+    /// exist anyway.
     pub(crate) fn wrong_shape(reason: &str) -> Self {
         Self { may_still_run: true, ..Self::error(format!("the step cannot start with its settings: {reason}")) }
     }
 
-    /// The attempt was stopped.
+    /// The `End` for an attempt that was told to stop.
     pub(crate) fn stopped(reason: StopReason, stage: InfraStage) -> Self {
         match reason {
             StopReason::Cancelled(by) => Self::of(Outcome::Cancelled { by }),
@@ -177,13 +178,13 @@ impl Task {
         (outcome.is_passed() || outcome.is_users_failure() || was_cancelled) && !may_still_run
     }
 
-    /// The snapshot of its cache key, if it has one.
+    /// The snapshot name for the step's cache key, if the step has a key.
     pub(crate) fn cache_snapshot(&self) -> Option<SnapshotId> {
         let Handover::Cached { id } = &self.job.handover else { return None };
         Some(id.on_image(self.image.unwrap_or_else(|| ImageHash::unknown(&self.fence))))
     }
 
-    /// Records how long its command ran.
+    /// Records how long the attempt's command ran.
     pub(crate) fn set_run_time(&mut self, ran: Duration) {
         self.phases.exec_ms = u64::try_from(ran.as_millis()).unwrap_or(u64::MAX);
         self.workspace.add_run(self.phases.exec_ms);
@@ -204,7 +205,7 @@ impl Task {
     }
 }
 
-/// Drops `work` if the attempt is stopped first.
+/// Runs `work`, but cancels it if the attempt is told to stop first.
 pub(super) async fn unless_stopped<T>(
     stop: &mut Stop,
     stage: InfraStage,
@@ -217,7 +218,7 @@ pub(super) async fn unless_stopped<T>(
     }
 }
 
-/// Drops `work` if a stop leaves no time for it.
+/// Runs `work`, but cancels it if the attempt has been told to stop and its time for collecting outputs runs out.
 pub(super) async fn in_time<T>(stop: &mut Stop, work: impl Future<Output = T>) -> Result<T, End> {
     tokio::select! {
         biased;

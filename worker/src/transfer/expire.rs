@@ -1,5 +1,6 @@
-//! Deletes the manifests of ephemeral snapshots that have left the Engine and that no run needs. Each deletion is tried
-//! only once. Many registries forbid deletion, and then their own retention rules must remove the manifests.
+//! Deletes a pushed manifest from the registry once its ephemeral (uncached) snapshot has left the Engine and no run
+//! needs it. Each deletion is tried only once. Many registries forbid deletion, and then their own retention rules must
+//! remove the manifests.
 
 use std::time::Duration;
 
@@ -7,10 +8,11 @@ use longshore_engine::Engine;
 
 use super::shared::{PushedManifest, Shared};
 
-/// Unless the coordinator has released it, a manifest stays this long: the snapshot may have been removed by hand.
+/// How long a manifest is kept if the coordinator has not released it. Its snapshot might have been removed from the
+/// Engine by hand while a run still needs it.
 const UNRELEASED_FOR: Duration = Duration::from_hours(24);
 
-/// Runs until it is dropped. Returns at once without a registry.
+/// Deletes unneeded manifests periodically, until the future is dropped. Returns at once if the worker has no registry.
 pub(super) async fn run<E: Engine>(shared: &Shared<E>) {
     let Some(address) = &shared.address else { return };
     let context = &shared.context;

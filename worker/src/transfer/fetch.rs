@@ -1,4 +1,5 @@
-//! Loads a pushed snapshot into the Engine. Only the layers that it lacks are downloaded, straight into the load.
+//! Loads a pushed snapshot into the Engine. Only the missing layers are downloaded, and they are streamed straight to
+//! the Engine.
 
 use bytes::Bytes;
 use longshore_engine::layers::{Digest, LayerPiece, Load, Present, Route};
@@ -34,7 +35,8 @@ pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress
             shared.context.host_disk.note_use(&order.snapshot);
             return TransferEnd::Fetched;
         };
-        // This Engine may need a whole archive, or has lost a layer meanwhile.
+        // Retry a refused load with a whole image archive. The Engine might require one, or might have lost a layer in
+        // the meantime.
         if route == Route::Quick
             && matches!(error, TransferError::Engine(EngineError::Refused { operation: "load", .. }))
         {
@@ -58,7 +60,8 @@ pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress
     TransferEnd::Failed { fault, reason }
 }
 
-/// Clears the way for the next fetch. The Engine stores a lost layer again only when no image or container has it.
+/// Removes the snapshots that have lost a layer, so that the next fetch can succeed. The Engine stores a lost layer
+/// again only when no image or container has it.
 async fn remove_damaged<E: Engine>(context: &Context<E>) {
     context.host_disk.image_lost.send_replace(());
     for id in context.snapshots.all() {
@@ -103,7 +106,8 @@ async fn fetch_once<E: Engine>(
     let load = Load { snapshot, config: &config, layers: &layers, present: &present, scratch: context.disk.dir() };
     tokio::try_join!(download(&target, missing, &pieces), async { Ok(context.engine.load(load, received).await?) })?;
     progress.moved(missing.iter().map(|blob| blob.annotations.unpacked).sum());
-    // Add the snapshot before unlocking the layers, because waiting fetches use it as a hint.
+    // Add the snapshot before unlocking the layers, because waiting fetches look for their layers in the listed
+    // snapshots.
     context.snapshots.add(snapshot);
     for (layer, blob) in layers[unpushed..].iter().zip(&blobs) {
         shared.remember(layer, blob).await;
@@ -111,7 +115,7 @@ async fn fetch_once<E: Engine>(
     Ok(())
 }
 
-/// Where the blobs are, and the manifest.
+/// Downloads a pushed snapshot's manifest. Also returns the store or registry that has its blobs.
 async fn open<'a, E: Engine>(shared: &'a Shared<E>, from: &Location) -> Result<(Target<'a>, Bytes), TransferError> {
     match from {
         Location::Blobs { manifest, .. } => {
@@ -157,7 +161,8 @@ fn bases(order: &Fetch) -> impl Iterator<Item = String> {
     [order.base.clone()].into_iter().chain(order.built_from.iter().map(|image| on_this_platform(image)))
 }
 
-/// The layers that the Engine has: at least the `unpushed` ones, for which this pulls the base image.
+/// Finds which of a snapshot's layers the Engine has. The lowest `unpushed` layers cannot be downloaded with the
+/// snapshot, so this pulls the base image if they are missing.
 async fn find_layers<E: Engine>(
     context: &Context<E>,
     order: &Fetch,
@@ -195,7 +200,7 @@ async fn download(
             unpacked => unpacked?,
         }
     }
-    // If the load has stopped reading, it reports its own error.
+    // Ignore a send error. If `Layers::load` has stopped reading, it reports its own error.
     let _ = load.send(LayerPiece::End).await;
     Ok(())
 }

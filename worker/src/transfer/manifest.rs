@@ -10,7 +10,7 @@ use crate::remote::registry::MANIFEST_TYPE;
 pub(super) const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
 pub(super) const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 
-/// A pushed snapshot.
+/// The OCI manifest of a pushed snapshot.
 #[derive(Debug, Deserialize)]
 pub(super) struct Manifest {
     pub(super) config: Descriptor,
@@ -20,8 +20,8 @@ pub(super) struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest includes the snapshot's name, so that deleting it never deletes the manifest of another snapshot
-    /// with the same content.
+    /// Encodes the manifest as JSON. It includes the snapshot's name, so that deleting it never deletes the manifest of
+    /// another snapshot with the same content.
     pub(super) fn encode(&self, snapshot: &SnapshotId) -> Bytes {
         let manifest = serde_json::json!({
             "schemaVersion": 2,
@@ -34,7 +34,7 @@ impl Manifest {
     }
 }
 
-/// A blob.
+/// The OCI descriptor of a blob.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Descriptor {
@@ -69,7 +69,7 @@ pub(super) fn diff_ids(config: &[u8]) -> serde_json::Result<Vec<Digest>> {
     Vec::deserialize(&serde_json::from_slice::<serde_json::Value>(config)?["rootfs"]["diff_ids"])
 }
 
-/// Annotations are strings.
+/// Serializes a number as text, because OCI annotations must be strings.
 mod as_text {
     use serde::{Deserialize as _, Deserializer, Serializer};
 

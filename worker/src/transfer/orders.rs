@@ -1,4 +1,5 @@
-//! Runs each order in a task of its own, and answers it with an event.
+//! Runs the coordinator's orders to push, fetch or resolve an image. Each order gets its own task, and is answered with
+//! an event.
 
 use std::sync::Arc;
 
@@ -26,8 +27,8 @@ use crate::state::reporter::ANSWERS_MAX;
 /// How many orders may be unanswered. Further ones are dropped, and the coordinator repeats them.
 const ORDERS_MAX: usize = 256;
 
-/// How many pushes run at once, and how many fetches. One transfer saturates a disk or a network, but the others let
-/// small layers pass a large one. Each takes up to 24 MiB of memory.
+/// How many pushes run at once, and how many fetches. One transfer saturates a disk or a network, but running several
+/// keeps small layers from waiting behind a large one. Each takes up to 24 MiB of memory.
 const RUNNING_MAX: usize = 4;
 
 /// What the coordinator asks for.
@@ -49,7 +50,7 @@ pub(crate) struct Orders<E> {
 }
 
 impl<E: Engine> Orders<E> {
-    /// The tasks that run the orders join `tasks`, and end when the worker sends no more events.
+    /// Creates the runner of orders. Its tasks are added to `tasks`, and end when the worker stops sending events.
     pub(crate) fn new(context: &Arc<Context<E>>, tasks: &Tasks) -> Arc<Self> {
         let orders = Arc::new(Self {
             shared: Shared::new(Arc::clone(context)),
@@ -87,7 +88,7 @@ impl<E: Engine> Orders<E> {
         });
     }
 
-    /// No run needs this snapshot any more, so its manifest may be deleted from the registry.
+    /// Records that no run needs this snapshot any more, so its manifest may be deleted from the registry.
     pub(crate) async fn release(&self, snapshot: &SnapshotId) {
         if let Some(pushed) = self.shared.manifests.lock().await.get_mut(snapshot) {
             pushed.released = true;
@@ -143,7 +144,7 @@ fn foreign(snapshot: &SnapshotId, fault: TransferFault) -> TransferEnd {
     TransferEnd::Failed { fault, reason: format!("{snapshot} is not the name of a snapshot") }
 }
 
-/// P24: what a name stands for on this Engine.
+/// P24: resolves an image name on this Engine, and returns the event that reports the image's content.
 async fn resolve<E: Engine>(images: &RunImages<'_, E>, name: &str, pull: bool) -> Event {
     let found = describe(images, name, pull).await;
     let rate_limited = matches!(found, Err(EngineError::RateLimited { .. }));

@@ -1,7 +1,7 @@
 //! Compresses and hashes a layer, in one pass.
 //!
-//! The result is one ordinary gzip member. Its chunks are compressed independently, so several threads share the work,
-//! and equal layers give equal blobs on every host.
+//! The result is one ordinary gzip stream with a single header. Its chunks are compressed independently, so several
+//! threads share the work, and equal layers give equal blobs on every host.
 
 use std::io::{self, Read as _, Write as _};
 
@@ -24,19 +24,20 @@ use crate::remote::Upload;
 /// How many chunks are compressed at once. Four threads keep up with the one that reads and hashes.
 const CHUNKS: usize = 4;
 
-/// A chunk is compressed only if samples of it shrink by a tenth. Archives and media do not, and storing them
-/// uncompressed is many times faster.
+/// The size of each sample that tests whether a chunk is compressible. A chunk is compressed only if samples of it
+/// shrink by a tenth. Archives and media do not, and storing them uncompressed is many times faster.
 const SAMPLE_BYTES: usize = 2048;
 const SAMPLE_EVERY: usize = CHUNK_BYTES / 4;
 
-/// RFC 1952: deflate, no name, no time, unknown system.
+/// The gzip header (RFC 1952): deflate, no file name, no time, unknown operating system.
 const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 
-/// RFC 1951: the last block, stored and empty.
+/// The final deflate block (RFC 1951), which is uncompressed and empty.
 const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
 
-/// Returns a future that does the work, and a stream of the bytes that the future produces while it is polled. Unless
-/// the tar has this diff id, the future fails with [`TransferError::Damaged`] and the stream ends with an error.
+/// Compresses and hashes a layer's tar. Returns a future that does the work, and a stream of the bytes that the future
+/// produces while it is polled. Unless the tar has this diff id, the future fails with [`TransferError::Damaged`] and
+/// the stream ends with an error.
 pub(super) fn pack(
     tar: LayerReader,
     diff_id: &Digest,
@@ -85,7 +86,7 @@ struct Input {
 }
 
 impl Input {
-    /// The next chunks; none at the end.
+    /// Reads and hashes the next chunks. The list is empty at the end of the tar.
     fn read(mut self) -> io::Result<(Self, Vec<Vec<u8>>)> {
         let mut chunks = Vec::new();
         while chunks.len() < CHUNKS {
@@ -103,7 +104,8 @@ impl Input {
 }
 
 struct Output {
-    /// `None` marks the end of a complete blob. If the reader has stopped, it reports its own error.
+    /// Sends the compressed chunks to the upload. `None` marks the end of a complete blob. If the reader has stopped,
+    /// it reports its own error.
     out: mpsc::Sender<Option<Bytes>>,
     sha256: Sha256,
     blake3: Box<blake3::Hasher>,

@@ -9,13 +9,13 @@ use longshore_protocol::transfer::TransferFault;
 use crate::metrics::TRANSFER_RETRIES;
 use crate::remote::RemoteError;
 
-/// Retries without progress wait 0.2, 0.4, 0.8 and 1.6 s. After that the coordinator decides, because it can use other
-/// hosts.
+/// The maximum number of retries without progress. They wait 0.2, 0.4, 0.8 and 1.6 s. After that the coordinator
+/// decides, because it can use other hosts.
 const RETRIES_MAX: u32 = 4;
 const WAIT_FIRST: Duration = Duration::from_millis(200);
 
-/// Registries limit requests per minute, or per few minutes. A server that asks for a longer wait fails the transfer,
-/// so that the steps that wait for it end with the reason.
+/// The longest `Retry-After` that is honoured. Registries limit requests per minute, or per few minutes. A longer wait
+/// fails the transfer, so that the steps that depend on it end and show the reason.
 const WAIT_MAX: Duration = Duration::from_mins(10);
 
 /// How many errors a transfer lists. This is enough for troubleshooting, and keeps the event small.
@@ -32,7 +32,7 @@ pub(super) enum TransferError {
     /// The content of a layer or blob does not match its hash.
     #[error("{0}")]
     Damaged(String),
-    /// The coordinator must act.
+    /// A failure that the worker does not retry, and that the coordinator must handle.
     #[error("{1}")]
     Fault(TransferFault, String),
 }
@@ -53,7 +53,7 @@ impl Progress {
         self.failures = 0;
     }
 
-    /// Waits until the next try, or returns the error if there is to be none.
+    /// Waits until the next try, or returns the error if it is not to be retried.
     pub(super) async fn retry(&mut self, error: TransferError) -> Result<(), TransferError> {
         let asked = match &error {
             TransferError::Remote(RemoteError::Transient { wait, .. }) => *wait,

@@ -71,7 +71,7 @@ async fn push_once<E: Engine>(
     push_manifest(shared, &target, snapshot, Manifest { config, layers }, progress).await
 }
 
-/// Returns the blobs of the layers from `first` on.
+/// Uploads an image's layers from index `first` on, and returns the descriptors of their blobs.
 async fn push_layers<E: Engine>(
     shared: &Shared<E>,
     target: &Target<'_>,

@@ -17,14 +17,16 @@ use crate::remote::RemoteError;
 use crate::remote::registry::{Address, Registry};
 use crate::state::context::Context;
 
-/// This many entries take about 2 MB. A forgotten layer is packed again, and a large one is sent to the coordinator
-/// again.
+/// How many compressed layers are remembered. This many entries take about 2 MB. A forgotten layer is packed again, and
+/// a large one is sent to the coordinator again.
 const PACKED_MAX: usize = 4096;
 
-/// How long a client keeps its connections and its token. Then credentials and certificate authorities are read again.
+/// How long a registry client keeps its connections and its token. Then credentials and certificate authorities are
+/// read again.
 const CLIENT_FOR: Duration = Duration::from_mins(1);
 
-/// A host without a registry may wait long for each pull that fails.
+/// How long to wait before retrying a failed pull of a base image. On a host that cannot reach a registry, each failing
+/// pull can take a long time.
 const PULL_AGAIN_AFTER: Duration = Duration::from_mins(10);
 
 #[derive(Clone)]

@@ -32,8 +32,8 @@ impl Target<'_> {
         }
     }
 
-    /// Uploads a blob unless it is there, and returns whether it did. Retries by itself, so that a layer is packed
-    /// once.
+    /// Uploads a blob unless the target already has it, and returns whether it was uploaded. Retries happen here, so
+    /// that the layer need not be compressed again.
     pub(super) async fn put(
         &self,
         blob: &Descriptor,
@@ -59,7 +59,7 @@ impl Target<'_> {
         Ok(true)
     }
 
-    /// Reads a small blob, and checks it.
+    /// Reads a small blob, and checks its hash.
     pub(super) async fn read(&self, download: Download, hash: &BlobHash) -> Result<Bytes, TransferError> {
         let bytes = collect(download).await?;
         if BlobHash::of(&bytes) == *hash {

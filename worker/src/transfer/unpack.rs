@@ -17,7 +17,8 @@ use crate::remote::Download;
 /// Deflate's largest window.
 const WINDOW_BITS: u8 = 15;
 
-/// Sends a layer to a load that is in progress. If the load has stopped reading, it reports its own error.
+/// Decompresses a downloading layer, and sends it to the Engine through `load`. Send errors are ignored, because the
+/// receiver reports its own error.
 pub(super) async fn unpack(
     mut download: Download,
     blob: &Descriptor,
@@ -55,8 +56,8 @@ struct Unpacker {
 }
 
 impl Unpacker {
-    /// Returns at most one chunk, however well the input was compressed. Gzip's trailer is consumed only after all
-    /// output.
+    /// Decompresses the next part of the input. Returns at most one chunk, however well the input was compressed.
+    /// Gzip's trailer is consumed only after all output.
     fn next(&mut self) -> Result<Vec<u8>, DecompressError> {
         let mut output = Vec::with_capacity(self.input.len().saturating_mul(4).clamp(CHUNK_BYTES / 16, CHUNK_BYTES));
         let before = self.gzip.total_in();

@@ -16,10 +16,11 @@ use super::progress::{Progress, TransferError};
 use super::target::Target;
 use crate::remote::{Content, RemoteError, Upload};
 
-/// Most layers of test steps are smaller, and so are not uploaded if the target has them.
+/// The largest blob that is kept in memory. Most layers of test steps are smaller, so their hash is known in time to
+/// skip the upload if the target already has them.
 const IN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Where a packed blob is.
+/// Whether a compressed blob has already been sent, or is buffered for upload.
 enum Packed {
     Sent,
     Buffered(Content),

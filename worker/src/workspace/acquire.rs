@@ -23,16 +23,17 @@ use crate::state::pool::{Next, Waiting};
 
 /// Where a child finds its parent's files.
 pub(crate) enum Inherited {
-    /// In the container that the workspace has now.
+    /// The files are in the container that the workspace has now.
     Container,
-    /// In the snapshot of this fork, which the Engine has. [`create`](Workspace::create) a container from it.
+    /// The files are in the snapshot of this fork, which the Engine has. [`create`](Workspace::create) a container from
+    /// it.
     Snapshot(Fork),
     Lost,
 }
 
 impl Workspace {
-    /// Finds the parent's files in its parked container, or else in a spare container or a snapshot, under any name
-    /// that it may have. `log` is told why a parked container does not fit.
+    /// Finds the parent's files in its parked container, or else in a spare container or a snapshot. Every name that
+    /// the snapshot could have is tried. If the parked container cannot be used, the reason is written to `log`.
     pub(crate) async fn inherit<E: Engine>(
         &mut self,
         context: &Context<E>,
@@ -63,7 +64,7 @@ impl Workspace {
             Taken::Snapshot(id) => Some(id),
             Taken::Nothing { because: None } => None,
             Taken::Nothing { because: Some(because) } => {
-                // If the disk fails here, finishing the spool fails too.
+                // Ignore the error. If the disk fails here, finishing the spool fails too and reports it.
                 let _ = log
                     .note(&format!("the step cannot use its parent's container and gets a new one: {because}"))
                     .await;
@@ -98,8 +99,8 @@ impl Workspace {
         let hosts = job.spec.features.services.iter().map(|service| service.name.clone()).collect();
         let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
         let created = container::create(context, &spec).await?;
-        // An earlier worker's findings were outdated, so the command was wrongly built for a supervisor. A retry will
-        // use the correct mode.
+        // What an earlier worker had detected about the Engine was outdated, so the command was wrongly built for a
+        // supervisor. A retry will use the correct mode.
         if context.config.findings.is_some() && context.supervised().await != self.supervised {
             let reason = "supervisors no longer work here".to_owned();
             return Err(EngineError::Refused { operation: "create", status: 409, reason });
@@ -116,7 +117,8 @@ impl Workspace {
 
 /// What a child gets of its parent's parked container.
 enum Taken {
-    /// The container, whose record is on disk, and what the parent has passed on with it.
+    /// The child has taken the container, and that is recorded on disk. The second value says whether a sibling can
+    /// reuse the container afterwards.
     Container(Box<ParkedContainer>, Option<Box<Next>>),
     /// The child cannot continue in the container, but this snapshot has the same files.
     Snapshot(SnapshotId),
@@ -136,7 +138,7 @@ impl Taken {
     }
 }
 
-/// Why a child gets nothing now, though another try may succeed.
+/// An error while taking a parent's container or files. A retry might succeed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TakeError {
     #[error("the worker's disk: {0}")]
@@ -145,8 +147,8 @@ pub(crate) enum TakeError {
     Engine(#[from] EngineError),
 }
 
-/// P19: gives a child its parent's parked container if the child can run in it, else the parent's files if possible.
-/// Waits until nobody else works with the container.
+/// P19: gives a child its parent's parked container if the child can run in it. Otherwise tries to give the child a
+/// snapshot of that container. Waits until nobody else works with the container.
 async fn take_parked<E: Engine>(
     context: &Context<E>,
     child: &AttemptHandle,
@@ -167,7 +169,7 @@ async fn take_parked<E: Engine>(
         return Ok(Taken::without_container(evict_parked(context, &mut locked, Cause::Unfit, Some(because)).await));
     }
     if parked.committed.is_none() && context.attempts.waiting_for(parent) > 1 {
-        // The coordinator expected one child, but the worker has two, because it sent one of them again for example.
+        // The coordinator expected one child, but two are waiting here, for example because a job was dispatched again.
         // The second child needs a snapshot.
         if let Err(because) = commit_parked(context, parked, Cause::Shared).await {
             return Ok(Taken::without_container(
@@ -177,7 +179,7 @@ async fn take_parked<E: Engine>(
     }
     let avoided_commit = parked.committed.is_none();
     let parked = parked.clone();
-    // From here on the container no longer stands for the parent's files, even if the next step fails.
+    // From here on the container no longer counts as a copy of the parent's files, even if what follows fails.
     locked.take();
     context.pool.forget(&locked.row);
     if let Err(error) = context.attempts.take_container(&child.claim, &parked).await {
@@ -192,7 +194,8 @@ async fn take_parked<E: Engine>(
     Ok(Taken::Container(parked, locked.row.next.clone().map(Box::new)))
 }
 
-/// Why a step cannot run in a parked container. Changes the container's limits to those of the step.
+/// Returns the reason, if any, why a step cannot run in a parked container. If the step fits, this also gives the
+/// container the step's resource limits.
 async fn misfit<E: Engine>(
     context: &Context<E>,
     job: &Job,

@@ -20,7 +20,8 @@ pub(crate) struct Committed {
     pub(super) took: Duration,
     /// A note for the step's log.
     pub(crate) note: Option<String>,
-    /// An earlier try got no answer and may still be running: nobody may continue in the container.
+    /// Whether an earlier try got no response and might still be running. If so, no step is allowed to continue in the
+    /// container.
     pub(super) in_doubt: bool,
 }
 
@@ -33,7 +34,7 @@ impl Workspace {
         id: &SnapshotId,
         cause: Cause,
     ) -> Result<Committed, EngineError> {
-        // The commit may still be running when a reset would begin.
+        // Never reset this container for a sibling, because the commit might still be running when the reset begins.
         self.lose(ContainerUse::FilesKept);
         if self.supervised {
             self.clean(context).await;
@@ -46,9 +47,9 @@ impl Workspace {
         Ok(committed)
     }
 
-    /// An Engine's commit ignores sockets: if a step replaced a file by a socket, the old file would be in the
-    /// snapshot. A cleaned container has neither the socket nor the old file, whether it is parked or restored from the
-    /// snapshot.
+    /// Cleans the container before a commit. An Engine's commit ignores sockets: if a step replaced a file by a socket,
+    /// the old file would be in the snapshot. A cleaned container has neither the socket nor the old file, whether it
+    /// is parked or restored from the snapshot.
     async fn clean<E: Engine>(&mut self, context: &Context<E>) {
         match clean(context, &self.container).await {
             Ok(()) if self.condition == Condition::Used => self.condition = Condition::Clean,

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use crate::metrics::PHASE_SECONDS;
 use crate::state::context::Context;
 
-/// This future must not be dropped halfway, or the Engine could create the container after the worker has tried to
-/// remove it.
+/// Marks a container as in use and creates it, with retries. This future must not be dropped halfway, or the Engine
+/// could create the container after the worker has tried to remove it.
 pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, EngineError> {
     context.containers.add(&spec.name);
     let call = || async {

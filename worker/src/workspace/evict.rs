@@ -29,12 +29,13 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
     let mut pressure = context.host_disk.pressure.subscribe();
     let mut image_lost = context.host_disk.image_lost.subscribe();
     loop {
-        // Do both before checking the pool, so that no change after the check is missed.
+        // Subscribe and read the stop flag before checking the pool, so that no change after the check is missed.
         let changed = context.pool.changed();
         let was_stopping = context.shutdown.stopping.is_cancelled();
         while let Some(row) = context.pool.choose_expired(|kind| context.limit(kind)) {
             let shared = Arc::clone(&context);
-            // Each row is chosen once. A slow commit must not hold up the others.
+            // Evict in a separate task, so that a slow commit does not delay other evictions. No container is chosen
+            // twice.
             context.cleanups.start_now(async move { evict(&shared, row).await });
         }
         let next = OptionFuture::from(context.pool.next_expiry(|kind| context.limit(kind)).map(sleep_until));
@@ -42,7 +43,8 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
             biased;
             () = context.shutdown.stopped.cancelled() => return,
             () = context.shutdown.stopping.cancelled(), if !was_stopping => {}
-            // The Engine cannot store a new copy of a lost layer while a container still uses that layer.
+            // Remove the containers that were kept for debugging. The Engine cannot store a new copy of a lost layer
+            // while a container still uses that layer.
             _ = image_lost.changed() => drop(context.pool.give_up(|it| matches!(it, WaitsFor::SessionOn(_)))),
             _ = pressure.changed() => {}
             () = changed => {}
@@ -51,11 +53,12 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
     }
 }
 
-/// Empties the pool when the worker stops. As long as there is `time` it commits parked containers, those with the most
-/// work first. Lost files are rebuilt from their lineage (P20).
+/// Empties the pool when the worker stops. Parked containers are committed until `time` runs out, starting with those
+/// that hold the most work. Lost files are later rebuilt by running their steps again (P20).
 pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
     let deadline = Instant::now() + time;
-    // A debug session may hold a retired container's lock for longer than the worker can wait.
+    // Handle the parked containers first. A debug session might hold a retired container's lock for longer than the
+    // worker can wait.
     let (parked, others): (Vec<_>, Vec<_>) = context.pool.all().into_iter().partition(|row| row.kind() == Kind::Parked);
     let mut all = Vec::new();
     for row in parked {
@@ -124,8 +127,8 @@ pub(super) async fn evict_parked<E: Engine>(
     parked.committed.ok_or(because)
 }
 
-/// Commits a parked container under the name that its children look for, unless it is committed already. The error says
-/// why no child may continue in it: a commit may still be running.
+/// Commits a parked container under the name that its children look for, unless it is committed already. After an error
+/// no child is allowed to continue in the container, because a commit might still be running.
 pub(super) async fn commit_parked<E: Engine>(
     context: &Context<E>,
     parked: &mut ParkedContainer,
@@ -150,7 +153,7 @@ pub(super) async fn commit_parked<E: Engine>(
             if committed.in_doubt { Err("a commit of it may still be running".to_owned()) } else { Ok(()) }
         }
         Err(error) => {
-            // Its children report the files as lost, and the parent is rebuilt (P20).
+            // The step's children report the files as lost, and the parent is rebuilt (P20).
             tracing::warn!(container = %parked.container, %error, "cannot commit a parked container");
             Err(error.to_string())
         }
@@ -168,7 +171,7 @@ pub(super) async fn remove<E: Engine>(context: &Context<E>, mut locked: Locked) 
             return;
         }
     };
-    // The row stays in the pool until the container is gone, because a snapshot is removed only after the containers
+    // The entry stays in the pool until the container is gone, because a snapshot is removed only after the containers
     // that were created from it.
     context.pool.withdraw(&locked.row);
     let row = Arc::clone(&locked.row);
@@ -177,7 +180,7 @@ pub(super) async fn remove<E: Engine>(context: &Context<E>, mut locked: Locked) 
     context.pool.forget(&row);
 }
 
-/// Deletes the record first, because a half-removed container must not be adopted.
+/// Removes a parked container. Deletes the record first, because a half-removed container must not be adopted.
 pub(super) async fn unpark<E: Engine>(context: &Context<E>, row: &Arc<Row>, parked: &ParkedContainer) {
     context.pool.append(Entry::Unparked { claim: parked.claim.clone() }).await;
     context.pool.forget(row);

@@ -35,7 +35,8 @@ use crate::state::pool::Next;
 /// The workspace of one attempt, from before its container exists until it is released.
 #[derive(Debug)]
 pub(crate) struct Workspace {
-    /// Named after the attempt that it was created for: this one, its parent or a sibling (P19).
+    /// The container's name. It comes from the attempt that the container was created for: this attempt, its parent or
+    /// a sibling (P19).
     container: ContainerName,
     made_with: MadeWith,
     supervised: bool,
@@ -45,7 +46,7 @@ pub(crate) struct Workspace {
     /// Where the container came from, once the workspace has one. The reason for a new container is lost when the
     /// worker restarts.
     origin: Option<ContainerUse>,
-    /// Set if siblings share containers.
+    /// Whether the next sibling can reuse the container. `None` if this step does not share containers with siblings.
     next: Option<Next>,
 }
 
@@ -62,7 +63,8 @@ enum Condition {
 }
 
 impl Workspace {
-    /// `taken` is the container that the attempt had taken before the worker's restart.
+    /// Creates an attempt's workspace, without creating a container. `taken` is the container that the attempt had
+    /// taken before the worker's restart.
     pub(crate) fn new(job: &Job, fence: &Fence, taken: Option<&ParkedContainer>, supervised: bool) -> Self {
         Self {
             container: Self::container_of(fence, taken),
@@ -75,7 +77,7 @@ impl Workspace {
         }
     }
 
-    /// The container of an attempt that begins, or is adopted.
+    /// The name of an attempt's container: the container that it has `taken`, or else its own.
     pub(crate) fn container_of(fence: &Fence, taken: Option<&ParkedContainer>) -> ContainerName {
         taken.map_or_else(|| ContainerName::of(fence), |taken| taken.container.clone())
     }
@@ -90,12 +92,12 @@ impl Workspace {
         self.supervised
     }
 
-    /// Where the container of a row came from.
+    /// For a data row, whether its container was reused, or why it needed a new one. `None` for other steps.
     pub(crate) fn container_use(&self, job: &Job) -> Option<ContainerUse> {
         self.origin.filter(|_| job.spec.features.row.is_some())
     }
 
-    /// Counts a command that ran in the container.
+    /// Adds a command's run time to the container's uncommitted work.
     pub(crate) fn add_run(&mut self, ms: u64) {
         self.chain.add_run(ms);
     }

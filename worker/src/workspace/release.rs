@@ -16,18 +16,19 @@ use crate::policy::{Cause, Fate, Kind};
 use crate::state::context::Context;
 use crate::state::pool::{Locked, Next, Waiting};
 
-/// A workspace whose step is being reported.
+/// A workspace that is halfway through its release, while its step's result is being reported.
 #[must_use = "others wait until it is completed"]
 pub(crate) struct Release {
     claim: AttemptId,
     container: ContainerName,
-    /// `None` means that the container will be removed.
+    /// The container's locked entry in the pool. `None` means that the container will be removed.
     in_pool: Option<Locked>,
     is_clean: bool,
 }
 
 impl Workspace {
-    /// Call before `finished` is reported. `committed` is the snapshot with its files.
+    /// Begins the release by adding the container to the pool, if `fate` keeps it. Call before `finished` is reported.
+    /// `committed` is the snapshot of the container's files, if there is one.
     pub(crate) fn release<E: Engine>(
         self,
         context: &Context<E>,
@@ -100,7 +101,8 @@ impl Release {
                     evict::evict_surplus(&shared, kind).await;
                 };
                 match kind {
-                    // A sibling is waiting for the container. The pool limits the number of these tasks.
+                    // Start at once, because a sibling is waiting for the container. The pool limits the number of
+                    // these tasks.
                     Kind::Spare => context.cleanups.start_now(cleanup),
                     Kind::Parked | Kind::Retired => context.cleanups.start(cleanup).await,
                 }

@@ -23,14 +23,14 @@ use crate::state::pool::{Next, Spare};
 const RESET_WAIT: Duration = Duration::from_millis(150);
 
 impl Workspace {
-    /// The fork of a row that starts from an image. Other steps without a parent have no siblings.
+    /// The fork (group of siblings) of a row that starts from an image. Other steps without a parent have no siblings.
     pub(crate) fn fork_of_image(&self, job: &Job, image: &str) -> Option<Fork> {
         let snapshot = SnapshotId(image.to_owned());
         let made_with = self.made_with.clone();
         job.spec.features.row.is_some().then(|| Fork { parent: None, snapshot, user: job.spec.user.clone(), made_with })
     }
 
-    /// Continues in a spare container. `false` if the fork has none for this step.
+    /// Takes a container that a sibling has left. Returns `false` if there is none that this step can use.
     pub(crate) async fn take_spare<E: Engine>(
         &mut self,
         context: &Context<E>,
@@ -47,7 +47,7 @@ impl Workspace {
             container::remove(context, &spare.container).await;
             return Ok(false);
         }
-        // P19: recorded like a parked container, so a restart adopts it in the same way.
+        // P19: record the spare container like a parked one, so that a restarted worker adopts it in the same way.
         let taken = ParkedContainer {
             // Use the child's claim, not the parent's, because the entry deletes the record of that claim's parked
             // container.
@@ -66,8 +66,8 @@ impl Workspace {
         Ok(true)
     }
 
-    /// Call when the workspace has a new container with exactly the files of the fork's parent: before sources are
-    /// injected.
+    /// Prepares a new container for later reuse by siblings, and records why a new container was needed. Call before
+    /// sources are injected, while the container has exactly the parent's files.
     pub(crate) async fn join<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) {
         let lost = context.pool.losses.take(&fork);
         if lost.is_some() {
@@ -109,7 +109,8 @@ impl Workspace {
         false
     }
 
-    /// Takes over the plan for reusing the container, as far as this step allows reuse.
+    /// Stores `next`, which says whether a sibling can reuse the container. Reuse is ruled out if this step or this
+    /// worker does not allow it.
     pub(super) fn pass_on<E: Engine>(&mut self, context: &Context<E>, job: &Job, next: Next) {
         self.next = self.may_share(context).then_some(next);
         if !policy::leaves_container_to_sibling(job) {

@@ -7,8 +7,8 @@ use sha2::{Digest as _, Sha256};
 
 const PREFIX: &str = "sha256:";
 
-/// `sha256:` and 64 hex digits, so it is safe in a path or a URL. The digest of a layer's uncompressed tar is its *diff
-/// id*.
+/// An OCI content digest. It is always `sha256:` and 64 hex digits, so it is safe in a path or a URL. The digest of a
+/// layer's uncompressed tar is its *diff id*.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Digest(String);

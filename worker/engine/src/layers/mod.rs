@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 pub use self::digest::Digest;
 use super::{EngineError, Image};
 
-/// Reads and loads images layer by layer, in constant memory. Every method may be dropped half-way. `scratch` is a
+/// Reads and loads images layer by layer, in constant memory. Every method's future is safe to cancel. `scratch` is a
 /// directory for temporary files, of which none stays behind.
 pub trait Layers {
     /// One reader for each layer of an image, lowest first. The caller compares what it reads with the diff id: the
@@ -53,11 +53,11 @@ pub trait Layers {
 pub struct Layered {
     /// The digest under which the Engine knows the image in the repository that was asked for.
     pub digest: Option<String>,
-    /// Its id and hash.
+    /// The image's id and hash.
     pub image: Image,
-    /// The diff ids, lowest first.
+    /// The diff ids (digests of the uncompressed layers), lowest first.
     pub layers: Vec<Digest>,
-    /// Its OCI configuration, in JSON.
+    /// The image's OCI configuration, in JSON.
     pub config: Bytes,
 }
 
@@ -80,8 +80,8 @@ pub struct Present {
     pub count: usize,
     /// The image from which [`Layers::load`] copies these layers, if the Engine needs a whole archive.
     pub copy_from: Option<String>,
-    /// Whether a pull skips layers that were imported by a load, which results in an image that cannot be saved or
-    /// pushed.
+    /// Whether loading layers can damage a later pull on this Engine. Such a pull skips the loaded layers, and the
+    /// pulled image then cannot be saved or pushed.
     pub spoils_pulls: bool,
 }
 
@@ -90,9 +90,9 @@ pub struct Present {
 pub struct Load<'a> {
     /// The snapshot's name.
     pub snapshot: &'a SnapshotId,
-    /// [`Layered::config`]
+    /// The snapshot's OCI configuration, as in [`Layered::config`].
     pub config: &'a Bytes,
-    /// [`Layered::layers`]
+    /// The diff ids of all the snapshot's layers, as in [`Layered::layers`].
     pub layers: &'a [Digest],
     /// What [`Layers::layers_present`] answered.
     pub present: &'a Present,
@@ -116,7 +116,7 @@ pub enum LayerPiece {
 pub struct SnapshotInfo {
     /// The snapshot's name.
     pub id: SnapshotId,
-    /// When it was last committed, loaded or used, ms since the Unix epoch.
+    /// When the snapshot was last committed, loaded or used, ms since the Unix epoch.
     pub used_at_ms: u64,
 }
 

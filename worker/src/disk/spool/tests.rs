@@ -109,7 +109,7 @@ fn p15_freed_output_takes_no_disk_space_and_the_rest_is_found() {
     let rest = read(&file, position, bytes.len() as u64).unwrap().runs;
     let first = usize::try_from(position.offsets.stdout / 60_000).unwrap();
     assert!(position.notes == 5 && first > 20 && rest[..] == runs[first..][..rest.len()]);
-    // A torn end is cut off as before.
+    // An incomplete last frame is still truncated after space has been freed.
     std::fs::OpenOptions::new().append(true).open(&path).unwrap().set_len(bytes.len() as u64 - 1).unwrap();
     let [start, end] = recover(&path).unwrap();
     assert_eq!((start, end.offsets.stdout), (position, 39 * 60_000));

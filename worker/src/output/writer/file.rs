@@ -15,20 +15,21 @@ use crate::state::handle::SpoolProgress;
 /// How many bytes of frames are collected before a write.
 pub(super) const FRAMES_BYTES: usize = 1024 * 1024;
 
-/// What the last piece before a write can add: at most two runs, with the rest of the piece before it.
+/// The most that one piece of output can add to the pending frames. That is two segments, including the unfinished line
+/// from the previous piece.
 pub(super) const FRAMES_OF_A_PIECE_BYTES_MAX: usize = 2 * (SEGMENT_BYTES_MAX + 64);
 
 pub(super) struct SpoolFile {
     path: PathBuf,
-    /// The file is only created for the first line, because creating and removing an empty file would take half the
-    /// time of a step without output.
+    /// The open file. It is only created for the first line, because creating and removing an empty file would take
+    /// half the time of a step without output.
     pub(super) file: Option<Arc<File>>,
     pub(super) progress: watch::Sender<SpoolProgress>,
     /// INVARIANT: the end of the whole frames in the file.
     written: Position,
     /// The end of the pending frames.
     ahead: Position,
-    /// Pending: not in the file yet.
+    /// The encoded frames that have not been written to the file yet.
     frames: Vec<u8>,
     /// A write failed, possibly halfway, so nothing more may be appended.
     broken: bool,
@@ -82,7 +83,7 @@ impl SpoolFile {
         self.progress.borrow().held() + self.frames.len() as u64
     }
 
-    /// Adds runs to the pending frames.
+    /// Adds segments of output to the pending frames.
     pub(super) fn push(&mut self, runs: &mut Vec<Segment>, author: Author) {
         for run in runs.drain(..) {
             encode(&run, author, &mut self.frames);
@@ -112,7 +113,7 @@ impl SpoolFile {
             return Ok(());
         }
         debug_assert!(self.frames.len() <= FRAMES_BYTES + FRAMES_OF_A_PIECE_BYTES_MAX);
-        // Set first, in case this future is dropped half-way.
+        // Mark the file as broken until the write succeeds, in case this future is dropped halfway.
         self.broken = true;
         self.unsynced_bytes += self.frames.len() as u64;
         // The buffer is not kept: a hundred quiet steps must not hold memory.
@@ -130,7 +131,7 @@ impl SpoolFile {
         self.ahead.byte += bytes;
         self.written = self.ahead;
         metrics::gauge!(SPOOL_BYTES).increment(bytes as f64);
-        // P16: the sender reads no further than this.
+        // P16: tell the sender task how far it can read now.
         self.progress.send_modify(|progress| progress.written += bytes);
         Ok(())
     }

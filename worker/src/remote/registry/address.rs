@@ -17,7 +17,7 @@ pub(crate) struct Address {
     /// `host[:port]`, as Docker's credentials name it.
     pub(crate) host: String,
     pub(super) repository: String,
-    /// Scheme, host and port of its API.
+    /// The scheme, host and port of the registry's API.
     pub(super) origin: Url,
 }
 

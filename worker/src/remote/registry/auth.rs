@@ -1,5 +1,5 @@
-//! Answers a registry's challenge: with the password itself (basic), or with a token that its token service gives for
-//! it (bearer).
+//! Answers a registry's authentication challenge. Basic authentication sends the password itself. Bearer authentication
+//! first exchanges the password for a token at the registry's token service.
 
 use std::collections::BTreeMap;
 

@@ -17,12 +17,12 @@ use super::{Content, Download, RemoteError, http};
 pub(crate) const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 const BLOB_TYPE: &str = "application/octet-stream";
 
-/// One repository.
+/// A client for one repository.
 pub(crate) struct Registry {
     pub(crate) address: Address,
     client: Client,
     login: Option<Login>,
-    /// The answer to the last challenge, and whether that was for a push.
+    /// The `Authorization` header from the last challenge, and whether it was requested for a push.
     authorization: Mutex<Option<(HeaderValue, bool)>>,
 }
 
@@ -93,8 +93,8 @@ impl Registry {
             }
             http::send(request, body.map(|(_, content)| content))
         };
-        // Only a push asks for a blob with `HEAD`. Quay's challenge then names just `pull`, and it refuses an upload
-        // with that token without another challenge.
+        // Count `HEAD` as part of a push, since only a push uses it. Quay's challenge for `HEAD` names only the `pull`
+        // scope. With such a token, Quay would refuse the upload without sending a new challenge.
         let is_push = matches!(method, Method::HEAD | Method::POST | Method::PUT);
         let known = self.authorization().clone().filter(|(_, may_push)| *may_push || !is_push).map(|(known, _)| known);
         let answer = send(known).await?;

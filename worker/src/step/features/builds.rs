@@ -22,19 +22,20 @@ use crate::workspace::commit;
 /// How many lines of progress may wait for the spool. Beyond this limit the build blocks.
 pub(crate) const LINES_MAX: usize = 64;
 
-/// How much of a build's progress the log takes: the worker's own lines do not count against the limits of output.
+/// The maximum size of a build's output in the step's log. It needs its own limit, because lines that the worker writes
+/// do not count against the step's output limit.
 const PROGRESS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The bases and the built image that an Engine has for a build.
+/// The base images and the built image that an Engine has for a build.
 pub(crate) struct Present {
-    /// The image's name with these bases.
+    /// The name of the image when it is built on these base images.
     pub(crate) reference: String,
     pub(super) bases: ImageContents,
     pub(crate) image: Option<Image>,
 }
 
-/// Finds the built image, if it was built on the bases that the run has pinned. The Engine no longer needs to have the
-/// bases themselves.
+/// Finds the built image, if it was built on the base images that the run has pinned. The Engine no longer needs to
+/// have the bases themselves.
 pub(super) async fn find_on_pins<E: Engine>(
     images: &RunImages<'_, E>,
     tenant: &str,
@@ -47,7 +48,8 @@ pub(super) async fn find_on_pins<E: Engine>(
     Ok(images.context.find_image(&reference).await?.map(|image| Present { reference, bases, image: Some(image) }))
 }
 
-/// Pulls the bases if the run's rules demand it, or the image is not here.
+/// Looks for a build's image on the Engine. Pulls the base images if the run's rules demand it, or if the built image
+/// is missing.
 pub(crate) async fn find<E: Engine>(
     images: &RunImages<'_, E>,
     tenant: &str,
@@ -118,7 +120,7 @@ async fn ensure_one<E: Engine>(context: &Context<E>, task: &mut Task, build: &Bu
     }
 }
 
-/// The build may take as long as the step's command. Its progress goes to the step's log.
+/// Builds an image, with the same timeout as the step's command. Its progress goes to the step's log.
 async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, reference: &str) -> Result<Image, End> {
     let mut stop = task.attempt.stop.clone();
     let limit = Duration::from_millis(task.job.spec.timeout_ms);
@@ -184,12 +186,12 @@ pub(crate) async fn run<E: Engine>(
 #[derive(Default)]
 struct Renamed {
     names: BTreeMap<String, String>,
-    /// Why each missing base cannot be pulled, by the digest in its new name.
+    /// Why each missing base image cannot be pulled, keyed by the fake digest that [`rename_bases`] gave it.
     missing: BTreeMap<String, EngineError>,
 }
 
-/// P24: replaces each pinned base with a reference to the pinned content. A base that the run has not found gets a
-/// digest that no image has, so that `BuildKit` cannot pull it by itself. Such a base is not an error yet, because it
+/// P24: replaces each pinned base image with a reference to the pinned content. A base that the run has not found gets
+/// a digest that no image has, so that `BuildKit` cannot pull it by itself. Such a base is not an error yet, because it
 /// may appear only in a stage that is not built.
 async fn rename_bases<E: Engine>(images: &RunImages<'_, E>, build: &Build) -> Result<Renamed, EngineError> {
     let mut renamed = Renamed::default();
@@ -224,7 +226,7 @@ fn base_changed(reason: String) -> EngineError {
     EngineError::Refused { operation: "build", status: 409, reason }
 }
 
-/// [`run`] calls itself through this.
+/// A boxed form of [`run`], which lets that async function call itself.
 fn run_boxed<'a, E: Engine>(
     images: &'a RunImages<'a, E>,
     tenant: &'a str,

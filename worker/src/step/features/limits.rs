@@ -9,7 +9,8 @@ use crate::limits::Limits;
 use crate::state::context::Context;
 use crate::step::task::{End, Task};
 
-/// The outcome changes only if the supervisor killed the command for exceeding a limit.
+/// Reports the limits that the command hit. The outcome changes only if the supervisor killed the command for exceeding
+/// a limit.
 pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End {
     let all = [
         (hit.memory, LimitKind::Memory, "a process was killed for lack of memory"),
@@ -42,7 +43,8 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
     }
 }
 
-/// A command that fails on a disk without free bytes or inodes has given no result of its own: the fleet retries it.
+/// Turns a failure into an `infra` outcome if the host's disk had no free bytes or inodes, so that the fleet retries
+/// the step.
 pub(in crate::step) async fn unless_disk_was_full<E: Engine>(
     context: &Context<E>,
     task: &Task,

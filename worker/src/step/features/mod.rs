@@ -32,7 +32,8 @@ use super::snapshot::record_result;
 use super::task::{End, Task};
 use crate::state::context::Context;
 
-/// Called before any container is created or taken, so that a step that cannot run leaves its parent's container alone.
+/// Checks that the step can run here, and gets its secrets and service images. Called before any container is created
+/// or taken, so that a step that cannot run leaves its parent's container alone.
 pub(super) async fn before_workspace<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     support::check_needs(context, &task.job)?;
     support::check_allowed(context, &task.job).await?;
@@ -86,7 +87,8 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
     rows::give(network::give(sandboxes::give(command, spec), spec), spec, is_supervised)
 }
 
-/// Called when the container exists but does not have the step's sources and inputs yet, except for what is `staged`.
+/// Records the test reports that earlier steps have left. Called before the step's sources and inputs are added.
+/// `staged` says which sources the container already has.
 pub(super) async fn before_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<sources::Staged>) {
     let features = &task.job.spec.features;
     let has_earlier_files = matches!(task.job.base, Base::Parent { .. }) || !features.shape.caches.is_empty();
@@ -95,13 +97,13 @@ pub(super) async fn before_files<E: Engine>(context: &Context<E>, task: &mut Tas
     }
 }
 
-/// Called when the container exists and has its files.
+/// Starts the step's services. Called when the container exists and has its files.
 pub(super) async fn before_command<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     if task.job.spec.features.services.is_empty() { Ok(()) } else { Box::pin(services::start(context, task)).await }
 }
 
-/// Called after the command, before the container is cleaned. `is_collected` says that an earlier incarnation has
-/// already recorded the step's outputs.
+/// Collects the step's outputs, test reports and summary. Called after the command, before the container is cleaned.
+/// `is_collected` says that an earlier incarnation has already recorded the step's outputs.
 pub(super) async fn after_command<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -129,7 +131,7 @@ pub(super) async fn after_command<E: Engine>(
     end
 }
 
-/// Called after the files have been committed, if a commit was needed.
+/// Removes the step's services. Called after the files have been committed, if a commit was needed.
 pub(super) async fn after_snapshot<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
     if task.job.spec.features.services.is_empty() || end.may_still_run {
         return;

@@ -41,7 +41,7 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    /// Listens, if the step has a proxy. Its connections wait until they are [served](Self::serve).
+    /// Opens the proxy's socket, if the step has a proxy. Connections wait until they are [served](Self::serve).
     pub(in crate::step) async fn open<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<Self>, End> {
         let Some(wanted) = task.job.spec.features.egress.clone() else { return Ok(None) };
         let listener = Box::pin(context.engine.connections(task.workspace.container())).await;
@@ -62,7 +62,8 @@ impl Proxy {
         }
     }
 
-    /// Call when the command has ended. The host names that it requested could contain its secrets, so they are masked.
+    /// Records which hosts the command reached and which were refused. Call when the command has ended. The host names
+    /// could contain its secrets, so they are masked.
     pub(in crate::step) async fn close(self, task: &mut Task) {
         let seen = self.gate.seen();
         // Host names have been converted to lower case, so mask the lower-case form of each secret too.

@@ -31,8 +31,8 @@ const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
 const NOT_STORED: &str = "the outputs of the step could not be kept";
 
-/// Sets [`Task::outputs`]. If the step passed, a problem with its outputs becomes its outcome. A step that failed or
-/// was cancelled keeps its outcome.
+/// Collects the step's outputs into [`Task::outputs`]. If the step passed, a problem with its outputs becomes its
+/// outcome. A step that failed or was cancelled keeps its outcome.
 pub(super) async fn collect<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
     if !task.hands_out(&end) {
         return end;
@@ -106,7 +106,8 @@ async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result
     Ok(problems)
 }
 
-/// Waits for the secrets: after adoption they are not here yet, and without them nothing can be checked or masked.
+/// Waits for the step's secrets, and returns a problem if one is missing. An attempt that was adopted after a restart
+/// does not have its secrets yet, but needs them to check and mask its outputs.
 async fn missing_secret(task: &mut Task) -> Result<Option<Problem>, End> {
     match secrets::receive(task, InfraStage::Snapshot).await {
         Ok(()) => Ok(None),
@@ -139,7 +140,8 @@ async fn store_files<E: Engine>(
     Ok(None)
 }
 
-/// The tar, and how many files it has. `None` if there is nothing to hand out.
+/// Packs the output files and service logs. Returns the tar and its number of files, or `None` if there is nothing to
+/// pack.
 async fn pack<E: Engine>(
     context: &Context<E>,
     task: &Task,
@@ -200,7 +202,8 @@ async fn begin_archive<E: Engine>(context: &Context<E>, logs: &[Log]) -> Result<
     Ok(archive)
 }
 
-/// The store saves a blob atomically, so an interrupted upload leaves nothing behind.
+/// Uploads the tar of outputs, with retries. The store saves a blob atomically, so an interrupted upload leaves nothing
+/// behind.
 async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Archive) -> Result<Stored, RemoteError> {
     let began = Instant::now();
     let mut pause = UPLOAD_WAIT_FIRST;

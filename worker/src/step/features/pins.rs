@@ -1,4 +1,4 @@
-//! Gets the contents that a run has pinned for a step's services and for the bases of its builds (P24).
+//! Gets the image contents that a run has pinned for a step's services and for the bases of its builds (P24).
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use crate::state::context::Context;
 use crate::state::images::RunImages;
 use crate::step::task::{End, Task, unless_stopped};
 
-/// Tries every pinned image, and leaves those that the host cannot get out of the task's `other_images`. So one attempt
-/// tells the coordinator about every image that must be transferred.
+/// Finds or pulls every pinned image, even after one turns out to be missing. Missing images are left out of the task's
+/// `other_images`, so a single attempt tells the coordinator about every image that must be transferred.
 pub(super) async fn find_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let images = RunImages::of_job(context, &task.job);
     let features = &task.job.spec.features;

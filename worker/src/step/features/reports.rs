@@ -20,8 +20,8 @@ const NAMED_MAX: usize = 10;
 
 /// Notes the reports that earlier steps have left. If they cannot be read now, [`upload`] says why later.
 pub(super) async fn note_inherited<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) {
-    // A source base that was staged on an image is already in the container, and reports in that base count as the
-    // step's own.
+    // If the container was created from a snapshot that already has the step's own source unpacked (a staged base), the
+    // reports in that source count as the step's own.
     let own_target = match (staged, &task.job.base) {
         (Some(Staged::Base(index)), Base::Image { .. }) => Some(task.job.spec.sources[index].target.clone()),
         _ => None,
@@ -29,7 +29,8 @@ pub(super) async fn note_inherited<E: Engine>(context: &Context<E>, task: &mut T
     let workdir = PathBuf::from(task.job.spec.workdir.as_deref().unwrap_or("/"));
     let caches = task.job.spec.features.shape.caches.clone();
     let is_own = move |name: &str| {
-        // A name does not say whether its pattern was relative or absolute.
+        // Try the name both as a relative and as an absolute path, because the tar does not say which kind of pattern
+        // matched.
         let is_below = |dir: &String| workdir.join(name).starts_with(dir) || Path::new("/").join(name).starts_with(dir);
         own_target.as_ref().is_some_and(is_below) && !caches.iter().any(|cache| is_below(&cache.path))
     };

@@ -10,8 +10,8 @@ use longshore_protocol::outcome::InfraCause;
 
 use crate::step::task::{End, Task};
 
-/// The reason is shortened, because an outcome takes one line in tables and is sent in heartbeats. The step's values
-/// keep the full reason.
+/// The maximum length of the reason in an unscored row's outcome. The reason is shortened, because an outcome takes one
+/// line in tables and is sent in heartbeats. The step's values keep the full reason.
 const REASON_CHARS_MAX: usize = 500;
 
 /// Gives the command its step's row, if the step has one. The pipeline's own variables take precedence, as they do over
@@ -30,7 +30,7 @@ pub(crate) fn give(mut command: CommandSpec, spec: &StepSpec, is_supervised: boo
     command
 }
 
-/// Why the task is a row that has no score, if its `values` say so.
+/// If the task is a row that has declared itself unscored in `values`, returns the reason that it gave.
 pub(super) fn unscored<'a>(task: &Task, values: &'a BTreeMap<String, String>) -> Option<&'a str> {
     task.job.spec.features.row.as_ref().and(values.get(UNSCORED_VALUE)).map(String::as_str)
 }

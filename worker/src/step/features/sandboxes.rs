@@ -15,8 +15,8 @@ use crate::state::sandboxes::Served;
 use crate::state::stop::{Stop, StopReason};
 use crate::step::task::{End, Task};
 
-/// A sandbox's commands get none of a step's environment variables, because even `CI` alone changes how many tools
-/// behave.
+/// Turns the command into a sandbox, if the step is one. A sandbox gets none of a step's environment variables, because
+/// even `CI` alone changes the behaviour of many tools.
 pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     if spec.features.sandbox.is_some() {
         command.env.clear();

@@ -29,7 +29,8 @@ pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), En
     };
     let values = match answered? {
         Ok(Secrets::Answered(answer)) => answer.map_err(End::error)?,
-        // Neither happens while the task runs: it holds a sender, and its attempt has not finished.
+        // These cases cannot occur while the task runs, because the task keeps the channel open and its attempt has not
+        // finished.
         Ok(Secrets::Unneeded | Secrets::Wanted) | Err(_) => {
             return Err(End::infra(stage, "the worker no longer waits for the step's secrets"));
         }

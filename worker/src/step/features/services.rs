@@ -16,11 +16,12 @@ use crate::state::images::RunImages;
 use crate::step::image::check_resolved;
 use crate::step::task::{End, Task, unless_stopped};
 
-/// The pause between two probes doubles up to the maximum, because the Engine starts a process for each probe.
+/// The first pause between two readiness probes. It doubles up to the maximum, because the Engine starts a process for
+/// each probe.
 const PROBE_PAUSE_FIRST: Duration = Duration::from_millis(25);
 const PROBE_PAUSE_MAX: Duration = Duration::from_millis(400);
 
-/// How much of the end of a service's log is kept. It passes through memory.
+/// How much of the end of a service's log is kept. The log is held in memory.
 const LOG_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// How many lines of a failed service's log are copied into the step's log.
@@ -33,14 +34,14 @@ pub(super) struct Log {
     pub(super) bytes: Vec<u8>,
 }
 
-/// What the Engine says of a service at the step's end.
+/// A service's exit status and log, as read at the end of its step.
 pub(super) struct Found {
     name: String,
     exit: Option<ServiceExit>,
     log: Result<Log, EngineError>,
 }
 
-/// Pulls or builds the images. Call before the step's container is created.
+/// Pulls or builds the images of the step's services. Call before the step's container is created.
 pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     pins::find_all(context, task).await?;
     let services = task.job.spec.features.services.clone();
@@ -112,7 +113,7 @@ async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Servi
 
 fn not_started(service: &Service, error: EngineError) -> End {
     match error {
-        // A run with `--no-cache` is building the image again.
+        // A built image can be missing while a run with `--no-cache` is rebuilding it. That is not the step's fault.
         EngineError::NoImage { .. } if service.build.is_some() => End::unprepared(error),
         EngineError::NoImage { .. } | EngineError::CannotStart { .. } => {
             End::error(format!("the service `{}`: {error}", service.name))
@@ -150,7 +151,8 @@ async fn wait_until_ready<E: Engine>(
     }
 }
 
-/// Ends all services, and reads their exits and logs. Writes nothing, so it may be dropped half-way.
+/// Reads each service's exit status, then kills the service and reads its log. This writes nothing to the step's log,
+/// so the future is safe to cancel.
 pub(super) async fn read_all<E: Engine>(context: &Context<E>, task: &Task) -> Vec<Found> {
     let mut found = Vec::new();
     for Service { name, .. } in &task.job.spec.features.services {
@@ -197,7 +199,8 @@ fn describe(ServiceExit { code, oom_killed }: ServiceExit, service: &Service) ->
 async fn read_log<E: Engine>(context: &Context<E>, task: &Task, name: &str) -> Result<Log, EngineError> {
     let read = || context.engine.service_log(task.workspace.container(), name, LOG_BYTES_MAX);
     let bytes = context.retrying("service_log", read).await?;
-    // A truncated log may begin with the tail of a secret, which masking would not recognise.
+    // Drop the first line of a truncated log. It could begin with the tail of a secret, which masking would not
+    // recognise.
     let whole_lines = match memchr::memchr(b'\n', &bytes) {
         _ if bytes.len() < LOG_BYTES_MAX => &bytes[..],
         Some(at) => &bytes[at + 1..],

@@ -15,7 +15,8 @@ use crate::remote::{Content, RemoteError};
 use crate::state::context::Context;
 use crate::step::task::{End, Task, in_time};
 
-/// Longer than a change of leader takes. The step's result waits meanwhile.
+/// The timeout of an upload, including retries. It is longer than a change of leader takes. The step's result waits
+/// meanwhile.
 const UPLOAD_MAX: Duration = Duration::from_secs(15);
 /// The speed of a slow connection. It is used to extend the timeout for a large upload.
 const UPLOAD_BYTES_PER_SECOND: u64 = 1_000_000;
@@ -28,7 +29,8 @@ pub(super) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end
     if !(task.wrote_summary || task.started && !task.workspace.is_supervised() && task.job.spec.features.summary) {
         return;
     }
-    // After adoption the secrets are not here yet, and without them nothing can be masked.
+    // Wait for the secrets, which are needed for masking. An attempt that was adopted after a restart does not have
+    // them yet.
     if !task.hands_out(end) || secrets::receive(task, InfraStage::Snapshot).await.is_err() {
         return;
     }
@@ -39,7 +41,7 @@ pub(super) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end
     }
 }
 
-/// Returns `None` if the summary is blank.
+/// Reads, masks and uploads the summary. Returns `None` if the summary is blank.
 async fn store<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<BlobHash>, String> {
     let read = || context.engine.read_file(task.workspace.container(), StepFile::Summary, SUMMARY_BYTES_MAX);
     let file = context.retrying("read_summary", read).await.map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! Checks that this worker can give a step what it asks for, and may.
+//! Checks that this worker is able and allowed to give a step what it asks for.
 
 use longshore_engine::{Engine, ExecMode};
 use longshore_protocol::capabilities::Capabilities;
@@ -11,7 +11,8 @@ use crate::remote::pass::Pass;
 use crate::state::context::Context;
 use crate::step::task::End;
 
-/// P28: the job may have been on its queue before this worker replaced a newer one.
+/// P28: checks that this worker has the GPUs and capabilities that the job needs. The job might have been queued for a
+/// newer version of the worker, which this one has replaced.
 pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
     let needs = job.spec.features.shape.gpus;
     let has = context.admission.capacity.gpus;
@@ -34,8 +35,8 @@ pub(super) async fn check_allowed<E: Engine>(context: &Context<E>, job: &Job) ->
     refusal(context, &job.tenant, &job.spec, image).await.map_or(Ok(()), |reason| Err(End::error(reason)))
 }
 
-/// Why a tenant's step may not run on this host, for its author. `image` is the one that it starts from, if it has no
-/// parent.
+/// If a tenant's step is not allowed on this host, returns the reason for the step's author. `image` is the image that
+/// the step starts from, if it has no parent.
 pub(crate) async fn refusal<E: Engine>(
     context: &Context<E>,
     tenant: &str,
@@ -47,7 +48,7 @@ pub(crate) async fn refusal<E: Engine>(
         rules.breaches(tenant, step, image.map_or(StartImage::None, StartImage::Named)).into_iter().next()
     };
     if breach().is_some() {
-        // The policy may have changed since this worker has asked.
+        // Fetch the pool's rules again before refusing, because they might have changed.
         Box::pin(context.check_token()).await;
     }
     let under_runtime = || {
@@ -59,7 +60,8 @@ pub(crate) async fn refusal<E: Engine>(
     reason.or_else(|| context.config.limits.excess(step)).or_else(under_runtime)
 }
 
-/// An Engine does not know whose a snapshot is. The tenant of the operator's own token may name any.
+/// Returns a refusal if the step uses a snapshot's name as an image, because the Engine does not know which tenant owns
+/// a snapshot. The tenant of the operator's own token is exempt.
 fn names_a_snapshot(tenant: &str, step: &StepSpec, image: Option<&str>) -> Option<String> {
     let pulled = image.filter(|_| step.features.build.is_none());
     let mut names = pulled.into_iter().chain(step.features.other_images().map(String::as_str));
@@ -83,7 +85,7 @@ fn needs_default_runtime(step: &StepSpec) -> Option<&'static str> {
     needs.into_iter().find_map(|(is_so, what)| is_so.then_some(what))
 }
 
-/// Refuses what this host cannot give.
+/// Refuses a step that needs a supervisor or a privileged service, if this host does not offer that.
 pub(super) async fn check_host<E: Engine>(context: &Context<E>, features: &Features) -> Result<(), End> {
     let mode = context.retrying("exec_mode", || context.engine.exec_mode()).await.map_err(End::unprepared)?;
     if let (ExecMode::Direct { because }, Some(what)) = (&mode, needs_supervisor(features)) {

@@ -1,4 +1,4 @@
-//! The values that a step hands out. Its command appends them to a file:
+//! The output values of a step. Its command appends them to a file:
 //!
 //! ```text
 //! version=1.2.3
@@ -59,8 +59,8 @@ pub(super) async fn wait_for_room<E: Engine>(context: &Context<E>, task: &mut Ta
     end
 }
 
-/// A later value replaces an earlier one. The error is for the step's author. It quotes nothing, because the file may
-/// contain a secret.
+/// Parses the file of output values. A later value replaces an earlier one. The error is for the step's author. It
+/// quotes nothing, because the file may contain a secret.
 fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let text = decode(file.to_vec()).map_err(|_| "it is not UTF-8")?;
     if text.contains('\0') {

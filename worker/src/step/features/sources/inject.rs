@@ -1,4 +1,5 @@
-//! Streams one source from the blob store into a container, as a single tar made of its base and its deltas.
+//! Streams one source from the blob store into a container, as a single tar made of its base and its deltas. The base
+//! is a full tar of the source, and each delta holds later changes.
 //!
 //! A deleted entry is never written, so whatever the container has at its path stays.
 
@@ -34,12 +35,12 @@ pub(super) struct Destination<'a> {
 /// Decides what to do with an entry, given its name in the source. `None` copies all entries.
 type Chooser<'a> = Option<&'a (dyn Fn(&[u8]) -> Choice + Sync)>;
 
-/// The tars of a source. Layer 0 is its base, and layer n its n-th delta.
+/// The tars of a source. Layer 0 is its base (the full tar), and layer n is its n-th delta (a tar of later changes).
 pub(super) struct Layers<'a> {
     source: &'a Source,
     /// For each name that appears in a delta, the change from the last delta that has the name.
     pub(super) changes: BTreeMap<Name, Change>,
-    /// Nothing is needed from the base, so it is not even read.
+    /// Whether the base tar is skipped, because none of its entries are needed.
     pub(super) skips_base: bool,
 }
 
@@ -69,7 +70,8 @@ impl<'a> Layers<'a> {
     ) -> Result<Option<PathBuf>, End> {
         let hidden = caches_below(&self.source.target, to.caches);
         let inject = |tar| context.engine.inject(to.container, to.user, &self.source.target, tar);
-        // The first error wins: a damaged blob is dropped, so later tries only find it missing.
+        // Report the first error, not the last. The store deletes a damaged blob, so retries would only say that the
+        // blob is missing.
         let first = OnceLock::new();
         let call = || async {
             let (sink, tar) = duplex(PIPE_BYTES);
@@ -87,7 +89,7 @@ impl<'a> Layers<'a> {
                     async { filtered.await.map_err(|error| EngineError::Input { reason: error.to_string() }) };
                 feeding(filtered, inject(to_inject)).await.map(|(first, ())| first)
             };
-            // Both must succeed: a truncated tar may look whole to the Engine.
+            // Both the download and the unpacking must succeed, because a truncated tar may look whole to the Engine.
             feeding(copied, injected).await.map(|((), first)| first)
         };
         context.retrying("inject", call).await.map_err(End::unprepared)
@@ -114,7 +116,7 @@ impl<'a> Layers<'a> {
             copied.map_err(io::Error::other)?;
             filtered?;
         }
-        // The reader may stop after the first half of the end-of-archive marker.
+        // Ignore a write error, because the reader might stop after the first half of the end-of-archive marker.
         let _ = sink.write_all(&END_MARK).await;
         Ok(())
     }

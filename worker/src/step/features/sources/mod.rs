@@ -1,8 +1,8 @@
 //! Gives a step the sources of its own run (P36).
 //!
 //! [`inject`] writes a source from its base and deltas. [`update`] brings a cached parent's sources up to date, using
-//! the [`survey`] that the parent's worker made. [`stage`] keeps either result as a snapshot, where many steps would
-//! repeat the work.
+//! the [`survey`] in which the parent's worker recorded the state of those sources. [`stage`] keeps either result as a
+//! snapshot, where many steps would repeat the work.
 
 mod inject;
 pub(crate) mod stage;
@@ -22,17 +22,18 @@ use crate::files::filter::Choice;
 use crate::state::context::Context;
 use crate::step::task::End;
 
-/// What a container already has, because it was created from a staged snapshot.
+/// Which sources a new container already has, because it was created from a snapshot that includes them (a staged
+/// snapshot).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Staged {
-    /// The update of its parent's sources.
+    /// The parent's sources, already updated to those of this run.
     Update,
-    /// The base of the step's source with this index.
+    /// The base tar of the step's source with this index, without the later changes in its deltas.
     Base(usize),
 }
 
-/// Updates the parent's sources, then adds the step's own. It may be repeated after a failure. Returns a log line for
-/// each source that is partly hidden by a cache.
+/// Updates the parent's sources, then adds the step's own. This is safe to repeat after a failure. Returns a log line
+/// for each source that is partly hidden by a cache.
 pub(super) async fn inject_all<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
@@ -75,7 +76,7 @@ pub(super) async fn inject_all<E: Engine>(
     Ok(notes)
 }
 
-/// Reads a manifest or a survey, with the same number of retries as for a tar.
+/// Reads a manifest or a [`survey`] from the blob store, with the same number of retries as for a tar.
 async fn read<E: Engine>(context: &Context<E>, blob: Blob) -> Result<Vec<u8>, String> {
     let call = || async { context.blobs.read(blob.clone()).await.map_err(|reason| EngineError::Input { reason }) };
     Box::pin(context.retrying("inject", call)).await.map_err(|error| error.to_string())

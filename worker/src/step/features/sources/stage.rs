@@ -1,8 +1,8 @@
 //! Staged snapshots: an image or a cached snapshot with sources already in it (P36).
 //!
-//! A worker stages the update of a parent that has several children, and the base of a large source that has deltas.
-//! Staging is only an optimization. If it fails or does not apply, the step gets the same files written into its own
-//! container.
+//! A worker stages two things. One is the updated sources of a cached parent that has several children. The other is
+//! the base tar of a large source that has deltas (tars of later changes). Staging is only an optimization. If it fails
+//! or does not apply, the step gets the same files written into its own container.
 
 use std::collections::BTreeSet;
 
@@ -23,13 +23,14 @@ use crate::step::command;
 use crate::step::task::{End, Task, unless_stopped};
 use crate::workspace::{commit, container};
 
-/// A smaller base is unpacked in less time than a container takes to start.
+/// The minimum size of a source's base tar for it to be kept as a snapshot. A smaller base is unpacked in less time
+/// than a container takes to start.
 const BASE_BYTES_MIN: u64 = 4 << 20;
 
 /// The Engine mounts something at or below these paths, so a commit does not include files that are written there.
 const MOUNTED: [&str; 4] = ["/dev", "/etc", "/proc", "/sys"];
 
-/// A staged snapshot that the Engine has. It is not evicted while this value exists.
+/// A snapshot on the Engine that has sources already unpacked into it. It is not evicted while this value exists.
 pub(crate) struct StagedSnapshot {
     pub(crate) id: SnapshotId,
     pub(crate) has: Staged,
@@ -52,7 +53,8 @@ fn worth_staging(spec: &StepSpec) -> Option<Staged> {
         Some(_) | None => {}
     }
     let (index, source) = spec.sources.iter().enumerate().max_by_key(|(_, source)| source.bytes)?;
-    // The base is written first, and without the step's mounts.
+    // The snapshot gets this source before all others, and without the step's mounts. So the source's target must not
+    // overlap an earlier source or a mount.
     let earlier = spec.sources[..index].iter().map(|earlier| &earlier.target);
     let mut others = earlier.chain(spec.features.shape.mount_points()).map(String::as_str).chain(MOUNTED);
     let stands_alone = !others.any(|other| targets_overlap(other, &source.target));
@@ -89,9 +91,9 @@ async fn stage<E: Engine>(context: &Context<E>, task: &Task, from: &str, has: St
     Some(StagedSnapshot { id, has, is_new, _in_use: in_use })
 }
 
-/// What a staged snapshot adds.
+/// The sources that a staged snapshot adds to the image that it is based on.
 enum Content {
-    /// The update that the job names.
+    /// The changes that bring the cached parent's sources up to date.
     Update,
     Base {
         /// The source, without its deltas.
@@ -117,12 +119,13 @@ impl Content {
         })
     }
 
-    /// If every edit deletes something, each snapshot would be used only once.
+    /// Whether the source's newest delta deletes files. No snapshot is made in that case: if every edit deleted
+    /// something, each snapshot would be used only once.
     fn has_new_deletions(&self) -> bool {
         matches!(self, Self::Base { has_new_deletions: true, .. })
     }
 
-    /// Everything that determines the snapshot's files.
+    /// Serializes everything that determines the snapshot's files. The snapshot's name is derived from the result.
     fn describe(&self, job: &Job, image: &str) -> Vec<u8> {
         let described = match self {
             Self::Update => {
@@ -137,7 +140,8 @@ impl Content {
     }
 }
 
-/// No command runs in this container, so it takes only the resource limits from the step.
+/// Describes the temporary container in which the snapshot is made. No command runs in this container, so it takes only
+/// the resource limits from the step.
 fn scratch_container(job: &Job, fence: &Fence, image: String) -> ContainerSpec {
     let mut command = command::of(fence, &job.spec, &Entrypoint::default(), Vec::new());
     command.workdir = None;
@@ -154,7 +158,8 @@ fn scratch_container(job: &Job, fence: &Fence, image: String) -> ContainerSpec {
     }
 }
 
-/// The caller removes the container.
+/// Creates the `scratch` container, writes the sources into it, and commits it as `id`. The caller removes the
+/// container.
 async fn make<E: Engine>(
     context: &Context<E>,
     task: &Task,

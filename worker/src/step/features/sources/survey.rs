@@ -1,5 +1,5 @@
-//! Records what a cached step has done to its sources (P36). Without that record, a run with other sources only misses
-//! the cache, so nothing here changes an outcome.
+//! Makes a survey, which records what a cached step has done to its sources (P36). If the survey is missing, a run with
+//! other sources just gets a cache miss, so nothing here changes an outcome.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,7 +18,8 @@ use crate::state::context::Context;
 use crate::step::features::summary::put;
 use crate::step::task::{End, Task, in_time};
 
-/// Adds the survey to [`Task::outputs`] if the job asks for one. Call before the container is cleaned.
+/// Records what the step has done to its sources, and adds that survey to [`Task::outputs`], if the job asks for one.
+/// Call before the container is cleaned.
 pub(crate) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
     let spec = &task.job.spec;
     let Some(tracked) = spec.features.tracked_sources.as_ref().filter(|tracked| tracked.survey) else { return };
@@ -33,7 +34,8 @@ pub(crate) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end
     }
 }
 
-/// `None` if the step has removed its sources, or its supervisor is too old.
+/// Reads the sources in the container, and uploads a record of their state. Returns `None` if the step has removed its
+/// sources, or its supervisor is too old.
 async fn store<E: Engine>(context: &Context<E>, task: &Task, sources: &[Source]) -> Result<Option<Blob>, String> {
     let layout = Layout::load(sources, |blob| read(context, blob)).await?;
     let mut surveyor = Surveyor::new(&layout, now_ms() / 1000);
@@ -55,7 +57,7 @@ async fn store<E: Engine>(context: &Context<E>, task: &Task, sources: &[Source])
     Ok(Some((put(context, task, survey).await?, bytes)))
 }
 
-/// One pattern for each outermost target, in which no character is a wildcard.
+/// Returns one glob pattern for each outermost target directory, with all wildcard characters escaped.
 fn patterns_of(sources: &[Source]) -> Vec<String> {
     let targets: BTreeSet<&Path> = sources.iter().map(|source| Path::new(&source.target)).collect();
     let outermost = targets.iter().filter(|target| !target.ancestors().skip(1).any(|above| targets.contains(above)));

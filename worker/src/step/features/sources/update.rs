@@ -20,12 +20,12 @@ use crate::files::filter::Choice;
 use crate::state::context::Context;
 use crate::step::task::End;
 
-/// Modification times are in whole seconds, so an update right after the build waits for the next second. A longer wait
-/// means that the clocks of two hosts differ. The files then get a time in the future, which at worst rebuilds them
-/// twice.
+/// The longest wait for the clock to pass the time of the cached build. Modification times are in whole seconds, so an
+/// update right after the build waits for the next second. A longer wait means that the clocks of two hosts differ. The
+/// files then get a time in the future, which at worst rebuilds them twice.
 const WAIT_MAX_MS: u64 = 2000;
 
-/// The kernel gives files the time of its last tick, which is behind the clock.
+/// How far file times can lag behind the clock. The kernel gives files the time of its last timer tick.
 const TICK_MS: u64 = 20;
 
 /// Writes the changed and new sources of the step's ancestors, if the job asks for that.
@@ -38,7 +38,7 @@ pub(super) async fn apply<E: Engine>(
     let update = load(context, survey, &tracked.inherited).await?;
     let mtime = time_after(update.built_at).await;
     if !update.cleared.is_empty() {
-        // An injected file replaces a directory with all its content, and the directory's own entry then replaces the
+        // Empty these directories by replacing each with a file. The directory's own tar entry later replaces that
         // file.
         let tar = empty_files(&update.cleared).map_err(|error| unprepared(error.to_string()))?;
         let clear = || context.engine.inject(to.container, Some("0:0"), "/", Cursor::new(tar.clone()));
@@ -62,7 +62,8 @@ pub(super) async fn load<E: Engine>(context: &Context<E>, survey: &Blob, sources
     update.map_err(|reason| unprepared(format!("the cached sources cannot be updated: {reason}")))
 }
 
-/// A modification time that is later than `built_at`, and not later than what the next command builds. Both in seconds.
+/// Returns a modification time that is later than `built_at`, but not later than the files that the next command
+/// builds. Waits briefly if necessary. Both times are in seconds.
 pub(super) async fn time_after(built_at: u64) -> u64 {
     let now = now_ms().saturating_sub(TICK_MS);
     let mtime = built_at.saturating_add(1).max(now / 1000);
@@ -72,8 +73,8 @@ pub(super) async fn time_after(built_at: u64) -> u64 {
     mtime
 }
 
-/// The modification time for all of a step's own sources, if its parent had `only_files`: later than anything that
-/// exists now.
+/// If the step's parent had `only_files`, returns the modification time to give all of the step's own sources. That
+/// time is later than that of any existing file.
 pub(super) async fn time_of_withheld(tracked: Option<&TrackedSources>) -> Option<u64> {
     if tracked?.completes_parent { Some(time_after(now_ms() / 1000).await) } else { None }
 }
