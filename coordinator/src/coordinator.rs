@@ -4,7 +4,7 @@
 //! [driver](longshore_driver) for one term, until it loses the epoch or the process ends.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -51,6 +51,8 @@ pub struct Coordinator {
     service: Arc<Service>,
     repositories: Arc<Repositories>,
     forwarder: Option<Forwarder>,
+    /// Built once, because the router holds the open debug sessions.
+    router: OnceLock<Router>,
     metrics: Option<PrometheusHandle>,
     collector: Option<Arc<Collector>>,
     disk: Arc<FullDisk>,
@@ -148,6 +150,7 @@ impl Coordinator {
             service,
             repositories,
             forwarder,
+            router: OnceLock::new(),
             metrics: config.metrics,
             collector,
             disk,
@@ -165,6 +168,10 @@ impl Coordinator {
     /// The HTTP API and the web UI, which can also be called in process. Requests that change something wait until this
     /// coordinator [runs](Self::run) and leads.
     pub fn router(&self) -> Router {
+        self.router.get_or_init(|| self.build_router()).clone()
+    }
+
+    fn build_router(&self) -> Router {
         let api = longshore_api::router(
             Arc::clone(&self.service),
             Arc::clone(&self.repositories),

@@ -3,6 +3,7 @@
 //! A *term* is one uninterrupted period of leadership. Another coordinator might lead between two terms, so each term
 //! reads its state from the store again. All tasks of one term must have ended before the next term starts.
 
+use futures_util::FutureExt as _;
 use longshore_protocol::process::{Tasks, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -21,9 +22,11 @@ pub async fn while_leading<F: Future<Output = ()>>(
                 working.await;
                 std::future::pending().await
             };
+            // The tasks are cancelled before `work` is dropped, because dropping it may clear the state that they use.
+            let lost = leading.changed().inspect(|_| term.ended.cancel());
             tokio::select! {
                 biased;
-                changed = leading.changed() => changed,
+                changed = lost => changed,
                 never = then_idle => never,
             }
         };
