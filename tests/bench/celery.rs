@@ -17,9 +17,9 @@ use crate::testbed::{IMAGE, Testbed, output_of, path_str};
 const START: Duration = Duration::from_mins(1);
 
 /// The settings of all its workers, for the report.
-pub(crate) const SETTINGS: &str = "durable queue, persistent messages, confirm_publish, acks_late, \
-    reject_on_worker_lost, results in SQLite (SQLAlchemy; WAL, synchronous=FULL) on disk, prefork, \
-    no gossip, mingle or heartbeat";
+pub(crate) const SETTINGS: &str = "Celery uses a durable queue and persistent messages, with `confirm_publish`, \
+    `acks_late` and `reject_on_worker_lost`. It stores results on disk in SQLite, through SQLAlchemy (WAL, \
+    `synchronous=FULL`). It uses the prefork pool, with gossip, mingle and heartbeats turned off.";
 
 /// A Celery worker with its own queue and database.
 pub(crate) struct Celery {

@@ -177,7 +177,7 @@ fn baselines(lines: &[Line<'_>]) -> String {
         let _ = if first == number {
             writeln!(text, "{number}. {}", entry.baseline)
         } else {
-            writeln!(text, "{number}. {baseline}: set up as in row {first}")
+            writeln!(text, "{number}. {baseline}: The setup is the same as in row {first}.")
         };
     }
     text

@@ -54,6 +54,11 @@ impl Xargs {
     /// For the report.
     pub(crate) fn settings(&self) -> String {
         let tried: Vec<String> = self.tried.iter().map(|rate| format!("{rate:.1}")).collect();
-        format!("-P {}, the best of -P 1…8 ({} a second with {TRIED} each)", self.parallel, tried.join(", "))
+        format!(
+            "xargs runs with -P {}, which was the fastest of -P 1 to -P 8. Those settings reached {} containers a \
+             second, in trials of {TRIED} containers each.",
+            self.parallel,
+            tried.join(", ")
+        )
     }
 }

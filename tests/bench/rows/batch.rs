@@ -132,8 +132,9 @@ impl Row for Batch {
 
     fn settings(&self) -> String {
         format!(
-            "{CONTAINERS} containers from an image with the parent's files, {}; the whole `longshore run`, its parent \
-             step included, with the default slots",
+            "The baseline starts {CONTAINERS} containers from an image that has the parent step's files. {} Longshore \
+             uses the default number of slots, and its time covers the whole `longshore run`, including the parent \
+             step.",
             self.xargs.settings()
         )
     }

@@ -130,8 +130,16 @@ impl<K: Keys> Row for Chain<K> {
     }
 
     fn settings(&self) -> String {
-        let kept = if K::KEYED { "both keep ten layers" } else { "BuildKit also keeps ten layers, Longshore none" };
-        format!("ten RUN lines with the same commands, from the same image, {}; {kept}", self.versions)
+        let kept = if K::KEYED {
+            "Both sides keep ten layers."
+        } else {
+            "BuildKit keeps ten layers, while Longshore keeps none."
+        };
+        format!(
+            "The Dockerfile has ten RUN lines, with the same commands and base image as Longshore's steps. Docker's \
+             versions are {}. {kept}",
+            self.versions
+        )
     }
 
     fn breakdown(&self) -> String {

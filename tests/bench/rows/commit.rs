@@ -27,7 +27,7 @@ impl Row for Commit {
         name: "commit100",
         title: "commit of 100 MB",
         unit: "s",
-        baseline: "the bare API call",
+        baseline: "a direct call to the Engine's API",
         goal: Goal::RatioAtMost(1.05),
         limit: None,
     }];
@@ -64,7 +64,9 @@ impl Row for Commit {
     }
 
     fn settings(&self) -> String {
-        "POST /commit of a container that has ended, pause=false; Longshore's time by the worker's clock".to_owned()
+        "The baseline calls `POST /commit` with `pause=false` on a container that has exited. Longshore's time is \
+         measured by the worker."
+            .to_owned()
     }
 
     fn breakdown(&self) -> String {

@@ -29,7 +29,7 @@ impl Row for Commits {
         name: "commits",
         title: "throughput of steps that each commit a snapshot, on 4 slots",
         unit: "steps/s",
-        baseline: "Celery and the Docker SDK, 4 processes",
+        baseline: "Celery with 4 processes that use the Docker SDK",
         goal: Goal::RatioAtLeast(2.5),
         limit: Some(
             "Every step needs one start and one commit from the Engine, and so does the baseline. On the reference \
@@ -60,7 +60,8 @@ impl Row for Commits {
 
     fn settings(&self) -> String {
         format!(
-            "create, start, wait, logs, commit, remove, network none; {}, prefetch 1 for each process",
+            "Each task creates and starts a container without a network, waits for it to exit, reads its logs, commits \
+             it and removes it. {} Each process prefetches 1 task.",
             celery::SETTINGS
         )
     }

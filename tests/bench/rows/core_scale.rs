@@ -24,7 +24,7 @@ impl Row for Core {
             name: "scale-event",
             title: "time that the core takes per event, with 1,000,000 open steps on 10,000 workers",
             unit: "us",
-            baseline: "10,000 open steps on 100 workers",
+            baseline: "Longshore with 10,000 open steps on 100 workers",
             goal: Goal::RatioAtMost(1.2),
             limit: Some(
                 "The data is spread over a hundred times as much memory, so the same instructions miss the CPU's \
@@ -35,7 +35,7 @@ impl Row for Core {
             name: "scale-bytes",
             title: "memory of the core for each of 1,000,000 open steps",
             unit: "B",
-            baseline: "10,000 steps on 100 workers",
+            baseline: "Longshore with 10,000 steps on 100 workers",
             goal: Goal::AtMost(1024.0),
             limit: None,
         },
@@ -43,7 +43,7 @@ impl Row for Core {
             name: "scale-share",
             title: "fairness between 100 tenants that all have waiting steps (Jain's index)",
             unit: "",
-            baseline: "10,000 steps on 100 workers",
+            baseline: "Longshore with 10,000 steps on 100 workers",
             goal: Goal::AtLeast(0.95),
             limit: None,
         },
@@ -51,7 +51,7 @@ impl Row for Core {
             name: "scale-delay",
             title: "wait of a 3-step run for its first slot on that busy fleet, p99 of 200 runs; steps take 1 to 10 s",
             unit: "s",
-            baseline: "10,000 steps on 100 workers",
+            baseline: "Longshore with 10,000 steps on 100 workers",
             goal: Goal::AtMost(10.0),
             limit: None,
         },
@@ -73,9 +73,13 @@ impl Row for Core {
 
     fn settings(&self) -> String {
         let details = |[micros, _, _, median, _]: [f64; 5]| {
-            format!("; {:.0} events/s, and the median of those delays is {median:.1} s", 1e6 / micros)
+            format!(
+                " In the last measurement with the larger load, the core handled {:.0} events a second, and a 3-step \
+                 run waited a median of {median:.1} s for its first slot.",
+                1e6 / micros
+            )
         };
-        format!("each measurement runs in a new process{}", self.last.map(details).unwrap_or_default())
+        format!("Each measurement runs in a new process.{}", self.last.map(details).unwrap_or_default())
     }
 
     async fn finish(self) -> Result<()> {

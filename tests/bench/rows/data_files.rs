@@ -23,7 +23,7 @@ impl Row for DataFiles {
             name: "large-rows-memory",
             title: "largest memory of `longshore batch` with 12 rows of 63 MiB",
             unit: "MiB",
-            baseline: "2 such rows",
+            baseline: "the same command with 2 rows of that size",
             goal: Goal::RatioAtMost(1.5),
             limit: None,
         },
@@ -44,7 +44,9 @@ impl Row for DataFiles {
     }
 
     fn settings(&self) -> String {
-        "written by pyarrow with its defaults; the peaks of the program and of its Parquet decoder are added".to_owned()
+        "The Parquet file is written by pyarrow with its default settings. The peak memory of `longshore` and the peak \
+         memory of its Parquet decoder are added together."
+            .to_owned()
     }
 
     async fn finish(self) -> Result<()> {

@@ -71,7 +71,9 @@ impl Row for Download {
     }
 
     fn settings(&self) -> String {
-        "the same step, in which curl saves the files; from nginx on the same cores; by the step's own clock".to_owned()
+        "Both sides run the same step, in which curl downloads and saves the files. The server is nginx, which runs on \
+         the same CPU cores. The step measures the time itself."
+            .to_owned()
     }
 
     async fn finish(self) -> Result<()> {

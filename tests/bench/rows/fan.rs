@@ -76,7 +76,7 @@ impl Row for Fan {
     }
 
     fn settings(&self) -> String {
-        format!("{}; Longshore with 4 slots", self.xargs.settings())
+        format!("{} Longshore has 4 slots.", self.xargs.settings())
     }
 
     fn breakdown(&self) -> String {

@@ -48,8 +48,8 @@ impl Row for Followers {
     }
 
     fn settings(&self) -> String {
-        "the clients read the web UI's log stream, on the same cores at the lowest priority; each client must get \
-         every line"
+        "The clients read the web UI's log stream. They run on the same CPU cores as Longshore, at the lowest \
+         priority. Each client must receive every line."
             .to_owned()
     }
 

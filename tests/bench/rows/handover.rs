@@ -66,7 +66,10 @@ impl Row for Handover {
     }
 
     fn settings(&self) -> String {
-        format!("create, start, wait, logs, commit, remove, in a chain of {NAIVE_STEPS}, network none")
+        format!(
+            "The loop runs a chain of {NAIVE_STEPS} steps without a network. For each step, it creates and starts a \
+             container, waits for it to exit, reads its logs, commits it and removes it."
+        )
     }
 
     fn breakdown(&self) -> String {

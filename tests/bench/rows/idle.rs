@@ -75,8 +75,9 @@ impl Row for Idle {
 
     fn settings(&self) -> String {
         format!(
-            "{PROCESSES} processes, shared pages counted once; each until it prints \"ready\"; Longshore with \
-             {PROCESSES} slots and an existing state directory; {}",
+            "Celery runs {PROCESSES} processes, and memory pages that they share are counted once. Longshore's worker \
+             has {PROCESSES} slots and an existing state directory. Each worker's startup is timed until it prints \
+             \"ready\". {}",
             celery::SETTINGS
         )
     }

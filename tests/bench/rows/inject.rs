@@ -119,8 +119,8 @@ impl Row for Inject {
     }
 
     fn settings(&self) -> String {
-        "the same directory from the page cache into a running container, including the startup of the docker CLI; \
-         both sides keep their containers until the row has ended"
+        "The baseline copies the same directory from the page cache into a running container, and its time includes \
+         the startup of the docker CLI. Both sides keep their containers until the benchmark has ended."
             .to_owned()
     }
 
@@ -178,7 +178,10 @@ impl Row for Memory {
     }
 
     fn settings(&self) -> String {
-        format!("the same worker; {FILES} files each; a ratio of at most {CONSTANT} counts as constant")
+        format!(
+            "The same worker copies both sizes, each as {FILES} files. Memory use counts as constant if the ratio is \
+             at most {CONSTANT}."
+        )
     }
 
     async fn finish(self) -> Result<()> {

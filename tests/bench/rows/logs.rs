@@ -67,8 +67,8 @@ impl Row for Logs {
     }
 
     fn settings(&self) -> String {
-        "the same lines from the default json-file driver, including the startup of the docker CLI; Longshore with \
-         longshore logs > /dev/null, from the coordinator by HTTP"
+        "Docker reads the same lines from its default json-file log driver, and its time includes the startup of the \
+         docker CLI. Longshore's side runs `longshore logs > /dev/null`, which reads from the coordinator over HTTP."
             .to_owned()
     }
 

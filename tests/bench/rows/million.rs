@@ -39,7 +39,7 @@ impl Row for Million {
             name: "million-memory",
             title: "peak memory of the coordinator during 1,000,000 rows, with a fake Engine",
             unit: "MiB",
-            baseline: "10,000 rows",
+            baseline: "Longshore with 10,000 rows",
             goal: Goal::RatioAtMost(1.5),
             limit: None,
         },
@@ -47,7 +47,7 @@ impl Row for Million {
             name: "million-rate",
             title: "throughput of the last tenth of 1,000,000 rows, divided by the throughput of the first tenth",
             unit: "",
-            baseline: "10,000 rows",
+            baseline: "Longshore with 10,000 rows",
             goal: Goal::AtLeast(0.9),
             limit: None,
         },
@@ -55,7 +55,7 @@ impl Row for Million {
             name: "million-restart",
             title: "from killing the coordinator halfway through 1,000,000 rows until rows get results again",
             unit: "s",
-            baseline: "10,000 rows",
+            baseline: "Longshore with 10,000 rows",
             goal: Goal::AtMost(5.0),
             limit: None,
         },
@@ -63,7 +63,7 @@ impl Row for Million {
             name: "million-pages",
             title: "total time to serve the run's page, the step's page and `show` after 1,000,000 rows",
             unit: "ms",
-            baseline: "10,000 rows",
+            baseline: "Longshore with 10,000 rows",
             goal: Goal::RatioAtMost(1.5),
             limit: None,
         },
@@ -87,7 +87,8 @@ impl Row for Million {
 
     fn settings(&self) -> String {
         format!(
-            "one run, a new coordinator and store for each side; every row must have one passed result; {:.0} rows a second at first",
+            "Each side runs once, with a new coordinator and store. Every row must have one result, and must have \
+             passed. The larger run began at {:.0} rows a second.",
             self.rows_per_second
         )
     }
@@ -108,7 +109,7 @@ impl Row for RowOutputs {
         name: "row-outputs",
         title: "peak memory of the coordinator during 100,000 rows with an output each, and a cleanup",
         unit: "MiB",
-        baseline: "10,000 rows",
+        baseline: "Longshore with 10,000 rows",
         goal: Goal::RatioAtMost(1.5),
         limit: None,
     }];
@@ -128,7 +129,7 @@ impl Row for RowOutputs {
     }
 
     fn settings(&self) -> String {
-        "one run with a fake Engine, a new coordinator and store for each side; no two outputs are equal".to_owned()
+        "Each side runs once, with a fake Engine and a new coordinator and store. Every output is different.".to_owned()
     }
 
     async fn finish(self) -> Result<()> {

@@ -93,8 +93,8 @@ impl<const MB: u64> Row for Move<MB> {
     }
 
     fn settings(&self) -> String {
-        "a registry on the loopback; new random bytes in each run; both sides from the end of the commit to the child's \
-         first instruction"
+        "The registry listens on the loopback interface. Each run uses new random bytes. Both sides are timed from the \
+         end of the commit to the child's first instruction."
             .to_owned()
     }
 

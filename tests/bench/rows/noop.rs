@@ -55,7 +55,7 @@ impl Row for Noop {
         name: "noop",
         title: "no-op steps per second, with a fake Engine",
         unit: "steps/s",
-        baseline: "Celery, tasks that do nothing",
+        baseline: "Celery with tasks that do nothing",
         goal: Goal::RatioAtLeast(4.0),
         limit: Some(
             "Every step has several messages (job, accepted, started, finished). Each is confirmed by a quorum queue \
@@ -105,8 +105,9 @@ impl Row for Noop {
     fn settings(&self) -> String {
         let tried: Vec<String> = self.tried.iter().map(|rate| format!("{rate:.0}")).collect();
         format!(
-            "the best of 1…4 processes ({} a second), prefetch {PREFETCH} for each, {}; Longshore with {WORKERS} \
-             workers of {SLOTS} slots in one process, quorum queues",
+            "Celery was tried with 1 to 4 processes, which reached {} tasks a second, and the fastest setting is used. \
+             Each process prefetches {PREFETCH} tasks. {} Longshore uses quorum queues and {WORKERS} workers with \
+             {SLOTS} slots each. These workers all run in one process.",
             tried.join(", "),
             celery::SETTINGS
         )

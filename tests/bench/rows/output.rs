@@ -59,8 +59,9 @@ impl Row for Output {
             baseline: "the memory of dockerd during docker exec > /dev/null",
             goal: Goal::AtMost(64.0),
             limit: Some(
-                "Unacknowledged output is limited to 3 MiB (P15), but the coordinator holds several copies of it: as \
-                 AMQP frames, as JSON, as parsed lines, in the database's buffers, and in the chunk that it seals",
+                "The coordinator takes at most 3 MiB of unacknowledged output from the broker (its prefetch limit). \
+                 But it holds several copies of that output: as AMQP frames, as JSON, as parsed lines, in the \
+                 database's buffers, and in the chunk that it seals",
             ),
         },
     ];
@@ -108,7 +109,9 @@ impl Row for Output {
     }
 
     fn settings(&self) -> String {
-        "the same program, lines of 100 bytes, including the startup of the docker CLI".to_owned()
+        "Both sides run the same program, which prints lines of 100 bytes. The baseline's time includes the startup of \
+         the docker CLI."
+            .to_owned()
     }
 
     fn breakdown(&self) -> String {

@@ -21,7 +21,7 @@ const WHOLE: Figure = Figure {
     name: "outputs",
     title: "passing a 100 MB output, from the end of its step to the start of a step on another Engine",
     unit: "s",
-    baseline: "docker cp out and in, with the second container's creation and start",
+    baseline: "docker cp out of one container and into another, including the second container's creation and start",
     goal: Goal::RatioAtMost(1.2),
     limit: None,
 };
@@ -29,7 +29,7 @@ const WHOLE: Figure = Figure {
 const COPIES: Figure = Figure {
     name: "outputs-copies",
     title: "passing a 100 MB output, compared with only the two `docker cp` commands",
-    baseline: "docker cp out and in",
+    baseline: "docker cp out of one container and into another",
     ..WHOLE
 };
 
@@ -95,7 +95,8 @@ impl Row for Outputs {
     }
 
     fn settings(&self) -> String {
-        "through one file in the page cache, including each startup of the docker CLI; new random bytes in each run"
+        "The baseline copies the data through one file in the page cache, and its time includes each startup of the \
+         docker CLI. Each run uses new random bytes."
             .to_owned()
     }
 

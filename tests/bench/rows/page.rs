@@ -100,8 +100,9 @@ impl Row for Page {
     }
 
     fn settings(&self) -> String {
-        "the default json-file driver, including the startup of the docker CLI; Longshore in headless Chromium with \
-         an empty cache, excluding the browser's startup"
+        "Docker uses its default json-file log driver, and its time includes the startup of the docker CLI. \
+         Longshore's web UI runs in headless Chromium with an empty cache, and its time excludes the browser's \
+         startup."
             .to_owned()
     }
 

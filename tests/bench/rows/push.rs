@@ -74,9 +74,10 @@ impl Row for Push {
     }
 
     fn settings(&self) -> String {
-        "both from one Gitea on the same cores, with a token; files of 6 kB on average, 5 changed by each push; the \
-         clone is mounted, while Longshore copies the changed files into a container of its staged base; measured \
-         after one full pack of the sources and a first edit, which stages the base"
+        "Both sides use a token to fetch from one Gitea server, which runs on the same CPU cores. The files average 6 \
+         kB, and each push changes 5 of them. The baseline mounts its clone, while Longshore copies the changed files \
+         into a container of its staged base. Before the measurement, Longshore packs all sources once, and a first \
+         edit makes it create the staged base."
             .to_owned()
     }
 

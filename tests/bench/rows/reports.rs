@@ -86,7 +86,8 @@ impl Row for Reports {
 
     fn settings(&self) -> String {
         format!(
-            "ten failed steps with equal logs; headless Chromium with an empty cache; the median of {ANSWERS} answers"
+            "Both runs have ten failed steps and the same logs. Headless Chromium loads the page with an empty cache. \
+             The response time is the median of {ANSWERS} responses."
         )
     }
 

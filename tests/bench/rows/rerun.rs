@@ -21,7 +21,7 @@ const SAME_HOST: Figure = Figure {
     name: "rerun",
     title: "second run of an unchanged pipeline of 50 steps of 1 s",
     unit: "s",
-    baseline: "its first run",
+    baseline: "the pipeline's first run",
     goal: Goal::RatioAtMost(0.02),
     limit: None,
 };
@@ -76,8 +76,8 @@ impl Row for Rerun {
 
     fn settings(&self) -> String {
         format!(
-            "{CHAINS} chains of {STEPS_PER_CHAIN} steps on {SLOTS} slots, from submission until the client sees the \
-             run finish"
+            "The pipeline has {CHAINS} chains of {STEPS_PER_CHAIN} steps and runs on {SLOTS} slots. Each run is timed \
+             from submission until the client sees the run finish."
         )
     }
 

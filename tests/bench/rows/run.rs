@@ -73,8 +73,9 @@ impl Row for Run {
 
     fn settings(&self) -> String {
         format!(
-            "the same commands from the same image, each the median of {REPEATS}, after a first run in the state \
-             directory; Longshore stores its journal and logs, BuildKit ten layers"
+            "Both sides run the same commands in the same image, and each time is the median of {REPEATS} repetitions. \
+             An earlier run has already used Longshore's state directory. Longshore stores its journal and logs, while \
+             BuildKit stores ten layers."
         )
     }
 

@@ -13,7 +13,8 @@ const IMAGE: &str = "longshore-test/sandbox:latest";
 
 const IDLE_COUNT: &str = "300";
 
-const SETTINGS: &str = "both sides in Python, with `bash -l -c`, a limit of 512 MiB and no network";
+const SETTINGS: &str = "Both sides are controlled from Python and run commands with `bash -l -c`. Their containers \
+    have a memory limit of 512 MiB and no network.";
 
 pub(crate) struct Sandboxes(Clients);
 
@@ -58,7 +59,7 @@ impl Row for Sandboxes {
         ms(
             "sandbox-fork",
             "forking a sandbox with 10 MB of files into 8, until every fork has printed output",
-            "`commit`, and 8 times `run` at once",
+            "the Docker SDK's `commit`, then 8 parallel `run` calls",
             0.7,
         ),
         ms("sandbox-file-in", "uploading 100 MB to a sandbox", "`put_archive`, which `docker cp` uses", 1.5),
@@ -82,8 +83,8 @@ impl Row for Sandboxes {
 
     fn settings(&self) -> String {
         format!(
-            "{SETTINGS}; medians of 50 commands, and of 5 starts that are 2 s apart; SWE-ReX gets a published port \
-             and the host's `/usr`"
+            "{SETTINGS} A command's time is the median of 50 commands. A startup time is the median of 5 starts that \
+             are 2 s apart. SWE-ReX's container gets a published port and the host's `/usr`."
         )
     }
 
@@ -139,7 +140,8 @@ impl Row for IdleSandboxes {
 
     fn settings(&self) -> String {
         format!(
-            "{SETTINGS}; the median of 11 rounds of 50 commands; shared pages count once, and the kernel's own memory not at all"
+            "{SETTINGS} A command's time is the median of 11 rounds of 50 commands. Shared memory pages are counted \
+             once, and the kernel's own memory is not counted."
         )
     }
 

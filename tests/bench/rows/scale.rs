@@ -22,7 +22,7 @@ impl Row for Scale {
         name: "scale-step",
         title: "coordinator time per step (no store, no broker), with 1,000,000 open steps on 4,000 workers",
         unit: "us",
-        baseline: "10,000 open steps on 40 workers",
+        baseline: "Longshore with 10,000 open steps on 40 workers",
         goal: Goal::RatioAtMost(1.2),
         limit: Some("The same as for an event. Also, four thousand real workers use the CPU's caches meanwhile"),
     }];
@@ -42,7 +42,7 @@ impl Row for Scale {
     }
 
     fn settings(&self) -> String {
-        "each measurement runs in a new process".to_owned()
+        "Each measurement runs in a new process.".to_owned()
     }
 
     async fn finish(self) -> Result<()> {

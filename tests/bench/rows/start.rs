@@ -119,7 +119,8 @@ impl Row for Start {
 
     fn settings(&self) -> String {
         format!(
-            "its two API calls, excluding the startup of the docker CLI; median of {EXECS} execs and {STARTS} starts"
+            "The baseline's time covers the two API calls of `docker exec`, and excludes the startup of the docker \
+             CLI. The figures are the medians of {EXECS} commands for Docker and {STARTS} commands for Longshore."
         )
     }
 

@@ -58,7 +58,10 @@ impl Row for Submits {
     }
 
     fn settings(&self) -> String {
-        format!("runs of {STEPS} steps, no worker, --limit runs={OPEN_MAX}, which must be reached exactly")
+        format!(
+            "Each run has {STEPS} steps, and no worker is running. Open runs are limited with `--limit \
+             runs={OPEN_MAX}`, and exactly that many runs must be accepted."
+        )
     }
 
     async fn finish(mut self) -> Result<()> {

@@ -49,8 +49,10 @@ pub(super) async fn check(fleet: &Fleet, run: RunId, time: Duration) -> Result<N
     let stored = lines * LINE as u64;
     let missing = printed.saturating_sub(stored);
     let rate = printed as f64 / 1e6 / time.as_secs_f64();
-    let text =
-        format!("bytes of the last noisy log: {printed} printed, {stored} stored, {missing} missing, {rate:.1} MB/s");
+    let text = format!(
+        "In the last run, the noisy step printed {printed} bytes at {rate:.1} MB/s. Of those bytes, {stored} were \
+         stored and {missing} were missing."
+    );
     eprintln!("  {text}");
     Ok(Noise { printed_mb: printed as f64 / 1e6, stored_mb: stored as f64 / 1e6, text })
 }

@@ -119,9 +119,10 @@ impl Row for Noisy {
 
     fn settings(&self) -> String {
         format!(
-            "{QUIET_STEPS} steps on one worker, which print a line twice a second and end one after another; {} s \
-             alone, {} s beside a busy step, {} s beside one that prints; all times by the clock of one host; ten \
-             heartbeats a second from a worker without other work; no alarm of the broker; {}",
+            "One worker runs {QUIET_STEPS} quiet steps, which print a line twice a second and end one after another. \
+             They run alone for {} s, next to a busy step for {} s, and next to a noisy step for {} s. All times come \
+             from one host's clock. A worker that has no other work sends ten heartbeats a second. The broker must not \
+             raise an alarm. {}",
             PARTS.alone.as_secs(),
             PARTS.busy.as_secs(),
             PARTS.noise.as_secs(),
