@@ -2,7 +2,6 @@
 
 use std::io::{self, Read};
 use std::time::Duration;
-use std::time::Duration;
 
 use bollard::errors::Error as ClientError;
 use bollard::models::{ContainerCreateBody, HostConfig, Mount};
