@@ -9,7 +9,7 @@ use rustix::io::Errno;
 /// The values of extended attributes, keyed by name.
 pub type Attributes = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// The attribute that holds a file's SELinux label. The mount determines the label for all files of a container, and
+/// The attribute that holds a file's `SELinux` label. The mount determines the label for all files of a container, and
 /// the container can neither set nor remove it.
 pub const SELINUX_LABEL: &[u8] = b"security.selinux";
 
