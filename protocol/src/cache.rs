@@ -17,7 +17,7 @@ use crate::job::{Command, Network, StepSpec};
 /// versions are still found.
 #[derive(Clone, Debug, Serialize)]
 pub struct Recipe<'a> {
-    /// The tenant is part of the key, because tenants must not share files.
+    /// The step's tenant. It is part of the key, because tenants must not share files.
     tenant: &'a str,
     /// The user's own key. It replaces the hashes of the step's sources.
     key: Option<&'a str>,
@@ -35,10 +35,12 @@ pub struct Recipe<'a> {
     files: Option<&'a BlobHash>,
     #[serde(skip_serializing_if = "Option::is_none")]
     network: Option<Network>,
-    /// The pool is part of the key, because a test that passed on one kind of host says nothing about another.
+    /// The step's pool, unless it is the default. The pool is part of the key, because a test that passed on one kind
+    /// of host says nothing about another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pool: Option<&'a PoolName>,
-    /// Secrets are included by name only. Inputs and values of other steps are added later: see [`RecipeHash::with`].
+    /// The step's features that affect its files. Secrets are included by name only. Inputs and values of other steps
+    /// are added later: see [`RecipeHash::with`].
     #[serde(rename = "extras", skip_serializing_if = "Features::is_empty")] // released cache keys hash this name
     features: Features,
 }

@@ -23,7 +23,7 @@ pub enum Capability {
     Features,
     /// The worker builds an image that is based on another built image. Since 0.3.0.
     ChainedBuilds,
-    /// The worker gives a command its row. Since 0.3.0.
+    /// The worker passes a row of a data set (`for_each`) to the step's command. Since 0.3.0.
     Rows,
     /// The worker supports `fresh`. Since 0.3.0.
     Fresh,
@@ -38,7 +38,8 @@ pub enum Capability {
     Reports,
     /// The worker passes a secret under the variable name in the secret's `env`. Since 0.3.0.
     RenamedSecrets,
-    /// The worker applies the deltas of sources, and updates the sources in a cached snapshot. Since 0.4.0.
+    /// The worker applies deltas (changes since an earlier upload) to sources, and updates the sources in a cached
+    /// snapshot. Since 0.4.0.
     SourceUpdates,
     /// The worker follows a pull policy. Since 0.4.0.
     Pull,

@@ -44,7 +44,8 @@ impl Size {
     /// The size of a step without limits.
     pub const NONE: Self = Self { memory_bytes: 0, millicpus: 0, gpus: 0 };
 
-    /// The [charge](Capacity::charge) of a step that runs alone, and of every sum that includes such a step.
+    /// The resources that are [reserved](Capacity::charge) for a step that runs alone: the whole host. Every sum that
+    /// includes such a step has this value too.
     pub const ALL: Self = Self { memory_bytes: u64::MAX, millicpus: u64::MAX, gpus: u64::MAX };
 
     /// The total size of `count` steps of this size.

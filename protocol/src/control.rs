@@ -11,26 +11,27 @@ use crate::secret::SecretsAnswer;
 use crate::snapshot::SnapshotId;
 use crate::transfer::{Fetch, Push};
 
-/// One control message, sent to the worker's own control queue. The worker stores the highest epoch on its disk. It
-/// ignores messages of a lower epoch, and those for another incarnation.
+/// One control message, sent to the worker's own control queue. The worker stores on its disk the highest epoch (the
+/// leader's sequence number) that it has seen. It ignores messages of a lower epoch, and messages for another
+/// incarnation (another start of the worker process).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ControlMessage {
-    /// The sender's term as leader.
+    /// The sender's epoch, a number that grows each time a coordinator becomes the leader.
     pub epoch: Epoch,
     /// The receiver.
     pub worker: WorkerId,
-    /// The receiver's incarnation.
+    /// The start of the worker process that the message is meant for.
     pub incarnation: Incarnation,
     /// What the worker must do.
     pub control: Control,
 }
 
-/// What a worker must do. Each message may arrive twice; the second one changes nothing.
+/// What a worker must do. Every message is idempotent, because it can arrive twice.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Control {
     /// The worker does not own the attempt, or no longer owns it (P5, P12). It kills the container, deletes the
-    /// attempt's record and spool, and reports nothing.
+    /// attempt's record and buffered output, and reports nothing.
     Abandon {
         /// The attempt to abandon.
         claim: AttemptId,
@@ -58,13 +59,13 @@ pub enum Control {
         claim: AttemptId,
         /// The secrets, or why there are none.
         answer: SecretsAnswer,
-        /// Whether the secrets are withheld because the worker has no pass to prove its identity (P33). A worker that
-        /// can get a pass asks again.
+        /// Whether the secrets are withheld because the worker has no pass, the credential that proves its identity
+        /// (P33). A worker that can get a pass asks again.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         lacks_pass: bool,
     },
-    /// The attempt is no longer wanted. The worker ends it (TERM, grace, KILL) and reports `finished` as cancelled. It
-    /// ignores this for an attempt that has ended.
+    /// The attempt is no longer wanted. The worker sends TERM, and KILL after the grace period, and reports the attempt
+    /// as cancelled. The worker ignores this message for an attempt that has ended.
     Cancel {
         /// The attempt to cancel.
         claim: AttemptId,
@@ -74,10 +75,10 @@ pub enum Control {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         at_once: bool,
     },
-    /// The coordinator has appended `finished` to its journal and stored the whole log. The worker deletes the
-    /// attempt's record and spool (P9, P14).
+    /// The coordinator has appended the attempt's `finished` event to its journal and stored the whole log. The worker
+    /// deletes the attempt's record and buffered output (P9, P14).
     Settled {
-        /// The attempt that is settled.
+        /// The attempt whose result and log are stored.
         claim: AttemptId,
     },
     /// There is a gap in the sequence numbers of the worker's events. The worker answers with
@@ -90,17 +91,17 @@ pub enum Control {
         /// How many bytes of each stream the coordinator has, without a gap.
         stored: Offsets,
     },
-    /// The coordinator has stored this much of the output (P15). The worker may send more, and frees its spool up to
-    /// these offsets. Sent after every [`STORED_EVERY_BYTES`](crate::output::STORED_EVERY_BYTES), at most once a
-    /// transaction, and to each new incarnation.
+    /// The coordinator has stored this much of the output (P15). The worker may send more, and deletes its buffered
+    /// output up to these offsets. Sent after every [`STORED_EVERY_BYTES`](crate::output::STORED_EVERY_BYTES), at most
+    /// once a transaction, and to each new incarnation.
     Stored {
         /// The attempt whose output was stored.
         claim: AttemptId,
         /// How many bytes of each stream the coordinator has, without a gap.
         stored: Offsets,
     },
-    /// No step needs the attempt's files any more. The worker removes its parked container and its ephemeral snapshot.
-    /// A container in which a child continues belongs to the child, and stays (P19).
+    /// No step needs the attempt's files any more. The worker removes the container and the temporary snapshot that it
+    /// kept for the step's children. A container in which a child continues belongs to the child, and stays (P19).
     Release {
         /// The attempt whose files are released.
         claim: AttemptId,
@@ -146,8 +147,8 @@ pub enum Control {
         /// The session's unguessable id. The session's containers are named after it.
         session: ExecutionId,
     },
-    /// The coordinator rejects the incarnation, because another incarnation has the same start number and a different
-    /// nonce, which indicates a cloned disk (P10). The worker stops.
+    /// The coordinator rejects this worker process, and the worker stops (P10). Another process has reported the same
+    /// start number with a different nonce, which indicates a cloned disk.
     Refused {
         /// A human-readable reason, with a hint.
         reason: String,

@@ -42,7 +42,8 @@ pub const DATA_BYTES_MAX: usize = 32 * 1024;
 /// The maximum number of inputs or outputs in one request.
 pub const BATCH_MAX: usize = 16;
 
-/// The line limit is large, because a [`DebugOrder`] contains a step and all its ancestors.
+/// The maximum size of one line of a stream. The limit is large, because a [`DebugOrder`] contains a step and all its
+/// ancestors.
 const LINE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// What a user wants to run.
@@ -176,7 +177,7 @@ pub enum DebugOutput {
         /// The exit status as a shell reports it: `128 + n` for signal n.
         code: u8,
     },
-    /// The session could not begin, or broke off.
+    /// The session could not start, or was interrupted.
     Failed {
         /// A human-readable reason for the failure.
         reason: String,

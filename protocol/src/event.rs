@@ -27,7 +27,7 @@ use crate::transfer::Transfer;
 pub struct EventMessage {
     /// The sender.
     pub worker: WorkerId,
-    /// The sender's incarnation (P10). Events of an older one are stale.
+    /// Identifies this start of the worker process (P10). Events from an earlier start are stale.
     pub incarnation: Incarnation,
     /// Counts the events of one incarnation from 1, without gaps (P9).
     pub number: u64,
@@ -42,14 +42,14 @@ pub enum Event {
     /// The worker has started: its first event (P10). The coordinator treats every attempt of this worker that
     /// `records` does not list as lost.
     Hello(Hello),
-    /// The worker claims a job. It writes the record to its disk before it sends this, and acks the job to the broker
-    /// after this is confirmed (P4). The coordinator makes the first sender the owner and answers every later sender
-    /// with [`Abandon`](crate::control::Control::Abandon) (P5).
+    /// The worker claims a job. It writes the attempt's record to its disk before it sends this event, and acknowledges
+    /// the job once the broker has confirmed the event (P4). The coordinator makes the first sender the owner and
+    /// answers every later sender with [`Abandon`](crate::control::Control::Abandon) (P5).
     Accepted(AttemptId),
     /// The command's process has started.
     Started(Started),
-    /// The attempt has ended, and none of its processes is alive (P11). The coordinator settles the step, or retries
-    /// it.
+    /// The attempt has ended, and none of its processes is alive (P11). The coordinator records the step's final
+    /// outcome, or retries the step.
     Finished(Finished),
     /// The answer to [`Control::Sync`](crate::control::Control::Sync): every record that the worker has. It closes any
     /// gap in the numbers before it (P9).
@@ -57,7 +57,7 @@ pub enum Event {
         /// All of the worker's records.
         records: Vec<AttemptRecord>,
     },
-    /// A push or a fetch has ended (P23).
+    /// A push or a fetch of a snapshot has ended (P23).
     Transfer(Transfer),
     /// The answer to [`Control::Resolve`](crate::control::Control::Resolve) (P24).
     Resolved {
@@ -95,7 +95,7 @@ pub struct Hello {
     /// Whether the worker understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub transfers: bool,
-    /// The key to which this incarnation's secrets are sealed (P29). Workers of 0.1.0 have none.
+    /// The public key with which secrets are encrypted for this worker process (P29). Workers of 0.1.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PublicKey>,
     /// What the worker can do (P28). Workers before 0.3.0 send no list.
@@ -111,7 +111,8 @@ pub struct Hello {
     /// The worker's pull policy for steps that set none. Workers before 0.4.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull: Option<PullPolicy>,
-    /// The attempts that the worker adopted from its last incarnation, and those that had ended but were not settled.
+    /// The attempts that the worker took over from its previous process, and the ended attempts whose results the
+    /// coordinator has not acknowledged yet.
     pub records: Vec<AttemptRecord>,
 }
 
@@ -162,7 +163,8 @@ pub struct AttemptResult {
     /// this size (P23).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_bytes: Option<u64>,
-    /// Whether the attempt's container is parked, so that one child on this Engine can continue in it (P19).
+    /// Whether the attempt's container is parked (kept after its command), so that one child on this Engine can
+    /// continue in it (P19).
     #[serde(default)]
     pub parked: bool,
     /// How long each phase took.
@@ -183,13 +185,14 @@ pub struct AttemptResult {
     /// The files and values that the attempt produced, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Box<Outputs>>,
-    /// For a row: where its container came from.
+    /// For a row of a data set: whether its container was reused, and if not, why not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_use: Option<ContainerUse>,
     /// The limits that the attempt hit, and the hosts that it asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed: Option<Box<Observed>>,
-    /// The [staged](SnapshotId::staged) snapshot that the attempt started from. Its run keeps that snapshot (P27).
+    /// The [staged](SnapshotId::staged) snapshot (an image or cached snapshot with sources added) that the attempt
+    /// started from. The attempt's run keeps that snapshot (P27).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged: Option<Box<SnapshotId>>,
 }
@@ -263,7 +266,7 @@ pub enum Phase {
     Running,
     /// The command has ended. The worker commits its container.
     Snapshotting,
-    /// The attempt has ended. As far as the worker knows, the coordinator has not settled it.
+    /// The attempt has ended. As far as the worker knows, the coordinator has not acknowledged its result yet.
     Finished(Box<Finished>),
 }
 

@@ -88,7 +88,7 @@ impl ImageHash {
         Uuid::try_parse(text).ok().map(Self)
     }
 
-    /// A placeholder for an image that can no longer be determined. It differs from every other image hash.
+    /// A substitute hash for an image that can no longer be determined. It differs from every other image hash.
     pub fn unknown(fence: &Fence) -> Self {
         Self::of(format!("unknown {fence}").as_bytes())
     }

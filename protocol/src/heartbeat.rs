@@ -23,7 +23,7 @@ pub enum HeartbeatMessage {
     /// The leader sends a tick to itself once a second. It measures a worker's silence in ticks that it received, so
     /// whatever delays the queue also stops the clock (P8).
     Tick {
-        /// The sender's term: ticks of an earlier leader do not count.
+        /// The sender's epoch, which identifies its period as leader. Ticks of an earlier leader do not count.
         epoch: Epoch,
         /// The tick's sequence number, which counts from 1 in each epoch.
         number: u64,
@@ -37,7 +37,7 @@ pub enum HeartbeatMessage {
 pub struct Heartbeat {
     /// The sender.
     pub worker: WorkerId,
-    /// The sender's incarnation.
+    /// Identifies this start of the worker process.
     pub incarnation: Incarnation,
     /// The Docker Engine that the worker uses.
     pub engine: EngineId,
@@ -51,15 +51,15 @@ pub struct Heartbeat {
     pub attempts: Vec<AttemptRecord>,
     /// The newest committed snapshots on the worker's Docker Engine, at most [`SNAPSHOTS_MAX`], newest first.
     pub snapshots: Vec<SnapshotId>,
-    /// Attempts whose containers are parked. A child can continue in each.
+    /// Attempts whose containers are kept after their commands, so that a child step can continue in each.
     #[serde(default)]
     pub parked: Vec<AttemptId>,
     /// When the heartbeat was sent, by a monotonic clock of the worker. The coordinator returns it in
     /// [`Control::Heard`](crate::control::Control::Heard) (P18).
     #[serde(default)]
     pub stamp_ms: u64,
-    /// Attempts that have filled their share of the spool. Their commands block on their pipes until the coordinator
-    /// has stored more (P15).
+    /// Attempts that have filled their share of the worker's output buffer. Their commands block on their pipes until
+    /// the coordinator has stored more (P15).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub full: Vec<AttemptId>,
     /// The number of the last event sent before this heartbeat. The coordinator concludes that the worker does not hold
@@ -104,8 +104,10 @@ pub struct Heartbeat {
     pub needs_secrets: Vec<AttemptId>,
 }
 
-/// Keeps a heartbeat below 256 KiB: each entry has about 100 bytes.
+/// The maximum number of snapshots that a heartbeat lists. Each entry has about 100 bytes, so this keeps a heartbeat
+/// below 256 KiB.
 pub const SNAPSHOTS_MAX: usize = 2_000;
 
-/// More snapshots than a Docker Engine can remove between two heartbeats.
+/// The maximum number of snapshots that a heartbeat offers for eviction. It is more than a Docker Engine can remove
+/// between two heartbeats.
 pub const EVICTABLE_MAX: usize = 256;

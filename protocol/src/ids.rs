@@ -190,7 +190,7 @@ impl ExecutionId {
         Self(uuid::Builder::from_custom_bytes(bytes).into_uuid())
     }
 
-    /// The `n`-th (from 1) rebuild of an execution's files (P20). It is an execution of its own, with its own fence,
+    /// The `n`-th (from 1) rebuild of an execution's files (P20). It is an execution of its own, with its own attempts,
     /// log and retries.
     pub fn of_rebuild(original: Self, n: u32) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -305,7 +305,7 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// The term of one leader among the coordinators (P21). Higher is newer.
+/// The sequence number of one coordinator's period as leader (P21). A later leader has a higher number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
@@ -316,7 +316,8 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// A hash of the run. It is part of every routing key, so that a fleet can grow past one leader.
+/// A partition of the runs, chosen by the hash of the run's id. It is part of every routing key, so that a fleet can
+/// grow past one leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Shard(pub u16);

@@ -28,7 +28,7 @@ pub struct Job {
     pub attempt: Attempt,
     /// The shard to whose queues the worker sends events and output.
     pub shard: Shard,
-    /// The term in which the job was dispatched, for logs only.
+    /// The epoch of the leader that dispatched the job. It is used only in logs.
     pub epoch: Epoch,
     /// The tenant to whom the run is charged.
     pub tenant: String,
@@ -39,11 +39,11 @@ pub struct Job {
     /// What to do with the step's files afterwards.
     #[serde(rename = "keep")]
     pub handover: Handover,
-    /// Whether the files are also committed if the command fails, because a clean-up step starts from them. They get
-    /// the attempt's ephemeral name.
+    /// Whether the files are also committed if the command fails, because a clean-up step starts from them. They become
+    /// the attempt's ephemeral (temporary) snapshot.
     #[serde(rename = "keep_failed", default, skip_serializing_if = "std::ops::Not::not")]
     pub hands_over_failed: bool,
-    /// The capabilities that the run needs, if the pool's second queue does not guarantee them (P28).
+    /// The capabilities that the run needs, if they go beyond what a worker of 0.2.0 can do (P28).
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub needs: Capabilities,
     /// How the worker gets the step's images. Workers before 0.4.0 ignore this.
@@ -67,10 +67,10 @@ pub enum Base {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pinned: Option<ImageHash>,
     },
-    /// The files of the parent's attempt, on the Engine that the job is sent to. The worker uses the attempt's parked
-    /// container if it still exists and fits (P19), else the committed snapshot. If both are gone, it answers with
-    /// [`InfraCause::SnapshotLost`](crate::outcome::InfraCause::SnapshotLost), and the coordinator rebuilds the parent
-    /// (P20).
+    /// The files of the parent's attempt, on the Engine that the job is sent to. The worker uses the attempt's own
+    /// container if it was kept and its settings suit the step (P19), and otherwise the committed snapshot. If both are
+    /// gone, it answers with [`InfraCause::SnapshotLost`](crate::outcome::InfraCause::SnapshotLost), and the
+    /// coordinator rebuilds the parent (P20).
     Parent {
         /// The parent's execution.
         execution: ExecutionId,
@@ -101,15 +101,16 @@ impl Base {
 pub enum Handover {
     /// No step needs the files: remove the container.
     Nothing,
-    /// One child continues with the files on this host: park the container. Also commit it, under the ephemeral name,
-    /// if the worker's checkpoint rule, its limits on parked containers or a missing supervisor require it.
+    /// Park (keep) the container, because one child continues with its files on this host. The worker also commits the
+    /// container as an ephemeral snapshot if its checkpoint rule, its limits on parked containers or a missing
+    /// supervisor require that.
     Live,
     /// Commit the files under the attempt's ephemeral name ([`SnapshotId::ephemeral`]), for several children or for one
-    /// that may be retried. The container may also be parked, for the first of them.
+    /// that might be retried. The worker can also keep the container for the first child.
     Snapshot,
     /// Commit the files whatever the command's outcome was (passed, failed, timed out, …), so that people can inspect a
-    /// failed step (`snapshot: always`). The snapshot outlives the run. The container is never parked, so a child
-    /// always starts from the snapshot.
+    /// failed step (`snapshot: always`). The snapshot outlives the run. The container is never kept, so a child always
+    /// starts from the snapshot.
     Always,
     /// Commit the files under a cache key. If the Engine has that snapshot already, the step passes without running.
     Cached {
@@ -212,7 +213,7 @@ pub struct Source {
     pub bytes: u64,
     /// The directory in the container that receives the files, as an absolute path. It is created if missing.
     pub target: String,
-    /// The manifest of the tar. Only in runs whose cached snapshots may need an update.
+    /// The list of the tar's entries. It is present only in runs whose cached snapshots may need an update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Blob>,
     /// What has changed since the tar was packed, oldest first.
@@ -220,7 +221,8 @@ pub struct Source {
     pub deltas: Vec<Delta>,
 }
 
-/// The changes to a directory between two packs. No name changes its type in a delta.
+/// The changes to a directory since it was last packed. A delta never changes an entry's type, for example from file to
+/// directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Delta {
     /// A tar of the changed and new entries, with the directories above them.
@@ -254,7 +256,8 @@ pub enum Network {
 }
 
 impl Size {
-    /// The limits of a step and of its services. A sandbox mostly waits, so its CPUs do not count.
+    /// The resources that a step needs: the sum of its own limits and those of its services. A sandbox mostly waits, so
+    /// its CPUs do not count.
     pub fn of(step: &StepSpec) -> Self {
         if let Some(sandbox) = &step.features.sandbox {
             return Self { memory_bytes: sandbox.reserved_bytes, ..Self::NONE };

@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-/// A `go` message expires this long before the lease ends, and no command is started after that. This is also the
-/// earliest time at which TERM is sent.
+/// A `go` message, the permission to start an exclusive step, expires this long before the lease ends, and no command
+/// is started after that. This is also the earliest time at which TERM is sent.
 pub const VOID_BEFORE_END: Duration = Duration::from_secs(10);
 
 /// KILL is sent this long before the lease ends. Two seconds are for the inaccuracy of the ticks, and three are for the

@@ -24,8 +24,8 @@ pub struct MetricDoc {
     pub labels: &'static [(&'static str, &'static [&'static str])],
 }
 
-/// Describes every metric, and touches those whose label values are known, so that the first scrape shows them as zero:
-/// the exporter omits a metric that was never touched.
+/// Describes every metric, and initializes those whose label values are known, so that the first scrape shows them as
+/// zero. The exporter omits a metric that was never used.
 pub fn describe_and_touch(table: &[MetricDoc]) {
     for metric in table {
         match metric.kind {

@@ -6,7 +6,8 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The host lists are limited, because results are sent in every heartbeat until they are settled (P9).
+/// The maximum length of each list of hosts. The lists are limited, because every heartbeat repeats a result until the
+/// coordinator acknowledges it (P9).
 pub const HOSTS_MAX: usize = 50;
 
 /// What the worker observed during one attempt.

@@ -115,8 +115,8 @@ fn known_cause<'de, D: Deserializer<'de>>(from: D) -> Result<Option<InfraCause>,
 pub enum InfraCause {
     /// The Engine does not have the parent's files: the parent is rebuilt (P20).
     SnapshotLost,
-    /// The Engine lacks the step's image and cannot pull it, or has another one than the run uses: the retry goes to a
-    /// host that has it (P24).
+    /// The Docker Engine lacks the step's image and cannot pull it, or has a different image under that name than the
+    /// run uses. The retry goes to a host that has the right image (P24).
     ImageMissing,
     /// The Engine cannot get the pinned content of a service image or build base, or it has an image that the run
     /// failed to resolve. Before the retry, that image is transferred or resolved again (P24).
@@ -124,12 +124,12 @@ pub enum InfraCause {
     /// A registry refused a pull with status 429: the step waits for the registry, and is retried without counting
     /// against any limit (P24).
     RateLimited,
-    /// The parent's files were lost and could not be rebuilt (P20), or must not be (P18).
+    /// The parent's files were lost and could not be rebuilt (P20), or rebuilding them is not allowed (P18).
     Lineage,
     /// The worker shut down and returned the attempt: retried without counting against any limit.
     HandedBack,
-    /// No `go` came in time for an exclusive attempt, so it never started (P18): retried without counting against any
-    /// limit.
+    /// The coordinator's permission to start (`go`) did not reach an exclusive attempt in time, so the attempt never
+    /// started (P18). It is retried without counting against any limit.
     GoVoid,
     /// The step wrote files that no snapshot can hold: not retried, because a retry would write them again.
     ReservedNames,

@@ -8,7 +8,7 @@ use crate::ids::PoolName;
 use crate::policy::PoolRules;
 use crate::secret::{PublicKey, Sealed};
 
-/// The header in which a worker sends its pass, beside its token.
+/// The header in which a worker sends its pass (the proof of its identity), in addition to its token.
 pub const PASS_HEADER: &str = "longshore-pass";
 
 /// The body of `POST /v1/workers/{worker}/pass`.
@@ -23,7 +23,7 @@ pub struct PassRequest {
 /// The response to `POST /v1/workers/{worker}/pass`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PassAnswer {
-    /// The pass, a string sealed to the worker's key. `None` if the coordinator does not require a token.
+    /// The pass, a string encrypted with the worker's public key. `None` if the coordinator does not require a token.
     pub pass: Option<Sealed>,
     /// What the policy allows in the worker's pool. `None` means that everything is allowed.
     pub rules: Option<PoolRules>,

@@ -1,4 +1,4 @@
-//! Whether a row reused an existing container, and if not, why not.
+//! Whether a row of a data set ran in a reused container, and if not, why not.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

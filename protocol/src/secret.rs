@@ -1,5 +1,5 @@
-//! Secrets on their way to a step (P29). They are sealed to a public key: libsodium's sealed box, X25519 and
-//! XSalsa20-Poly1305.
+//! Encrypts secrets on their way to a step (P29). They are *sealed* to a public key, which means encrypted with
+//! libsodium's sealed box (X25519 and XSalsa20-Poly1305).
 
 use std::fmt;
 
@@ -49,7 +49,7 @@ pub fn check_secret_name(name: &str) -> Result<(), String> {
     Err("the name of a secret has 1 to 100 letters, digits and `_`, and does not begin with a digit".to_owned())
 }
 
-/// The key that opens what was sealed to its [`PublicKey`].
+/// The key that decrypts data that was encrypted with its [`PublicKey`].
 #[derive(Clone)]
 pub struct PrivateKey(crypto_box::SecretKey);
 
@@ -108,7 +108,7 @@ pub struct Sealed(pub String);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SecretsAnswer {
-    /// The values by their names, sealed to the key in the worker's `hello`.
+    /// The values by their names, encrypted with the public key in the worker's `hello`.
     Sealed(Sealed),
     /// A message for the step's author that says why the step cannot get its secrets.
     Missing(String),

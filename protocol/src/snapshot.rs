@@ -16,9 +16,10 @@ use crate::ids::Fence;
 pub struct SnapshotId(pub String);
 
 impl SnapshotId {
-    /// The ephemeral snapshot of an attempt, named after its fence.
+    /// The name of an attempt's ephemeral (temporary) snapshot. It consists of the worker, the execution and the
+    /// attempt's number.
     pub fn ephemeral(fence: &Fence) -> Self {
-        // Repository names are lower case; worker ids need not be.
+        // Convert the worker's id, because a repository name must be in lower case.
         let owner = fence.owner.as_str().to_ascii_lowercase();
         Self(format!("longshore/{owner}:{}-{}", fence.execution.to_hex(), fence.attempt))
     }

@@ -8,7 +8,8 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-/// Reads the system's certificates (or those of `SSL_CERT_FILE`) on every call, because they may have been renewed.
+/// A TLS configuration that trusts the system's certificate authorities. Reads the system's certificates (or those of
+/// `SSL_CERT_FILE`) on every call, because they may have been renewed.
 pub(crate) fn trusting_the_system() -> io::Result<ClientConfig> {
     trusting_also(&[])
 }

@@ -8,8 +8,8 @@
 //!   │                        │ ───────── jobs ─────────▶ │
 //! ```
 //!
-//! A transfer belongs to no attempt and takes no slot, so its failure fails no step. The coordinator resends an order
-//! until the worker responds. A worker ignores an order that it is still working on.
+//! A transfer belongs to no attempt and takes no slot, so its failure fails no step. The coordinator resends a `push`
+//! or `fetch` until the worker responds. A worker ignores a repeat of a request that it is still working on.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub struct Push {
     pub snapshot: SnapshotId,
     /// The image that the snapshot's files started from, as the user wrote it.
     pub base: String,
-    /// Whether the layers of `base` are needed too. Most hosts have them, or pull them.
+    /// Whether the layers of `base` must be pushed too. Most hosts have them, or pull them.
     pub whole: bool,
 }
 

@@ -12,7 +12,7 @@ pub const VERSION: u32 = 1;
 const PREFIX: &[u8] = br#"{"v":1,"#;
 const _: () = assert!(VERSION == 1, "PREFIX contains the version");
 
-/// Larger bodies are rejected. Longshore's own messages are much smaller.
+/// The maximum size of a message body. Larger bodies are rejected. Longshore's own messages are much smaller.
 pub const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Separates messages in one body. Our JSON contains no newline.

@@ -1,4 +1,4 @@
-//! Receiving messages.
+//! The types through which a process receives messages from a broker's queue, and acknowledges them.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -30,7 +30,7 @@ impl Consumer {
         Self(Box::new(deliveries))
     }
 
-    /// Waits for the next delivery, also while the connection is lost. The future may be dropped without losing one.
+    /// Waits for the next delivery, also while the connection is lost. Dropping the future loses no delivery. Returns
     /// `None` only after this broker was closed or deleted the queue.
     pub async fn next(&mut self) -> Option<Delivery> {
         self.0.next().await

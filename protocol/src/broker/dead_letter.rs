@@ -51,7 +51,8 @@ pub async fn dead_letter(
     let purpose = topology.purpose(&queue);
     letter.headers.insert(QUEUE_HEADER.to_owned(), queue);
     if let Err(error) = publish(broker, topology, letter).await {
-        // An unacked delivery would use up a part of the consumer's prefetch until the connection ends.
+        // Requeue the message. An unacked delivery would use up a part of the consumer's prefetch until the connection
+        // ends.
         if let Err(error) = delivery.requeue().await {
             tracing::debug!(%error, "the connection of an unreadable message is gone: the broker redelivers it");
         }

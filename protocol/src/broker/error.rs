@@ -1,4 +1,4 @@
-//! Why a broker did not do what it was asked.
+//! The errors of requests to the message broker.
 
 use crate::topology::Address;
 

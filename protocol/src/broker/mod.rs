@@ -29,8 +29,8 @@ pub trait Broker: Send + Sync {
 
     /// Publishes messages in order, on one channel, without a pause between them. `Ok` means that every message was
     /// confirmed *and not returned* (P2). After an error, any of them may have arrived: the caller publishes all of
-    /// them again, and receivers detect duplicates by number, offset or fence. Waits for a connection. Dropping the
-    /// future has the same uncertain result as an error.
+    /// them again, and receivers detect duplicates by event number, output offset or fence (the attempt and its owner).
+    /// Waits for a connection. Dropping the future has the same uncertain result as an error.
     fn publish(&self, messages: Vec<Outgoing>) -> BoxFuture<'_, Result<(), PublishError>>;
 
     /// Declares a queue and consumes from it, with at most `prefetch` (at least 1) unacked messages. Waits for a

@@ -16,7 +16,7 @@ use crate::encoding::decode_lines;
 /// The largest Dockerfile that `BuildKit` accepts.
 const DOCKERFILE_BYTES_MAX: u64 = 16 << 20;
 
-/// More images than a pipeline may have.
+/// The maximum number of images that are collected from a Dockerfile. It is more than a pipeline is allowed to have.
 const IMAGES_MAX: usize = 10_000;
 
 /// The text of a Dockerfile.
@@ -60,7 +60,7 @@ impl Dockerfile {
         self.image_words(args).into_iter().map(|(_, image)| image).filter(|image| seen.insert(image.clone())).collect()
     }
 
-    /// The name that a pipeline would give this image, if it builds it.
+    /// Removes a trailing `:latest`, which gives the name that the image has in a pipeline that builds it.
     pub fn as_built(image: &str) -> &str {
         image.strip_suffix(":latest").unwrap_or(image)
     }

@@ -24,7 +24,7 @@ pub(super) const ARCHITECTURES: [&str; 6] = ["amd64", "arm64", "arm", "ppc64le",
 /// double a value.
 const VALUE_BYTES_MAX: usize = 512;
 
-/// Variables beyond this number are treated as unset.
+/// The maximum number of variables in a Dockerfile. Further variables are treated as unset.
 const VARIABLES_MAX: usize = 10_000;
 
 /// The maximum nesting depth of defaults, as in `${A:-${B:-c}}`.
@@ -38,7 +38,7 @@ pub(super) fn of_platform(args: &Variables) -> Variables {
     PLATFORM.map(|name| (name.to_owned(), args.get(name).cloned().unwrap_or_else(|| open(name)))).into()
 }
 
-/// The placeholder for a variable whose value is not known yet.
+/// Returns `${NAME}`, the text that stands in for a variable whose value is not known yet.
 fn open(name: &str) -> String {
     format!("${{{name}}}")
 }

@@ -88,8 +88,8 @@ pub struct Features {
     /// How much the step's command may write, caches included. `None`: the worker's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_bytes: Option<u64>,
-    /// The step's size before the worker applied default limits, if they changed it. This is set only in that worker's
-    /// own record.
+    /// The resources that the step asked for, before the worker applied default limits, if they changed it. This is set
+    /// only in that worker's own record.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub own_size: Option<Box<crate::capacity::Size>>,

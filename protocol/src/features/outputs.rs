@@ -46,7 +46,8 @@ pub struct Outputs {
     /// What the attempt's test reports say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tests: Option<TestReport>,
-    /// The [survey](crate::sources::Survey) of the sources in the attempt's cached snapshot. The API does not show it.
+    /// The [survey](crate::sources::Survey) of the attempt's cached snapshot: the record of which source files it has,
+    /// and which paths the step changed. The API does not show this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub survey: Option<Blob>,

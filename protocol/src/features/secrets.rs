@@ -1,4 +1,4 @@
-//! The secrets that a step asks for. [`secret`](crate::secret) seals their values.
+//! The secrets that a step asks for. [`secret`](crate::secret) encrypts their values.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

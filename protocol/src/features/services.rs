@@ -1,4 +1,4 @@
-//! Containers beside a step.
+//! Services: containers, such as a database, that run beside a step.
 
 use std::ops::Not;
 

@@ -1,4 +1,4 @@
-//! What a container is created with.
+//! The settings that are fixed when a step's container is created, such as its mounts, ulimits and GPUs.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Exposes one HTTP/2 stream of a link as a socket.
+//! Exposes one HTTP/2 stream of the connection between a worker and the leader as a socket.
 
 use std::io;
 use std::pin::Pin;

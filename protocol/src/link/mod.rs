@@ -24,7 +24,7 @@ use crate::snapshot::SnapshotId;
 /// The value of the `Upgrade` header.
 pub const PROTOCOL: &str = "longshore-link";
 
-/// Pings keep the link open, because proxies close connections after a minute of silence.
+/// The interval between pings. Pings keep the link open, because proxies close connections after a minute of silence.
 const PING_EVERY: Duration = Duration::from_secs(5);
 
 /// The peer is considered gone if it does not respond to a ping within this time.
@@ -38,7 +38,8 @@ const LINK_WINDOW: u32 = i32::MAX as u32;
 
 const FRAME_BYTES: u32 = 128 * 1024;
 
-/// The maximum size of an order. The only large thing that an order can contain is an allow list.
+/// The maximum size of an [`Order`], the first message on a channel. The only large thing that an order can contain is
+/// an allow list.
 const ORDER_BYTES_MAX: u32 = 256 * 1024;
 
 /// A byte stream that carries a link or a call.

@@ -22,11 +22,12 @@ pub use segment::{SEGMENT_BYTES_MAX, Segment, count_lines};
 pub struct OutputMessage {
     /// The sender.
     pub worker: WorkerId,
-    /// The sender's incarnation.
+    /// Identifies this start of the worker process.
     pub incarnation: Incarnation,
-    /// The attempt that produced the output. Together with the sender, it forms the fence.
+    /// The attempt that produced the output. Together with the sender, it tells the coordinator whether the output is
+    /// stale.
     pub claim: AttemptId,
-    /// The segments of a stream follow one another without a gap.
+    /// The output. The segments of a stream follow one another without a gap.
     #[schemars(with = "Vec<segment::SegmentForm>")]
     pub runs: Vec<Segment>,
     /// The beginnings of lines that have not ended yet, at most one per stream. They are shown, but not stored: the
@@ -45,15 +46,15 @@ pub const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 /// it can does not fill the broker.
 pub const WINDOW_BYTES: u64 = 8 * 1024 * 1024;
 
-/// The smallest window: one message.
+/// The lowest limit on an attempt's output that is sent but not yet stored: the size of one message.
 pub const WINDOW_BYTES_MIN: u64 = MESSAGE_BYTES_MAX as u64;
 
 /// After how much newly stored output the coordinator sends [`Control::Stored`](crate::control::Control::Stored). It is
 /// a quarter of the smallest window, so that a worker which writes at the speed of the store never waits.
 pub const STORED_EVERY_BYTES: u64 = WINDOW_BYTES_MIN / 4;
 
-/// The window of each attempt on a worker that holds `attempts` attempts. They share one path through the broker, so
-/// one attempt's output delays the lines of the others (P15).
+/// How much output each attempt may have in flight, on a worker that holds `attempts` attempts. The attempts share one
+/// path through the broker, so one attempt's output delays the lines of the others (P15).
 pub fn window_bytes(attempts: usize) -> u64 {
     (WINDOW_BYTES / u64::try_from(attempts.max(1)).unwrap_or(u64::MAX)).max(WINDOW_BYTES_MIN)
 }

@@ -166,8 +166,8 @@ impl<'de> Visitor<'de> for SegmentVisitor {
         f.write_str("a segment of output")
     }
 
-    /// Written by hand, because serde reads a flattened enum into a tree of values first, which takes longer than the
-    /// rest of the decoding.
+    /// Reads a segment's fields. This is written by hand, because serde reads a flattened enum into a tree of values
+    /// first, which takes longer than the rest of the decoding.
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Segment, A::Error> {
         let mut stream = None;
         let mut offset = None;

@@ -79,7 +79,7 @@ pub fn simulated_boot_ms() -> Option<u64> {
     None
 }
 
-/// 64 random bits. They are hashed from a UUID, which has 122 random bits and some fixed ones between them.
+/// 64 random bits. They come from the hash of a UUID, because a UUID has some fixed bits between its 122 random ones.
 pub fn random() -> u64 {
     #[cfg(feature = "simulated")]
     if let Some(drawn) = simulated::random() {

@@ -22,7 +22,8 @@ thread_local! {
     static OUTSIDE: RefCell<Option<Process>> = const { RefCell::new(None) };
 }
 
-/// Called before and after every effect of a process on its surroundings. It may kill or stop the process.
+/// A hook that is called before and after every side effect of a process. The hook is allowed to kill or stop the
+/// process.
 pub type Points = Arc<dyn Fn(&Process) + Send + Sync>;
 
 /// One process. Clones refer to the same one.
@@ -94,8 +95,8 @@ impl Process {
         handle
     }
 
-    /// Simulates SIGKILL: no task is polled again, and all are dropped. Whatever the process uses must check
-    /// [`is_dead`](Self::is_dead) and ignore effects of those drops.
+    /// Simulates SIGKILL: no task is polled again, and all are dropped. Every simulated service that the process uses
+    /// must check [`is_dead`](Self::is_dead) and ignore effects of those drops.
     pub fn kill(&self) {
         self.0.dead.store(true, Ordering::Relaxed);
         for task in self.0.tasks.lock().drain(..) {

@@ -1,5 +1,5 @@
 //! The part of [`tokio::sync::watch`] that Longshore uses, for the simulator. It wakes tasks in the order in which they
-//! began to wait. Tokio distributes them randomly over eight lists, so a schedule would not have the same trace twice.
+//! began to wait. Tokio distributes them randomly over eight lists, so a simulation could not be reproduced.
 
 use std::ops::Deref;
 use std::sync::Arc;

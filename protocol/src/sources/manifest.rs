@@ -5,7 +5,8 @@ use std::io::{self, Read};
 
 use tar::{EntryType, Header};
 
-/// Manifests and surveys are read into memory. This size limit is enough for about a million files.
+/// The maximum size of a manifest or a survey (the file lists of sources and of cached snapshots), which are read into
+/// memory. It is enough for about a million files.
 pub const MANIFEST_BYTES_MAX: u64 = 128 << 20;
 
 const MAGIC: &[u8] = b"longshore manifest 1\n";
@@ -97,7 +98,7 @@ impl Manifest {
         }
     }
 
-    /// Equal manifests have equal encodings.
+    /// Encodes the manifest for storage as a blob. Equal manifests have equal encodings.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         for (name, entry) in &self.0 {
@@ -111,7 +112,7 @@ impl Manifest {
         out
     }
 
-    /// `None` if the bytes are damaged, or have another version's format.
+    /// Decodes a manifest. Returns `None` if the bytes are damaged, or have another version's format.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut decoder = Decoder(bytes.strip_prefix(MAGIC)?);
         let mut entries = Vec::new();

@@ -1,4 +1,5 @@
-//! What a cached step did to its sources. Its worker reads the container once, and later runs compare only manifests.
+//! A *survey* records which source files a cached snapshot has, and which paths its step changed. The step's worker
+//! reads the container once, so later runs need to compare only file lists.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,8 @@ pub struct Surveyor<'a> {
 }
 
 impl<'a> Surveyor<'a> {
-    /// `now` is the worker's clock after the step's command, in seconds since the Unix epoch.
+    /// Starts a survey of the sources in `layout`. `now` is the worker's clock after the step's command, in seconds
+    /// since the Unix epoch.
     pub fn new(layout: &'a Layout, now: u64) -> Self {
         Self { layout, intact: BTreeMap::new(), touched: BTreeSet::new(), built_at: now }
     }
@@ -71,7 +73,8 @@ impl<'a> Surveyor<'a> {
         }
     }
 
-    /// A source that was not found, or that has a different owner from most of its neighbours, counts as touched.
+    /// Completes the survey. A source file counts as changed by the step if it was not found, or if its owner differs
+    /// from the owner of most files of its source.
     pub fn finish(self) -> Survey {
         let Self { layout, intact, mut touched, built_at } = self;
         let mut counts: BTreeMap<(usize, Owner), u64> = BTreeMap::new();
@@ -112,7 +115,7 @@ impl Survey {
         out
     }
 
-    /// `None` if the bytes are damaged, or have another version's format.
+    /// Decodes a survey. Returns `None` if the bytes are damaged, or have another version's format.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut decoder = Decoder(bytes.strip_prefix(MAGIC)?);
         let built_at = decoder.number()?;

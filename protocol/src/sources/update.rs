@@ -57,11 +57,12 @@ impl Update {
         .await
     }
 
-    /// The update from a surveyed snapshot to the sources of another run.
+    /// Computes the update that brings the snapshot that `survey` describes to the sources of another run.
     pub fn between(survey: &Survey, layout: &Layout) -> Result<Self, NotUpdatable> {
         let cleared = cleared_directories(survey, layout)?;
         let is_cleared = |name: &[u8]| !cleared.is_empty() && ancestors(name).any(|above| cleared.contains(above));
-        // `git status` and `git describe --dirty` rewrite the index, only to refresh the times in it.
+        // A change to Git's index is not a conflict. `git status` and `git describe --dirty` rewrite the index, only to
+        // refresh the times in it.
         let is_index = |name: &[u8]| is_in_git(name) && name.ends_with(b"/index");
         if let Some(lost) = survey.touched.iter().find(|name| is_cleared(name) && !is_index(name)) {
             return Err(NotUpdatable::Conflict(shown(lost)));
@@ -85,8 +86,9 @@ impl Update {
     }
 }
 
-/// Nothing is built from git's own files, and each fetch renames its packs. So a deletion inside `.git` is allowed: the
-/// directory that had the file is written anew.
+/// The directories within `.git` that must be replaced because a file in them was deleted. Any other deletion is an
+/// error. Nothing is built from git's own files, and each fetch renames its packs. So a deletion inside `.git` is
+/// allowed: the directory that had the file is written anew.
 fn cleared_directories(survey: &Survey, layout: &Layout) -> Result<BTreeSet<Name>, NotUpdatable> {
     let mut cleared = BTreeSet::new();
     for deleted in survey.given.0.keys().filter(|name| !layout.entries.contains_key(*name)) {

@@ -9,10 +9,10 @@ use crate::broker::BrokerError;
 /// process's unacked messages must return to their queue in less than 10 s (P21).
 const HEARTBEAT_SECS: u16 = 3;
 
-/// The largest AMQP frame: RabbitMQ's default, set in advance. If lapin negotiates the size, it first allocates its
-/// four ring buffers of 32 frames small and then grows them, which writes every page: 16 MiB in an idle worker. The
-/// size must not be smaller than RabbitMQ's: the headers of a message must fit into one frame, and a foreign message
-/// with larger ones would close the consumer's connection (P1).
+/// The largest AMQP frame: RabbitMQ's default, set in advance. If lapin negotiates the size, it first allocates four
+/// small ring buffers of 32 frames, and then grows them. Growing writes to every page, which costs 16 MiB in an idle
+/// worker. The size must not be smaller than RabbitMQ's: the headers of a message must fit into one frame, and a
+/// foreign message with larger ones would close the consumer's connection (P1).
 const FRAME_BYTES_MAX: u32 = 128 * 1024;
 
 /// Formats a URI for display, without user and password, and without the vhost `/`. `None` if the URI is invalid.
@@ -39,7 +39,7 @@ pub(super) fn parse(text: &str) -> Result<AMQPUri, BrokerError> {
     })?;
     uri.query.heartbeat = Some(HEARTBEAT_SECS);
     uri.query.frame_max.get_or_insert(FRAME_BYTES_MAX);
-    // The parser supports only host names, and replaces an IPv6 address with localhost.
+    // Restore an IPv6 host. The parser supports only host names, and replaces an IPv6 address with localhost.
     if let Some(host) = ipv6_literal(text) {
         host.clone_into(&mut uri.authority.host);
     }

@@ -1,4 +1,4 @@
-//! The two connections of a broker, and the tasks that use them.
+//! A client's two connections to RabbitMQ, one for publishing and one for consuming, and the tasks that use them.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use super::declare::Declared;
 use super::link::Link;
 use super::publish::Publisher;
 
-/// Shared by all clones of an [`AmqpBroker`](super::AmqpBroker) and by its consumers.
+/// The connections and their background tasks. They are shared by all clones of an [`AmqpBroker`](super::AmqpBroker)
+/// and by its consumers.
 pub(super) struct Connections {
     /// The connection that is used only for publishing. During a memory alarm, RabbitMQ stops reading a connection that
     /// has published, and would not read its acks either (P2).

@@ -26,7 +26,7 @@ pub(super) struct AmqpConsumer {
 }
 
 impl AmqpConsumer {
-    /// Waits for a connection and consumes from the queue. The future may be dropped; no consumer remains then.
+    /// Waits for a connection and consumes from the queue. Dropping the future is safe, and leaves no consumer behind.
     pub(super) async fn start(connections: Arc<Connections>, queue: Queue, prefetch: u16) -> Result<Self, BrokerError> {
         let subscriber =
             Subscriber::new(connections.consuming.clone(), Arc::clone(&connections.declared), queue, prefetch);

@@ -11,11 +11,13 @@ use super::session::{NOT_FOUND, Session, reply_code};
 use crate::broker::BrokerError;
 use crate::topology::Queue;
 
-/// RabbitMQ waits 250 ms for a quorum queue's numbers, and then reports zeros (`rabbit_quorum_queue:stat`). A zero that
-/// arrives sooner than this limit is a real count. The limit is a little below 250 ms, because the two clocks differ.
+/// The response time below which a message count of zero is trusted. RabbitMQ waits 250 ms for a quorum queue's
+/// numbers, and then reports zeros (`rabbit_quorum_queue:stat`). A zero that arrives sooner than this limit is a real
+/// count. The limit is a little below 250 ms, because the two clocks differ.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(200);
-/// After this much time has been spent on late responses, even a late zero is accepted: the broker may be far away, or
-/// the queue may have no leader. This is much longer than an election, which takes a second.
+/// How long to keep asking while the broker responds late with a count of zero. After this time the zero is accepted,
+/// because the broker might be far away, or the queue might have no leader. This is much longer than a leader election,
+/// which takes a second.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The number of messages waiting in a queue, or 0 if the queue does not exist.

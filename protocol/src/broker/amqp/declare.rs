@@ -13,9 +13,9 @@ use crate::broker::BrokerError;
 use crate::broker::error::declared_otherwise;
 use crate::topology::{Queue, QueueKind};
 
-/// Since this major version, a quorum queue has a delivery limit of 20 unless it is declared with -1 (none). Older
-/// versions have no limit by default, and 3.10 treats -1 as a limit: it loses a message at its first return (tried with
-/// 3.10.8). So we decide by the server's version and never by trying.
+/// The major version of RabbitMQ from which a quorum queue has a delivery limit of 20 unless it is declared with -1
+/// (none). Older versions have no limit by default, and 3.10 treats -1 as a limit: it loses a message at its first
+/// return (tried with 3.10.8). So we decide by the server's version and never by trying.
 const LIMITED_BY_DEFAULT_SINCE: u32 = 4;
 
 /// The queues that this process has declared. Every new connection declares them again, in case the broker has lost its
@@ -72,8 +72,8 @@ impl Declared {
     }
 }
 
-/// Declares a queue with the first of its possible types that the broker accepts. If it accepts none, returns how the
-/// existing queue differs, in the broker's words. The channel is open afterwards.
+/// Declares a queue with the first of its possible types that the broker accepts. If it accepts none, returns the
+/// broker's error message about how the existing queue differs. The channel is open afterwards.
 async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) -> Result<Option<String>, BrokerError> {
     let name = address::name(&queue.name)?;
     let exchange = address::name(&queue.exchange)?;
@@ -104,7 +104,7 @@ async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) ->
             Err(error) if reply_code(&error) == Some(PRECONDITION_FAILED) => difference = Some(error.to_string()),
             Err(error) => return Err(session.explain(&error, &queue.exchange)),
         }
-        // The refusal closed the channel.
+        // Open a new channel, because the broker closed the old one when it refused the declaration.
         *channel = session.channel().await.map_err(|error| lost(&error))?;
     }
     Ok(difference)
@@ -119,7 +119,7 @@ fn refusal(session: &Session, differ: &[&Queue], difference: &str) -> BrokerErro
     } else {
         (String::new(), "it")
     };
-    // The lease is the only queue setting that comes from the command line.
+    // Suggest checking the lease, which is the only queue setting that comes from the command line.
     let is_lease = differ.iter().any(|queue| matches!(queue.kind, QueueKind::Expiring { .. }));
     let lease = if is_lease { "start the whole fleet with the same lease, or " } else { "" };
     let delete = session.account.delete(&names);

@@ -11,7 +11,7 @@ use crate::broker::Delivery;
 #[derive(Default)]
 pub(super) struct Inbox {
     state: Mutex<InboxState>,
-    /// At most one task waits, because `next` borrows the consumer mutably.
+    /// Wakes the task that is waiting in `next`. At most one task waits, because `next` borrows the consumer mutably.
     changed: Notify,
 }
 

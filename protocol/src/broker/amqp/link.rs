@@ -15,7 +15,8 @@ use crate::broker::BrokerError;
 
 /// The longest pause between two attempts to connect (P8).
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(3);
-/// The first pause. A broker that only dropped the connection accepts a new one at once.
+/// The first pause between two attempts to connect. It is short, because a broker that only dropped the connection
+/// accepts a new one at once.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 
 /// Gives access to the current connection.

@@ -49,8 +49,8 @@ impl Publisher {
             let session = self.link.session().await?;
             match self.channel(&session).await {
                 Ok(channel) => break (session, channel),
-                // No message was sent, so the next connection can be used. Pauses, because the link's keeper may not
-                // have noticed yet that this connection has ended.
+                // No message was sent, so retry on the next connection. Pause first, because the task that reconnects
+                // might not have noticed yet that this connection has ended.
                 Err(error) => session.pause_or_fail(&error, &first.to.exchange).await?,
             }
         };
@@ -157,7 +157,7 @@ async fn send_together(channel: &Channel, batch: &[Ready<'_>]) -> Vec<lapin::Res
     let mut sending = Vec::with_capacity(batch.len());
     for ready in batch {
         let mut message = Box::pin(maybe_done(ready.send(channel)));
-        // The first poll hands the message over.
+        // Poll once, because the first poll hands the message to lapin.
         let _ = poll!(&mut message);
         sending.push(message);
     }

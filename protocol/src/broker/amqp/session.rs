@@ -82,7 +82,7 @@ impl Session {
                 },
                 _ = check.tick() => {}
             }
-            // The error may concern only a channel.
+            // Check the connection's status, because an error event might concern only one channel.
             if !self.connection.status().connected() {
                 return reason.unwrap_or_else(|| "closed".to_owned());
             }

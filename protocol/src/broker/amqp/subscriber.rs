@@ -21,7 +21,8 @@ use crate::topology::{Queue, QueueKind};
 /// How long one check for a queue's leader takes. An election takes a second. RabbitMQ itself gives up after 30 s and
 /// closes the connection, so a longer check would never end.
 const LEADER_CHECK_SECS: u32 = 16;
-/// After this many failed checks in a row the queue is deleted. Together they take longer than RabbitMQ's own timeout.
+/// How many checks in a row must find a queue without a leader before the queue is deleted. Together the checks take
+/// longer than RabbitMQ's own timeout.
 const LEADER_CHECKS: u32 = 2;
 
 /// Subscribes to one queue.
@@ -142,8 +143,8 @@ impl Subscriber {
 
     /// Deletes a queue that has no leader and cannot elect one; the next attempt declares it again. RabbitMQ 3.10
     /// leaves such a queue when it is killed shortly after it created the queue
-    /// (`docs/internals/decisions/rabbitmq.md`). Its messages cannot be read and no others can be added. Losing them is
-    /// like losing the broker's disk, which every protocol rule tolerates.
+    /// (`docs/internals/decisions/rabbitmq.md`). Nothing can be read from the queue or added to it. Losing its messages
+    /// is like losing the broker's disk, which every protocol rule tolerates.
     async fn recreate_queue(&self, session: &Session) {
         tracing::error!(queue = self.queue.name, "the queue has no leader: deleting it to create it again");
         let deleting = session.on_own_channel(async |channel| {
@@ -158,8 +159,9 @@ impl Subscriber {
         self.close_unfinished().await;
     }
 
-    /// Closes the channel of an abandoned request. The broker answers only after it has answered the request, which may
-    /// take long if the queue is slow. It closes the channel whether we wait for that or not.
+    /// Closes the channel of an abandoned request. The broker confirms the close only after it has responded to the
+    /// request, which can take long if the queue is slow. The channel is closed even if we stop waiting for the
+    /// confirmation.
     async fn close_unfinished(&self) {
         let channel = self.unfinished().take();
         if let Some(channel) = channel {

@@ -14,8 +14,8 @@ use super::inbox::Inbox;
 use super::session::{CLOSE_TIMEOUT, Session, lost};
 use crate::broker::{Acker, BrokerError, Delivery};
 
-/// Messages are requeued with `basic.reject`, because since RabbitMQ 4.3 `basic.nack` does not count against a delivery
-/// limit.
+/// The options for returning a message to its queue. Messages are requeued with `basic.reject`, because since RabbitMQ
+/// 4.3 `basic.nack` does not count against a delivery limit.
 const REQUEUE: BasicRejectOptions = BasicRejectOptions { requeue: true };
 
 /// A subscription to a queue. It ends when its channel closes.
@@ -93,8 +93,8 @@ fn texts(headers: &FieldTable) -> BTreeMap<String, String> {
 struct AmqpAcker {
     acker: lapin::Acker,
     session: Arc<Session>,
-    /// Lapin closes a channel when its last handle is dropped. The channel must outlive its consumer until every
-    /// delivery is acked, because a worker cancels its consumer before it acks (P4).
+    /// Keeps the delivery's channel open. Lapin closes a channel when its last handle is dropped. The channel must
+    /// outlive its consumer until every delivery is acked, because a worker cancels its consumer before it acks (P4).
     _channel: Channel,
 }
 

@@ -1,7 +1,8 @@
 //! The broker of `longshore run`, in the memory of one process.
 //!
-//! It keeps the contract of [`Broker`], and behaves like RabbitMQ where a caller could come to depend on it:
-//! `protocol/tests/broker_contract.rs` tests both. `queue` is one queue, `server` has all of them behind one lock.
+//! This broker keeps the contract of [`Broker`], and copies every behaviour of RabbitMQ that a caller could come to
+//! depend on: `protocol/tests/broker_contract.rs` tests both. `queue` is one queue, `server` has all of them behind one
+//! lock.
 
 mod queue;
 mod server;
@@ -129,8 +130,8 @@ impl Broker for MemoryBroker {
     }
 }
 
-/// Shared by a consumer and its deliveries. When the last of them is dropped, all unacked messages go back to the
-/// queue.
+/// The in-memory equivalent of an AMQP channel, shared by a consumer and its deliveries. When the last of them is
+/// dropped, all unacked messages go back to the queue.
 #[derive(Debug)]
 struct Channel {
     id: ConsumerId,

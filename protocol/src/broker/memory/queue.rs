@@ -1,4 +1,4 @@
-//! The messages of one queue, without consumers and locks.
+//! Stores the messages of one queue of the in-memory broker. Consumers and locking are in `server`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub(super) struct Entry {
 #[derive(Debug)]
 pub(super) struct QueueState {
     pub(super) declared: Queue,
-    /// Returned messages are delivered before new ones, as in a quorum queue.
+    /// The requeued messages. They are delivered before new messages, as in a quorum queue.
     returned: VecDeque<Entry>,
     ready: VecDeque<Entry>,
     /// The size of all messages that are not acked, delivered or not.

@@ -1,4 +1,5 @@
-//! All queues and consumers behind one lock, which is never held across an await.
+//! The state of the in-memory broker. All queues and consumers are behind one lock, which is never held across an
+//! await.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -32,7 +33,7 @@ pub(super) struct ConsumerId(u64);
 struct ServerState {
     queues: HashMap<String, QueueState>,
     bindings: HashMap<Address, BTreeSet<String>>,
-    /// In the order of their creation, so that they also return messages in a fixed order.
+    /// The consumers in the order of their creation, so that their messages are also requeued in a fixed order.
     consumers: BTreeMap<ConsumerId, ConsumerState>,
     connections: BTreeSet<u64>,
     /// The last number given to a connection, a consumer or a delivery.
@@ -333,7 +334,8 @@ impl ServerState {
         }
     }
 
-    /// Like RabbitMQ, this does not wait for room. If the dead-letter queue is full, its oldest messages are dropped.
+    /// Adds a message to the dead-letter queue. Like RabbitMQ, this does not wait for room. If the dead-letter queue is
+    /// full, its oldest messages are dropped.
     fn dead_letter(&mut self, letters: &str, message: Arc<Message>) {
         let now = Instant::now();
         let Some(queue) = self.queues.get_mut(letters) else { return };
