@@ -47,7 +47,8 @@ pub(crate) async fn get(
     hash: Named,
     options: Result<Query<Options>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    // Check the pass before the hash: workers request an invalid hash to test whether they are authorized.
+    // Check the worker's credential (its pass) before the hash: workers request an invalid hash to test whether they
+    // are authorized.
     let pass = service.require_pass(worker_pass(&headers)).await?;
     let Path(hash) = hash?;
     if let Some(pass) = pass {
@@ -86,7 +87,8 @@ fn answer(media_type: &str, bytes: u64, body: Body) -> Response {
     ([(CONTENT_TYPE, media_type.to_owned()), (CONTENT_LENGTH, bytes.to_string())], body).into_response()
 }
 
-/// 201 once the blob is stored, 200 if the tenant had it before, 422 if its content has another hash.
+/// Uploads a blob. Responds with 201 once the blob is stored, 200 if the tenant already had it, and 422 if the content
+/// does not match the hash.
 pub(crate) async fn put(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -124,7 +126,8 @@ pub(crate) async fn post_layer(
     let pass = service.require_pass(worker_pass(&headers)).await?;
     let hash = service.receive(None, None, BlobKind::Layer, body_limit::incoming(body)).await?;
     if pass.is_none() {
-        // Older workers verify their upload with a plain HEAD request, which finds only the tenant's blobs.
+        // Give the layer to the caller's tenant. Older workers verify their upload with a plain HEAD request, which
+        // finds only the tenant's blobs.
         service.give_blob(&caller.grant.tenant, &hash).await?;
     }
     Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/blobs/{hash}"))]).into_response())

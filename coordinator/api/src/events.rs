@@ -30,7 +30,8 @@ pub(crate) fn last_event_id<T: std::str::FromStr>(headers: &HeaderMap) -> Result
         .ok_or_else(|| ServiceError::BadRequest("Last-Event-ID is not the id of an event".to_owned()))?)
 }
 
-/// Starts with the whole view, or after `Last-Event-ID`. Ends once the run is settled and its logs are closed.
+/// Streams a run's changes. The stream starts with the run's whole state, or resumes after `Last-Event-ID`. It ends
+/// once the run is settled and its logs are closed.
 pub(crate) async fn follow(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -62,9 +63,9 @@ pub(crate) async fn follow(
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
 }
 
-/// An event with its id.
+/// Builds a server-sent event with this id and JSON data.
 fn sse<T: serde::Serialize>(id: &str, event: &T) -> Event {
-    // JSON of our own types has no line breaks and always serializes.
+    // `json_data` cannot fail, because our own types always serialize, and their JSON has no line breaks.
     Event::default().id(id).json_data(event).expect("our types have string keys and no failing serializers")
 }
 

@@ -17,8 +17,8 @@ pub(crate) async fn healthz() -> &'static str {
     "ok\n"
 }
 
-/// 200 if runs can be submitted and executed: the broker and the store answer, and this coordinator leads or knows the
-/// leader. 503 says what is missing.
+/// The readiness probe. Responds with 200 if runs can be submitted and executed: the broker and the store respond, and
+/// this coordinator is the leader or knows the leader. Otherwise a 503 response says what is missing.
 pub(crate) async fn readyz(State(service): State<Arc<Service>>) -> Response {
     let store = service.store.leader().await.is_ok();
     let (leading, broker) =
@@ -39,6 +39,6 @@ pub(crate) async fn metrics(
     // This gauge is set here and not by the driver's writer, because a standby has no writer.
     let connected = service.live.as_ref().is_some_and(|live| (live.broker_connected)());
     metrics::gauge!("longshore_broker_connected").set(u8::from(connected));
-    // Prometheus reads the format's version from the content type.
+    // Put the format's version into the content type, where Prometheus looks for it.
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4")], metrics.render()).into_response())
 }

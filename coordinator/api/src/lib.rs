@@ -86,7 +86,7 @@ pub fn router(
         .method_not_allowed_fallback(async || ApiError::MethodNotAllowed)
         .layer(from_fn_with_state(forwarder, forward::forward))
         .layer(from_fn_with_state(Arc::clone(&service), authenticate))
-        // Each route sets its own body limit.
+        // Disable axum's default body limit, because each route sets its own.
         .layer(DefaultBodyLimit::disable());
     let state = ApiState { service, repositories, metrics, sessions: Sessions::default(), followers: Arc::default() };
     guarded.merge(open).route_layer(map_response(origin::protect)).with_state(state)

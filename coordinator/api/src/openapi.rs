@@ -78,8 +78,8 @@ fn operation(route: &Route, topic: &str, schemas: &mut SchemaGenerator) -> Value
 fn content(content: Content, schemas: &mut SchemaGenerator) -> Map<String, Value> {
     let (media_type, described) = match content {
         Content::Json(schema) => ("application/json", json!({ "schema": schema(schemas) })),
-        // OpenAPI 3.1 cannot describe the items of a stream. Some tools apply `schema` to each item, and others to the
-        // whole stream.
+        // Put the events' schema into `x-data`, because OpenAPI 3.1 cannot describe the items of a stream. Some tools
+        // apply `schema` to each item, and others to the whole stream.
         Content::Events(schema) => ("text/event-stream", json!({ "schema": {}, "x-data": schema(schemas) })),
         Content::Bytes(media_type) => {
             let bytes = json!({ "schema": { "type": "string", "format": "binary" } });
@@ -125,7 +125,8 @@ fn path_parameter(name: &str) -> Value {
 fn query_parameters(query: SchemaOf, schemas: &mut SchemaGenerator) -> Vec<Value> {
     let object = query(schemas).to_value();
     let parameter = |(name, field): (&String, &Value)| {
-        // A query has no null: what is optional is left out.
+        // Remove `null` from the schema of an optional parameter. A query string has no null, and omits the parameter
+        // instead.
         let mut schema = field.get("anyOf").map_or(field, |choices| &choices[0]).clone();
         if let Some(first) = schema.get("type").and_then(|types| types.get(0)).cloned() {
             schema["type"] = first;

@@ -19,10 +19,11 @@ use longshore_wire::runs::SubmittedRun;
 
 use crate::submit::{answer, idempotency_key};
 
-/// A file in UTF-16 is twice as large, and starts with a byte order mark.
+/// The body limit. It is twice the limit for a pipeline file plus two bytes, because a file in UTF-16 is twice as large
+/// and starts with a byte order mark.
 pub(crate) const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
 
-/// Responds with the same statuses as [`submit`](crate::submit::submit).
+/// Plans and submits a pipeline file. Responds with the same statuses as [`submit`](crate::submit::submit).
 pub(crate) async fn submit(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

@@ -11,7 +11,8 @@ use longshore_protocol::policy::Policy;
 use longshore_service::caller::Caller;
 use longshore_service::{Service, ServiceError};
 
-/// The policy is kept small because every submit reads it. This size is enough for hundreds of pools.
+/// The size limit for a policy, which is enough for hundreds of pools. It is small because every submit reads the
+/// policy.
 pub(crate) const BODY_BYTES_MAX: usize = 256 * 1024;
 
 pub(crate) async fn set(

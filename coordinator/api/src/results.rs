@@ -1,4 +1,4 @@
-//! The results of rows: all of them as a file, their summary, one page of them, and what has changed since another run.
+//! Serves the results of data rows: as an export file, as a summary, page by page, or compared with another run.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Reopens a settled run.
+//! The routes that retry steps of a run that has ended.
 
 use std::sync::Arc;
 

@@ -365,7 +365,8 @@ fn of_accounts() -> Vec<Route> {
             .named("setSecret", "Store a secret of the tenant, or replace it")
             .takes_at_most(BYTES, SECRET_BYTES_MAX)
             .answers(204, "It is stored.", None),
-        // Limits have their own route, so that an older coordinator rejects the request instead of ignoring them.
+        // Secrets that are limited to branches or tags have their own route, so that an older coordinator rejects the
+        // request instead of ignoring the limits.
         Route::new(Method::PUT, "/v2/secrets/{name}", &[Secrets], secrets::set::<true>)
             .named("setLimitedSecret", "The same, for the runs of some branches and tags alone")
             .query::<secrets::Limits>()

@@ -15,8 +15,8 @@ use longshore_wire::transport::IDEMPOTENCY_KEY;
 
 use crate::warnings::Lenient;
 
-/// Responds with 201 for a new run, 200 for a repeated request, and 409 if the run id or the idempotency key belongs to
-/// another pipeline.
+/// Submits a run. Responds with 201 for a new run, 200 for a repeated request, and 409 if the run id or the idempotency
+/// key belongs to another pipeline.
 pub(crate) async fn submit(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

@@ -18,7 +18,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::route::SchemaOf;
 
-/// The warning headers are limited because nginx rejects a response with more than 4 KiB of headers.
+/// The maximum number and size of `Warning` headers. nginx rejects a response with more than 4 KiB of headers.
 const HEADERS_MAX: usize = 5;
 const HEADER_BYTES_MAX: usize = 400;
 
@@ -86,7 +86,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Skipping<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let found = Warnings::default();
         let value = serde_ignored::deserialize(deserializer, |path| {
-            // `?` stands for an optional value.
+            // Remove the `?` segments, which `serde_ignored` adds to the path for each `Option`.
             let path = path.to_string().replace(".?", "");
             found.add(format!("the field `{}` is unknown, and was ignored", cut(&path, NAME_BYTES_MAX)));
         })?;

@@ -1,4 +1,4 @@
-//! Finds the earlier runs with which `paths` compares a commit.
+//! Finds the baselines of a commit: the earlier runs with which a `paths` filter compares the commit.
 
 use std::cmp::Reverse;
 
@@ -13,8 +13,8 @@ use crate::problem::Problem;
 use crate::rules::evidence::passed_steps;
 use crate::watcher::Watcher;
 
-/// The number of runs that one search reads. Repeated runs of older commits may be listed before the run of the newest
-/// event.
+/// The number of runs that one search reads. It is larger than `KEPT`, because reruns of older commits can be listed
+/// before the run of the newest event.
 const LISTED: u32 = 10;
 
 /// The number of runs that one search keeps. Each run costs a diff. Keeping too few is safe: at worst, a step runs that
@@ -22,9 +22,9 @@ const LISTED: u32 = 10;
 const KEPT: usize = 2;
 
 impl Watcher<'_> {
-    /// Collects the latest runs of, in this order: the trigger's own ref, its merge base, its base branch, and other
-    /// pull requests (for a file that runs on no branch). The run of an untrusted pull request never counts for other
-    /// refs.
+    /// Collects the earlier runs to compare a commit with. The latest runs of the trigger's own ref come first, then
+    /// those of its merge base and of its base branch. Runs of other pull requests come last, for a file that runs on
+    /// no branch. The run of an untrusted pull request never counts for other refs.
     pub(crate) async fn baselines(&self, trigger: &Trigger, file: &str) -> Result<Vec<Baseline>, Problem> {
         let mut runs = self.runs_of_ref(trigger, file).await?;
         let base = trigger.pull.as_ref().map_or(&self.overview.default_branch, |pull| &pull.base);
@@ -86,9 +86,11 @@ impl Watcher<'_> {
         Ok(runs)
     }
 
+    /// Returns which steps passed in `run`, and which paths differ between its commit and the commit `new`. Returns
     /// `None` if the run or its commit is gone.
     async fn baseline(&self, run: &RunSummary, new: &str) -> Result<Option<Baseline>, Problem> {
-        // Before format 12, a step could pass with the sources of another commit.
+        // Ignore runs from before storage format 12, whose order is 0. Their steps could pass with the sources of
+        // another commit.
         let Some(commit) = run.labels.get(COMMIT).filter(|_| labels::order_of(run) > 0) else { return Ok(None) };
         let Some(changed) = self.upstream.changed(&format!("{commit}..{new}")).await? else { return Ok(None) };
         let Some(Entry::Submitted { pipeline, .. }) = self.service.store.first_entry(run.run).await? else {

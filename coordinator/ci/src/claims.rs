@@ -1,4 +1,5 @@
-//! Loads and saves the [claims](crate::rules::claims) to a commit's status.
+//! Loads and saves the [claims](crate::rules::claims) to a commit's status. A claim is the result of one branch or pull
+//! request at that commit.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ impl Reporter<'_> {
     /// Combines a status with those of other refs at the same commit, and returns the status to show. Save `changes`
     /// once the Git host has accepted the result.
     pub(crate) async fn combine(&self, status: &Status, changes: &mut DocumentChanges) -> Result<Status, Problem> {
-        // A status that was queued before storage format 12 has no origin.
+        // Send a status without an origin unchanged. Such a status was queued before storage format 12.
         if status.origin.reference.is_empty() {
             return Ok(status.clone());
         }
@@ -86,7 +87,7 @@ struct ClaimsKey<'a> {
     context: &'a str,
 }
 
-/// The claims to each status of each commit.
+/// The stored claims (the results of the individual refs) for each status of each commit.
 struct StatusClaims;
 
 impl Collection for StatusClaims {

@@ -6,7 +6,7 @@ use longshore_wire::repositories::PIPELINES_DIR;
 
 use crate::upstream::{Upstream, UpstreamError};
 
-/// The number of pipeline files is limited because each can cause a run and a status on every push.
+/// The maximum number of pipeline files in a commit. Each file can cause a run and a status on every push.
 const FILES_MAX: usize = 50;
 
 pub(crate) struct File {
@@ -36,7 +36,8 @@ impl File {
         for (name, id) in listed.filter(|(name, _)| stem(name).is_some()).take(FILES_MAX + 1) {
             let text = match id {
                 _ if files.len() == FILES_MAX => Err(format!("a commit has at most {FILES_MAX} pipeline files")),
-                // Both files would report under the same status name, and overwrite each other's result.
+                // Reject a name that differs from another only in its extension. Both files would report under the same
+                // status name, and overwrite each other's result.
                 _ if files.iter().any(|other| stem(&other.name) == stem(&name)) => {
                     Err("another file has this name with another ending".to_owned())
                 }

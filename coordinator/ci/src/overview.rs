@@ -26,7 +26,7 @@ impl Watcher<'_> {
         let Some(commit) = self.tips.get(&branch).filter(|tip| !tip.missing).map(|tip| tip.object.clone()) else {
             return self.set_overview(Overview { commit: None, pipelines: Vec::new(), ..overview }, changes).await;
         };
-        // If the mirror lacks the commit, the next fetch brings either that commit or a newer one.
+        // Keep the old overview while the mirror lacks the commit. The next fetch brings that commit or a newer one.
         if overview.commit.as_ref() != Some(&commit) && self.upstream.commit(&commit).await?.is_some() {
             let files = File::all(self.upstream, &commit).await?;
             overview.pipelines = files.into_iter().map(|file| self.info(file, now)).collect();
@@ -45,10 +45,11 @@ impl Watcher<'_> {
         self.set_overview(overview, changes).await
     }
 
-    /// Updates the default branch and the visibility.
+    /// Asks the Git host for the repository's default branch and visibility, and saves both in the overview.
     pub(crate) async fn ask_about(&mut self) -> Result<(), Problem> {
         let mut overview = self.overview.clone();
-        // Anonymous visitors must lose access to a public repository's runs as soon as it becomes private.
+        // Ask for the current visibility of a public repository. Anonymous visitors must lose access to its runs as
+        // soon as it becomes private.
         let asked = self.upstream.describe(self.repository.public).await;
         match &asked {
             Ok(described) => {

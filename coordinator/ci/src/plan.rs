@@ -22,7 +22,7 @@ use crate::problem::Problem;
 use crate::rules::event::FileResult;
 use crate::watcher::Watcher;
 
-/// The number of step statuses is limited because each is sent to the Git host twice.
+/// The maximum number of steps with their own commit status. Each such status is sent to the Git host twice.
 const STEP_STATUSES_MAX: usize = 100;
 
 /// The checkout for an event's previous pipeline file. The next file reuses it if its `checkout` settings are equal.
@@ -98,7 +98,7 @@ impl Watcher<'_> {
             })
             .await?;
         // Only a pull request can skip the whole file here. A push that the file's `paths` exclude gets this far only
-        // if the file's last run left its result in doubt.
+        // if the file's last run did not pass, or tested different content under those paths.
         let excluded_by = on.untouched_paths(event).filter(|_| trigger.pull.is_some()).cloned();
         let changed = event.changed.clone().filter(|_| excluded_by.is_some() || !planned.paths.is_empty());
         let baselines = if changed.is_some() { self.baselines(trigger, &file.name).await? } else { Vec::new() };

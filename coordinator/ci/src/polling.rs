@@ -18,16 +18,17 @@ use tokio::time::Instant;
 
 use crate::upstream::Upstream;
 
-/// A poll can see a push before its delivery arrives, which takes a few seconds.
+/// How long after a push its webhook delivery counts as missing. A poll can see a push before the delivery arrives,
+/// which takes a few seconds.
 const DELIVERY_DELAY_MAX: Duration = Duration::from_secs(14);
 
-/// A note is shown for only a day, so the note about a silent webhook is renewed at this interval.
+/// How often the operator's note about a webhook that delivers nothing is renewed. A note is shown for only a day.
 const NOTE_AGAIN: Duration = Duration::from_hours(1);
 
 pub(crate) struct Polling<'a> {
     service: &'a Service,
     repository: &'a Repository,
-    /// INVARIANT: this state matches what is in the store.
+    /// Whether the webhook is known to work. INVARIANT: this state matches what is in the store.
     hook: HookState,
     /// When a fetch first found a push for which no delivery has arrived yet.
     undelivered_since: Mutex<Option<Instant>>,
@@ -72,7 +73,8 @@ impl<'a> Polling<'a> {
         Ok(())
     }
 
-    /// Call this after each poll. Notes a webhook that has missed a push, and returns the time of the next poll.
+    /// Returns the time of the next poll, and leaves a note for the operator if the webhook has missed a push. Call
+    /// this after each poll.
     pub(crate) async fn next_poll(&mut self, upstream: &dyn Upstream) -> Result<Instant, ServiceError> {
         let mut poll_ms = self.repository.poll_ms;
         if let Some(url) = &self.repository.webhook {
@@ -82,14 +84,16 @@ impl<'a> Polling<'a> {
             if is_silent && self.noted_at.is_none_or(|at| at.elapsed() > NOTE_AGAIN) {
                 self.note_silence(url).await?;
             }
-            // An interval that the operator chose applies until the webhook appears to have missed a push.
+            // An untested webhook shortens only the default interval. An interval that the operator chose applies until
+            // the webhook appears to have missed a push.
             let is_untested = self.hook == HookState::Untested && poll_ms == POLL_BESIDE_WEBHOOK_MS;
             if is_silent || is_untested || undelivered.is_some() {
                 poll_ms = poll_ms.min(POLL_MS);
             }
         }
         let wanted = Duration::from_millis(poll_ms);
-        // A poll lists the pull requests, and asks whether a public repository is still public.
+        // Count the API requests of one poll: one lists the pull requests, and another asks whether a public repository
+        // is still public.
         let requests = 1 + u32::from(self.repository.public);
         Ok(Instant::now() + upstream.poll_interval(wanted, requests))
     }

@@ -18,7 +18,8 @@ use crate::upstream::UpstreamError;
 const WAIT_FIRST: Duration = Duration::from_millis(500);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// An oversized repository is retried rarely, because each attempt downloads up to the size limit.
+/// The delay before an oversized repository is retried. It is long, because each attempt downloads up to the size
+/// limit.
 const WAIT_TOO_LARGE: Duration = Duration::from_hours(1);
 
 /// A failure that may be temporary.

@@ -26,7 +26,7 @@ impl Watcher<'_> {
         // A paginated list can miss a pull request, so each known pull request that is not listed is requested
         // separately.
         let known = self.tips.keys().filter_map(|name| Tip::pull_of(name));
-        // An error with one pull request does not delay the others.
+        // Keep the first error and continue, so that one pull request does not delay the others.
         let mut result = Ok(());
         for number in known.filter(|number| open.iter().all(|pull| pull.number != *number)).collect::<Vec<_>>() {
             result = result.and(self.follow_pull(number, [].into()).await);
@@ -57,9 +57,11 @@ impl Watcher<'_> {
         };
         let trigger = match if is_object_id(commit) { self.find_commit(commit).await } else { Ok(None) } {
             Ok(Some(_)) => Trigger { pull: Some(self.judge(pull).await?), ..trigger },
-            // An oversized commit from an untrusted user must not block the repository.
+            // Dismiss the event instead of retrying, so that an oversized commit from an untrusted user cannot block
+            // the repository.
             Err(Problem::Git(GitError::TooLarge(reason))) => trigger.dismissed(reason),
-            // Gitea can announce a commit before it can be fetched, and sends another delivery once it can.
+            // Create no trigger yet. Gitea can announce a commit before the commit can be fetched, and sends another
+            // webhook delivery once it can.
             Ok(None) => return self.set_tips(Vec::new(), changes).await,
             Err(problem) => return Err(problem),
         };

@@ -1,5 +1,5 @@
-//! Creates a trigger for each branch or tag that has moved. The stored tip is updated in the same transaction, so each
-//! move creates exactly one trigger.
+//! Creates a trigger for each branch or tag that has moved. The ref's tip (its last known position) is updated in the
+//! same transaction, so each move creates exactly one trigger.
 
 use longshore_documents::repositories::{Tip, note_changes};
 use longshore_pipeline::EventName;
@@ -14,7 +14,7 @@ use crate::rules::refs::{Delivered, Gone, gone, next_object};
 use crate::watcher::Watcher;
 
 impl Watcher<'_> {
-    /// Updates the tips of the branches and tags that the remote no longer has.
+    /// Updates the tips (the last known positions) of the branches and tags that the remote no longer has.
     pub(crate) async fn follow_deletions(&mut self, refs: &Refs) -> Result<(), Problem> {
         let id = &self.repository.id;
         match gone(&self.tips, refs) {
@@ -34,8 +34,8 @@ impl Watcher<'_> {
         }
     }
 
-    /// Moves a ref's tip to the `delivered` commit, or else to the ref's current position. `changes` are saved in the
-    /// same transaction.
+    /// Moves a ref's stored position to the commit that a webhook has `delivered`, or else to the ref's current
+    /// position. `changes` are saved in the same transaction.
     pub(crate) async fn follow_ref(
         &mut self,
         name: &str,
@@ -46,7 +46,7 @@ impl Watcher<'_> {
         let id = &self.repository.id;
         let tip = self.tips.get(name);
         let Some(newest) = refs.get(name) else { return self.set_tips(Vec::new(), changes).await };
-        // The delivery of a tag may name the tag or its commit.
+        // Use the delivered id only for branches. For a tag, the id can be that of the tag object or of its commit.
         let delivered = match delivered.filter(|commit| commit != newest && name.starts_with("refs/heads/")) {
             Some(commit) => Some(self.locate(commit, tip, newest).await?),
             None => None,

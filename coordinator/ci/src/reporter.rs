@@ -34,7 +34,7 @@ const FAILURES_MAX: usize = 3;
 const LOG_LOOKS: u32 = 50;
 const LOG_INTERVAL: Duration = Duration::from_millis(100);
 
-/// No further summaries are read beyond this size, which is more than a GitHub check can show.
+/// The size at which the reporter stops reading step summaries. It is more than a GitHub check can show.
 const SUMMARIES_BYTES_MAX: usize = 64 * 1024;
 
 /// An idle outbox is still checked this often.
@@ -109,7 +109,8 @@ impl<'a> Reporter<'a> {
                 let message = format!("the forge no longer has commit {commit}, which gets no status");
                 changes.extend(note_changes(Topic::Gone, repository, Some(&message)));
             }
-            // For example, GitHub rejects more than 1,000 statuses with the same name on one commit.
+            // Leave a note and do not retry a rejected status. For example, GitHub rejects more than 1,000 statuses
+            // with the same name on one commit.
             Err(UpstreamError::Forge(error @ ForgeError::Rejected(_))) => {
                 let message = format!("commit {commit} did not get its status `{}`: {error}", status.context);
                 changes.extend(note_changes(Topic::Refused, repository, Some(&message)));

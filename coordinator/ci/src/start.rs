@@ -18,7 +18,7 @@ use crate::rules::event::{self, Conclusion, Decision, Facts};
 use crate::watcher::Watcher;
 
 impl Watcher<'_> {
-    /// Adds a new trigger to `changes`, behind all earlier ones.
+    /// Adds the change that queues a new trigger (an event) behind all earlier triggers.
     pub(crate) fn enqueue(&mut self, trigger: Trigger, changes: &mut DocumentChanges) {
         save_trigger(&Trigger { order: self.next_order(changes), ..trigger }, &self.repository.id, changes);
     }
@@ -27,8 +27,8 @@ impl Watcher<'_> {
     pub(crate) async fn start_queued(&mut self) -> Result<(), Problem> {
         let prefix = self.repository.prefix();
         let mut queued = self.service.store.list::<DueTriggers>(&prefix).await?;
-        // The store sorts by id, and ids depend on the clocks of different leaders. In that order, the run of an older
-        // commit could cancel the run of a newer commit.
+        // Sort by `order`. The store sorts by id, and ids depend on the clocks of different leaders. If triggers
+        // started by id, the run of an older commit could cancel the run of a newer commit.
         queued.sort_by_key(|trigger| trigger.order);
         let mut held_up = BTreeSet::new();
         let mut result = Ok(());
@@ -46,7 +46,8 @@ impl Watcher<'_> {
 
     async fn start(&mut self, mut trigger: Trigger) -> Result<(), Problem> {
         let mut changes = DocumentChanges::new();
-        // A trigger has no order yet if it was started manually, or queued before storage format 12.
+        // Assign an order number if the trigger has none, because it was started manually or queued before storage
+        // format 12.
         if trigger.order == 0 {
             trigger.order = self.next_order(&mut changes);
         }
@@ -111,7 +112,7 @@ impl Watcher<'_> {
         Ok(self.service.save(changes).await.map(|()| true)?)
     }
 
-    /// Adds the trigger in its next state to `changes`, with the statuses that follow.
+    /// Moves the trigger to its next state, and adds the trigger and the resulting commit statuses to `changes`.
     pub(crate) fn conclude(&mut self, mut trigger: Trigger, conclusion: Conclusion, changes: &mut DocumentChanges) {
         let id = &self.repository.id;
         let statuses = event::conclude(id, &mut trigger, conclusion);
@@ -125,9 +126,9 @@ impl Watcher<'_> {
         save_trigger(&trigger, id, changes);
     }
 
-    /// Returns an order number above all earlier ones of this repository. The stored counter guarantees this when the
-    /// clock is set back. The clock guarantees it when the counter was lost, by removing the repository or restoring a
-    /// backup.
+    /// Returns an order number above all earlier numbers of this repository. The stored counter keeps the numbers
+    /// rising when the clock is set back. The clock keeps them rising when the counter is lost, which happens when the
+    /// repository is removed or a backup is restored.
     fn next_order(&mut self, changes: &mut DocumentChanges) -> u64 {
         self.last_order = wall_ms().max(self.last_order + 1);
         changes.extend(EventOrders::put(&self.repository.id, &self.last_order, None));

@@ -24,7 +24,8 @@ use crate::watcher::Watcher;
 /// The tasks are checked this often, to recover from a failure of the store or a panic.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
-/// Serves the repositories in each term of this coordinator. `upstream` replaces git and the Git host, if it is given.
+/// Serves the repositories whenever this coordinator is the leader. If `upstream` is given, it replaces git and the Git
+/// host.
 pub async fn run(repositories: Arc<Repositories>, upstream: Option<Arc<dyn Upstream>>) {
     let Some(live) = &repositories.service.live else { return };
     let Some(config) = &repositories.config else { return };
@@ -41,7 +42,7 @@ pub async fn run(repositories: Arc<Repositories>, upstream: Option<Arc<dyn Upstr
     .await;
 }
 
-/// The tasks of all repositories during one term.
+/// The tasks of all repositories during one term of leadership.
 struct RepositoryTasks<'a> {
     term: Term,
     repositories: &'a Arc<Repositories>,
@@ -122,7 +123,8 @@ async fn serve(
             }
         };
         let upstream = Connected::new(&repositories, &config, repository, &connection);
-        // Once the record is saved, `catch_up` restarts this task with the new record.
+        // Save the repository's record when the Git host reports a new address or identity. Once the record is saved,
+        // `catch_up` restarts this task with the new record.
         let follow_renames = async {
             if let Some(forge) = &connection.forge {
                 forge.outdates(repository).await;

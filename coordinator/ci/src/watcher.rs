@@ -1,4 +1,5 @@
-//! Watches one repository for events. Only the watcher uses the mirror and updates the stored tips of refs.
+//! Watches one repository for events. Only the watcher uses the mirror and updates the tips, which are the stored
+//! positions of refs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +30,7 @@ pub(crate) struct Watcher<'a> {
     pub(crate) service: &'a Service,
     pub(crate) repository: &'a Repository,
     pub(crate) upstream: &'a dyn Upstream,
-    /// INVARIANT: `tips` and `overview` match what is in the store.
+    /// The last known position of each ref, by name. INVARIANT: `tips` and `overview` match what is in the store.
     pub(crate) tips: BTreeMap<String, Tip>,
     pub(crate) overview: Overview,
     polling: Polling<'a>,
@@ -103,7 +104,8 @@ impl<'a> Watcher<'a> {
                 let done = ForgeDeliveries::delete(&id);
                 match hint {
                     Hint::Ref { name, after } => self.follow_ref(&name, after, &refs, done).await?,
-                    // An error with a pull request must not delay pushes. The poll below retries the pull request.
+                    // Drop the delivery if its pull request fails, so that it cannot delay pushes. The poll below
+                    // retries the pull request.
                     Hint::Pull(number) if self.follow_pull(number, done.clone()).await.is_err() => {
                         self.compare_at = Instant::now();
                         self.service.save(done).await?;
@@ -121,7 +123,7 @@ impl<'a> Watcher<'a> {
 
     async fn compare(&mut self) -> Result<(), Problem> {
         let asked = self.ask_about().await;
-        // If both the API request and the fetch fail, the API's error is the more helpful.
+        // If both the API request and the fetch fail, return the API's error, which is more helpful.
         let (asked, refs) = match (asked, self.fetch().await) {
             (Err(problem), Err(_)) | (_, Err(problem)) => return Err(problem),
             (asked, Ok(refs)) => (asked, refs),
@@ -142,7 +144,7 @@ impl<'a> Watcher<'a> {
         Ok(refs)
     }
 
-    /// Saves new tips in one transaction with `changes`.
+    /// Saves new positions of refs in one transaction with `changes`.
     pub(crate) async fn set_tips(&mut self, tips: Vec<Tip>, mut changes: DocumentChanges) -> Result<(), Problem> {
         for tip in &tips {
             tip.save(&self.repository.id, &mut changes);
@@ -154,7 +156,7 @@ impl<'a> Watcher<'a> {
         Ok(())
     }
 
-    /// Deletes a tip in one transaction with `changes`.
+    /// Deletes a ref's stored position in one transaction with `changes`.
     pub(crate) async fn remove_tip(&mut self, name: &str, mut changes: DocumentChanges) -> Result<(), Problem> {
         Tip::remove(&self.repository.id, name, &mut changes);
         self.service.save(changes).await?;

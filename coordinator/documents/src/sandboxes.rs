@@ -319,7 +319,7 @@ struct RecordJson {
     metadata: BTreeMap<String, String>,
     token: String,
     created_at_ms: Millis,
-    /// The time that belongs to `state`.
+    /// The timestamp of `state`: when the sandbox times out, was paused, or ended.
     until_ms: Millis,
     timeout_ms: Millis,
     on_timeout: OnTimeout,

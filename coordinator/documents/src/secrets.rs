@@ -40,7 +40,7 @@ impl SecretsKey {
     /// Derives the key from a key file. Surrounding white space is ignored, such as a line break that an editor adds.
     pub fn new(file: &[u8]) -> Result<Self, String> {
         let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
-        // Random bytes may begin or end with what looks like white space.
+        // Trim only a text file. A binary key can begin or end with bytes that look like white space.
         let material = if file.is_ascii() { file.trim_ascii() } else { file };
         match material.len() {
             KEY_BYTES_MIN.. => Ok(Self {

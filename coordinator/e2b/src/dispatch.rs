@@ -21,7 +21,8 @@ pub(crate) async fn serve(sandboxes: &Arc<Sandboxes>, by_host: Option<Address>, 
     let address = by_host.or_else(|| Address::of_headers(request.headers()));
     if let Some(address) = address.as_ref().filter(|address| address.port != OWN_PORT) {
         let served = ports::serve(sandboxes, address, request).await.map_err(Refusal::inside).into_response();
-        // A browser must not run a sandbox's content under the coordinator's origin.
+        // Add security headers unless the sandbox has its own host name. A browser must not run a sandbox's content
+        // under the coordinator's origin.
         return if has_own_origin { served } else { protect(served).await };
     }
     let is_rpc = request.method() == Method::POST && request.uri().path() != "/files";
@@ -51,7 +52,8 @@ async fn serve_own(
         (address, None) if path == "/files" => files::signed(sandboxes, address, &method, request.uri()).await?,
         _ => return Err(Refusal::unauthorized("the request lacks E2b-Sandbox-Id or X-Access-Token")),
     };
-    // A signature covers only the user in its query.
+    // Ignore the user in the `Authorization` header of a signed request, because the signature covers only the user in
+    // the query string.
     let inside = Inside { sandboxes: Arc::clone(sandboxes), sandbox, user: token.and(user(request.headers())) };
     match (&method, path.as_str(), path[1..].split_once('/')) {
         (&Method::GET, "/health", _) => health(&inside).await,
@@ -67,7 +69,7 @@ async fn serve_own(
     }
 }
 
-/// A health check does not resume a paused sandbox.
+/// Checks that the sandbox is running and answers a ping. This check does not resume a paused sandbox.
 async fn health(Inside { sandboxes, sandbox, .. }: &Inside) -> Result<Response, Refusal> {
     sandbox.check_runs()?;
     Ok(sandboxes.call(sandbox, &Call::Ping).await.map(|_| StatusCode::NO_CONTENT.into_response())?)

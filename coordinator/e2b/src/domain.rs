@@ -1,5 +1,5 @@
-//! The domain under which a client finds the ports of sandboxes. An SDK that is given none uses E2B's own domain, and
-//! sends its requests and tokens there.
+//! The domain under which a client finds the ports of sandboxes. An SDK that is given no domain uses E2B's own domain,
+//! and sends its requests and tokens there.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -15,7 +15,8 @@ use crate::inside::header;
 /// The default domain for sandboxes. Names under `localhost` resolve to the loopback address (RFC 6761).
 pub(crate) const LOCAL: &str = "sandbox.localhost";
 
-/// Names under `invalid` never resolve. This one puts the missing flag into the client's error message.
+/// The domain that clients get when `--sandbox-domain` is needed but not set. Names under `invalid` never resolve, so
+/// the client fails with an error message that names the missing flag.
 const MISSING: &str = "coordinator-needs-sandbox-domain.invalid";
 
 pub(crate) struct Domain(pub(crate) String);

@@ -59,7 +59,7 @@ impl Refusal {
             429 | 507 => "resource_exhausted",
             501 => "unimplemented",
             504 => "deadline_exceeded",
-            // Not `unavailable`, which clients report as the sandbox's own timeout.
+            // Use `internal`, not `unavailable`, because clients report `unavailable` as a timeout of the sandbox.
             _ => "internal",
         };
         json!({ "code": code, "message": self.message })
@@ -73,8 +73,8 @@ impl Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        // A request for a sandbox has used most of its timeout before it gets 429. The SDK's own retry would end in a
-        // timeout, and hide the 429 on which a harness waits for room.
+        // Tell the SDK not to retry a 429, because the request has already used most of its timeout. A retry would time
+        // out and hide the 429, which tells an evaluation harness to wait for free capacity.
         let no_retry = (self.status == StatusCode::TOO_MANY_REQUESTS).then_some([("should-retry", "false")]);
         (self.status, no_retry, Json(self.json())).into_response()
     }

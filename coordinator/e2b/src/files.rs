@@ -99,7 +99,8 @@ pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response,
         let entry = sandboxes.write(sandbox, place, action, declared, pieces.map_err(unreadable)).await?;
         return Ok(Json([written(&entry)]).into_response());
     };
-    // If the query has a path, the form contains one file, so the form's size is close to the file's size.
+    // Estimate the file's size only if the query has a path. The form then contains one file, so the form's size is
+    // close to the file's size.
     let declared = if path.is_some() { declared.saturating_sub(HEADERS_BYTES_MAX as u64) } else { 0 };
     let unread = Unread::default();
     let mut form = Multipart::new(unread.counting(pieces), boundary);
@@ -121,6 +122,8 @@ pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response,
 struct Unread(Arc<AtomicUsize>);
 
 impl Unread {
+    /// Counts the bytes that the multipart parser reads, and fails if a part's headers are too long.
+    ///
     /// The parser consumes all input that is ready, so the stream yields once per chunk to make it produce output. The
     /// stream also yields at its end: if the end arrives with the first boundary, multer 3.1 reports an incomplete
     /// form.

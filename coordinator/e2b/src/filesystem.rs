@@ -35,7 +35,7 @@ pub(crate) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Respon
     let place = inside.place(path);
     let Inside { sandboxes, sandbox, .. } = inside;
     let watch = |place| Watch { place, recursive, entries: include_entry };
-    // No watcher has the number 0.
+    // Map an invalid id to 0, which matches no watcher.
     let watcher = watcher_id.parse().unwrap_or(0);
     let call = match name {
         "Stat" => Call::File(place, FileAction::Stat),
@@ -71,7 +71,7 @@ fn info(entry: &Entry) -> Value {
     let (kind, letter) = match entry.kind {
         EntryKind::File => ("FILE_TYPE_FILE", '-'),
         EntryKind::Directory => ("FILE_TYPE_DIRECTORY", 'd'),
-        // SDKs leave out the entries whose type they do not know.
+        // Report a broken link as a file, because SDKs leave out entries whose type they do not know.
         EntryKind::BrokenLink => ("FILE_TYPE_FILE", 'L'),
     };
     let bits = "rwxrwxrwx"

@@ -32,7 +32,7 @@ enum Target {
     /// A sandbox's processes, files or ports, under this path prefix. Without an address, the request identifies its
     /// sandbox by headers or by a signature.
     Inside(&'static str, Option<Address>),
-    /// The link of the worker with this id.
+    /// The link (the connection that carries calls to sandboxes) of the worker with this id.
     Link(String),
 }
 
@@ -62,7 +62,7 @@ fn target(host: &str, path: &str, domain: Option<&str>) -> Option<Target> {
         (_, Some(address)) => Target::Inside("", Some(address)),
         _ if is_below(E2B_SANDBOX_PATH) => Target::Inside(E2B_SANDBOX_PATH, None),
         _ if is_below(E2B_API_PATH) => Target::Api(E2B_API_PATH),
-        // SDKs drop the prefix from the addresses that they sign.
+        // Accept `/files` without the path prefix too, because SDKs drop the prefix from the URLs that they sign.
         _ if path == "/files" => Target::Inside("", None),
         _ => Target::Link(worker?.to_owned()),
     })

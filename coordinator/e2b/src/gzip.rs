@@ -16,7 +16,8 @@ const MAGIC: u8 = 0x1f;
 pub(crate) enum Encoding {
     Plain,
     Gzip,
-    /// The first byte decides. An uncompressed tar archive starts with a file name, not with gzip's magic byte.
+    /// Detect the encoding from the body's first byte. An uncompressed tar archive starts with a file name, not with
+    /// gzip's magic byte.
     Detect,
 }
 

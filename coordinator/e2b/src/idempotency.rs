@@ -80,7 +80,7 @@ pub(crate) async fn once(State(keys): State<Arc<Keys>>, request: Request, next: 
             to_bytes(response.into_body(), usize::MAX).await.map_err(|it| ServiceError::Internal(it.to_string()))?;
         let answer = Answer { request_hash, status, body: String::from_utf8_lossy(&body).into_owned() };
         let changes = Answers::put(&id, &answer, Some(wall_ms() + KEEP_MS));
-        // The request has had its effect. An error would make the client repeat it.
+        // Only log a failed save. The request has already taken effect, and an error would make the client repeat it.
         if let Err(error) = keys.sandboxes.service.save(changes).await {
             tracing::warn!(%error, "cannot store the answer for an idempotency key");
         }

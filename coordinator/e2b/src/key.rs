@@ -1,5 +1,5 @@
-//! An API key is a Longshore token. Older SDKs accept only `e2b_` followed by hex digits, so a token may be encoded
-//! that way.
+//! Authenticates requests to E2B's API. An API key is a Longshore token. Older SDKs accept only `e2b_` followed by hex
+//! digits, so a token may be encoded that way.
 
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
@@ -10,7 +10,7 @@ use longshore_wire::tokens::Scope;
 
 use crate::error::Refusal;
 
-/// Refuses a request without a token that has the scope `sandbox`.
+/// Identifies the caller by its API key or token, and requires the scope `sandbox`.
 pub(crate) async fn caller(service: &Service, request: &mut Parts) -> Result<Caller, Refusal> {
     let key = request.headers.get("x-api-key").and_then(|key| key.to_str().ok());
     if let Some(bearer) = key.and_then(|key| format!("Bearer {}", token_of(key)).parse().ok()) {

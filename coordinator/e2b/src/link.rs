@@ -23,7 +23,8 @@ use crate::error::Refusal;
 pub(crate) async fn check(service: &Service, request: &Parts, worker: &str) -> Result<(), Refusal> {
     let caller = identify(service, request).await?;
     caller.require(Scope::Worker)?;
-    // Tokens from `--tokens` have both the `worker` and the `submit` scope, but belong to tenants.
+    // Refuse a token with the `submit` scope, unless it is an admin's. Tokens from `--tokens` have both the `worker`
+    // and the `submit` scope, but belong to tenants.
     if caller.grant.allows(Scope::Submit) && !caller.grant.allows(Scope::Admin) {
         let reason = "a tenant's token serves no sandboxes; give workers one of `token add --scopes worker`";
         return Err(Refusal::new(StatusCode::FORBIDDEN, reason));

@@ -62,7 +62,7 @@ impl Network {
     }
 }
 
-/// Refuses the fields of a request that nothing has read, including those that later SDKs add.
+/// Refuses unknown fields of a request that have a value, including fields that future SDKs add.
 pub(crate) fn refuse_others(prefix: &str, others: &BTreeMap<String, Value>) -> Result<(), Refusal> {
     others.iter().try_for_each(|(name, value)| refuse_if_set(&format!("{prefix}{name}"), value))
 }

@@ -57,10 +57,10 @@ pub(crate) async fn serve(
     let broken = |error| {
         Refusal::new(StatusCode::BAD_GATEWAY, format!("the server at port {} of the sandbox: {error}", address.port))
     };
-    // Some simple servers treat header names as case-sensitive.
+    // Send header names in title case, because some simple servers treat them as case-sensitive.
     let handshake = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(socket));
     let (mut sender, connection) = handshake.await.map_err(broken)?;
-    // This task ends after the response, or when the connection is upgraded.
+    // Nothing awaits this task, because it ends by itself after the response or when the connection is upgraded.
     spawn(connection.with_upgrades());
     let near = hyper::upgrade::on(&mut request);
     let mut response = sender.send_request(request).await.map_err(broken)?;
@@ -68,7 +68,8 @@ pub(crate) async fn serve(
         let far = hyper::upgrade::on(&mut response);
         join(near, async { far.await.ok().map(TokioIo::new) });
     }
-    // Keep the client's connection alive, whichever HTTP version the sandbox's server uses.
+    // Always respond with HTTP/1.1, so that the client's connection stays alive whichever version the sandbox's server
+    // uses.
     *response.version_mut() = axum::http::Version::HTTP_11;
     Ok(response.map(Body::new))
 }

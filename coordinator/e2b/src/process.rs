@@ -87,7 +87,8 @@ pub(crate) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Respon
             let terminal = size;
             let timeout_ms = rpc.timeout_ms;
             let start = Start { argv, env, user, workdir, tag, input, terminal, timeout_ms, ..Start::default() };
-            // The supervisor ends the command, and with it the stream.
+            // Set no timeout on the stream. The supervisor kills the command when its timeout expires, and that ends
+            // the stream too.
             return Ok(follow(sandboxes.start(sandbox, start).await, None));
         }
         "Connect" => return Ok(follow(sandboxes.attach(sandbox, which?).await, rpc.timeout_ms)),
@@ -104,7 +105,8 @@ pub(crate) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Respon
     }))
 }
 
-/// E2B's protocol has names for two signals. Any other signal is given by its number.
+/// Converts the signal in a request to its number. E2B's protocol has names for two signals. Any other signal is given
+/// by its number.
 fn signal_number(signal: &Value) -> Result<u8, Refusal> {
     match signal.as_str() {
         Some("SIGNAL_SIGTERM") => Ok(15),
@@ -128,7 +130,7 @@ fn events(following: Following, memory_bytes: u64) -> impl Stream<Item = Result<
         let mut following = following?;
         let [out, err] = if following.has_terminal { ["pty"; 2] } else { ["stdout", "stderr"] };
         let data = |stream: &str, bytes: &[u8]| Ok(json!({ "data": { stream: STANDARD.encode(bytes) } }));
-        // Notes go into the command's output, which is where people and models look.
+        // Write Longshore's own notices into the command's output, because people and AI agents look there.
         let note = |text: &str| data(err, format!("longshore: {text}\n").as_bytes());
         let (events, goes_on) = match following.next().await {
             Ok(Output::Stdout(bytes)) => (vec![data(out, &bytes)], true),

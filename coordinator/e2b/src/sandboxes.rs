@@ -100,7 +100,7 @@ pub(crate) async fn list<const ONLY_RUNNING: bool>(
         filter.metadata.iter().flat_map(|all| all.split('&')).filter_map(|pair| pair.split_once('=')).collect();
     let states = if ONLY_RUNNING { "running" } else { filter.state.as_deref().unwrap_or("running,paused") };
     let fits = |record: &Arc<Record>| {
-        // SDKs encode keys and values once or twice.
+        // Try decoding both once and twice, because SDKs percent-encode metadata keys and values once or twice.
         let has = |(key, value): &(&str, &str)| {
             [1, 2].iter().any(|times| record.metadata.get(&decoded(key, *times)) == Some(&decoded(value, *times)))
         };
@@ -302,7 +302,7 @@ fn state_of(record: &Record, now: u64) -> Option<&'static str> {
 fn listed(sandboxes: &Sandboxes, record: &Record, now: u64) -> Value {
     let mut metadata = record.metadata.clone();
     metadata.extend(record.lost_processes.then(|| (LOST_PROCESSES.0.to_owned(), LOST_PROCESSES.1.to_owned())));
-    // E2B has one field for the time at which a sandbox will stop running, or has stopped.
+    // Every state's timestamp goes into `endAt`, E2B's only field for when a sandbox will stop or has stopped.
     let end_at_ms = match record.state {
         SandboxState::Running { times_out_at_ms, .. } => times_out_at_ms,
         SandboxState::Stopped { paused_at_ms, .. } | SandboxState::Stored { paused_at_ms, .. } => paused_at_ms,
@@ -337,7 +337,8 @@ fn described(sandboxes: &Sandboxes, domain: &Domain, record: &Record) -> Value {
     all
 }
 
-/// A sandbox without a CPU limit reports its host's CPUs, or 1 while the host is unknown.
+/// The number of CPUs to report for a sandbox. A sandbox without a CPU limit reports its host's CPUs, or 1 while the
+/// host is unknown.
 fn cpu_count(sandboxes: &Sandboxes, record: &Record) -> u64 {
     let of_host = || {
         let worker = &record.place()?.worker;

@@ -57,7 +57,7 @@ pub(crate) struct Connect {
 
 impl New {
     pub(crate) fn wanted(mut self, patience: Patience) -> Result<Wanted, Refusal> {
-        // Every sandbox has an access token, as in E2B.
+        // Ignore `secure`, because every sandbox has an access token anyway, as in E2B.
         self.others.remove("secure");
         refuse_others("", &self.others)?;
         if self.paused_retention_seconds.is_some_and(|seconds| !RETENTION_SECS.contains(&seconds)) {
@@ -86,7 +86,7 @@ impl New {
 
 impl Connect {
     pub(crate) fn resumption(mut self, patience: Patience) -> Result<Resumption, Refusal> {
-        // Clients of the older route `resume` send this default.
+        // Accept `autoPause: false`, because clients of the older route `resume` send it by default.
         self.others.retain(|name, value| !(name == "autoPause" && *value == false));
         refuse_others("", &self.others)?;
         Ok(Resumption {
@@ -107,7 +107,7 @@ fn sizes(memory_mb: Option<NonZeroU32>, cpu_count: Option<NonZeroU32>) -> Sizes 
     Sizes { memory_bytes: memory_mb.map(|mb| u64::from(mb.get()) << 20), cpus: cpu_count.map(|it| f64::from(it.get())) }
 }
 
-/// An explicit `null` asks to keep the sandbox without a limit.
+/// Parses `pausedRetentionSeconds`. An explicit `null` asks for no limit, and becomes the maximum of 100 years.
 fn retention<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     Ok(Option::deserialize(deserializer)?.or(Some(*RETENTION_SECS.end())))
 }

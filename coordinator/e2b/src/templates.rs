@@ -90,7 +90,7 @@ impl Named {
         self.name.as_deref().or(self.alias.as_deref()).unwrap_or_default()
     }
 
-    /// The name with each of the tags.
+    /// Returns one `NAME:TAG` for each tag in the request.
     fn tagged(&self, name: &TemplateName) -> Result<Vec<TemplateName>, Refusal> {
         if self.tags.as_ref().is_some_and(|tags| tags.len() > TAGS_MAX) {
             return Err(Refusal::invalid(format!("a request has at most {TAGS_MAX} tags")));
@@ -273,7 +273,7 @@ pub(crate) async fn remove_tags(
     remove_some(sandboxes, by.own_tenant()?, named.text().to_owned(), Some(named.tags.unwrap_or_default())).await
 }
 
-/// Deletes a template's tag, or all its tags if the name has none.
+/// Deletes a template's tag, or all its tags if the request names no tag.
 pub(crate) async fn remove(
     State(sandboxes): SandboxesState,
     Extension(by): By,

@@ -109,7 +109,7 @@ pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     texts.find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
-/// The pass that a worker has sent with its request, or an empty text.
+/// The pass (the identity credential) that a worker has sent with its request, or an empty text.
 pub fn worker_pass(headers: &HeaderMap) -> &str {
     headers.get(PASS_HEADER).and_then(|text| text.to_str().ok()).unwrap_or_default()
 }

@@ -29,9 +29,10 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     let service = &forwarder.service;
     let needs_leader = match request.uri().path() {
         "/v1/workers" | "/v1/capabilities" | "/v1/snapshots" | "/workers" | "/signed-in" => true,
-        // Only the leader knows which blobs a worker may have.
+        // With `--strict-workers`, forward downloads, because only the leader knows which blobs a worker is allowed to
+        // read.
         path if path.starts_with("/v1/blobs/") => service.strict_workers && request.method() == Method::GET,
-        // A step's page shows its position in the queue, which only the leader knows.
+        // Forward a step's page in the web UI, because only the leader knows the step's position in the queue.
         path if path.starts_with("/runs/") && path.contains("/steps/") => true,
         _ => !request.method().is_safe(),
     };
@@ -41,7 +42,8 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     }
     let Some(leader) = service.other_leader().await else { return next.run(request).await };
     let (parts, body) = request.into_parts();
-    // Two kinds of request have no token: reads of a public repository, and webhook deliveries from a Git host.
+    // Buffer less for requests without a token. These are reads of a public repository, which need no body, and webhook
+    // deliveries from a Git host.
     let bytes_max = match parts.extensions.get::<Caller>() {
         _ if parts.method.is_safe() => 0,
         Some(_) => BODY_BYTES_MAX,
@@ -66,12 +68,14 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
             }
             relay(answer)
         }
-        // This coordinator may become the next leader, so the local handler gets the request and waits for that.
+        // Handle the request locally, because this coordinator might become the next leader. The handler waits for the
+        // takeover.
         Err(SendError::NoConnection(error)) => {
             tracing::warn!(leader, %error, "cannot connect to the leader");
             next.run(Request::from_parts(parts, Body::from(body))).await
         }
-        // Operators need this warning: the cause may be a wrong `--advertise`, or a firewall between coordinators.
+        // Log a warning for the operator, because the cause might be a wrong `--advertise` or a firewall between
+        // coordinators.
         Err(SendError::NoAnswer(reason)) => {
             tracing::warn!(leader, reason, "cannot forward a request to the leader");
             ApiError::from(ServiceError::NotLeading).into_response()

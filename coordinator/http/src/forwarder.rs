@@ -30,7 +30,7 @@ const FORWARDED_HEADERS: [HeaderName; 8] = [
     SIGNATURE_HEADER,
 ];
 
-/// On a working network, a leader accepts a connection at once.
+/// The timeout for connecting to the leader. On a working network, a leader accepts a connection at once.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// The timeout for a forwarded request. A leader that is silent for this long has lost the leadership (P21). The
@@ -63,8 +63,8 @@ impl Forwarder {
                 request = request.header(name, value);
             }
         }
-        // The standby has already rejected cross-site requests. The leader cannot repeat that check, because it sees a
-        // different `Host`.
+        // Mark the request as same-origin, because the standby has already rejected cross-site requests. The leader
+        // cannot repeat that check, because it sees a different `Host`.
         let sent = request.header(FETCH_SITE, "same-origin").header(FORWARDED, "1").body(body).send();
         match tokio::time::timeout(answer_timeout(path, ANSWER_MAX), sent).await {
             Ok(Ok(answer)) => Ok(answer),

@@ -16,7 +16,7 @@ use crate::error::ApiError;
 /// workers retry.
 async fn refuse_while_paused(State(disk): State<Arc<FullDisk>>, request: Request, next: Next) -> Response {
     let path = request.uri().path();
-    // Runs are submitted under several versions of the API.
+    // Match `/runs` as a suffix, because runs are submitted under several versions of the API.
     let adds_data = path.ends_with("/runs") || path.starts_with("/v1/blobs/") || path == "/v1/pipelines";
     if adds_data && !request.method().is_safe() && *disk.paused().borrow() {
         return (StatusCode::SERVICE_UNAVAILABLE, ApiError::from(ServiceError::DiskFull(PAUSED.to_owned())))

@@ -7,7 +7,8 @@ use axum::http::header::{
 use axum::http::uri::Authority;
 use axum::response::Response;
 
-/// Browsers send this header to loopback addresses and over TLS. Scripts cannot set it.
+/// The header that says whether a request is cross-site. Browsers send it to loopback addresses and over TLS, and
+/// scripts cannot set it.
 pub(crate) const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// The Content Security Policy. It allows only the coordinator's own files, and forbids inline scripts and styles,
@@ -39,9 +40,10 @@ pub fn sender(headers: &HeaderMap) -> Sender {
     if is_own { Sender::Own } else { Sender::Foreign }
 }
 
-/// Guards against DNS rebinding. A coordinator without tokens listens only on loopback, but a web page can still reach
-/// it by making its own domain resolve to 127.0.0.1. `Host` then contains that domain. IP addresses cannot be rebound,
-/// and in-process calls have no `Host` header.
+/// Whether `Host` is `localhost`, an IP address or absent. This check guards against DNS rebinding. A coordinator
+/// without tokens listens only on loopback, but a web page can still reach it by making its own domain resolve to
+/// 127.0.0.1. `Host` then contains that domain. IP addresses cannot be rebound, and in-process calls have no `Host`
+/// header.
 pub(crate) fn names_this_machine(headers: &HeaderMap) -> bool {
     let Some(host) = headers.get(HOST) else { return true };
     let Some(authority) = host.to_str().ok().and_then(|host| host.parse::<Authority>().ok()) else { return false };

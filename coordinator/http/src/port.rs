@@ -31,7 +31,7 @@ type Connection = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 pub(crate) struct Port {
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
-    /// Handshakes run concurrently, so that a silent client does not block others.
+    /// The TLS handshakes in progress. They run concurrently, so that a silent client does not block others.
     handshakes: JoinSet<Option<(Connection, Peer)>>,
 }
 
@@ -62,7 +62,8 @@ impl Listener for Port {
                 },
                 accepted = Listener::accept(&mut self.listener) => accepted,
             };
-            // Nagle's algorithm would delay a small body by up to 40 ms, until the client acknowledges the headers.
+            // Disable Nagle's algorithm, which would delay a small body by up to 40 ms, until the client acknowledges
+            // the headers.
             drop(stream.set_nodelay(true));
             let Some(tls) = self.tls.clone() else { return (Either::Left(stream), Peer { address, tls: None }) };
             self.handshakes.spawn(async move { timeout(HANDSHAKE_MAX, shake(tls, stream, address)).await.ok()?.ok() });

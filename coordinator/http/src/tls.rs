@@ -27,7 +27,7 @@ pub struct Certificate {
 
 #[derive(Debug)]
 struct Loaded {
-    /// The files' stamps at the last attempt to load them.
+    /// Each file's inode, size and change time at the last attempt to load them.
     stamps: [Option<Stamp>; 2],
     current: Arc<CertifiedKey>,
     /// The previous certificate is still trusted, because other coordinators may not have loaded the new files yet.

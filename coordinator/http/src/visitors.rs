@@ -37,7 +37,7 @@ pub(crate) async fn identify_visitor(
         None if LISTS.contains(&path) && (request.method.is_safe() || !path.starts_with("/v1/")) => {
             (Right::Read.scopes(), rights.into_keys().collect())
         }
-        // Do not reveal whether the resource exists, just as with another tenant's resources.
+        // Respond with "not found", as for another tenant's resources, so as not to reveal whether the resource exists.
         None => return Err(ServiceError::NotFound("page").into()),
     };
     Ok(Caller::visitor(login, KnownBy::Session, scopes, ids))

@@ -30,7 +30,7 @@ use crate::forges::{Connection, Delivery, Expected, Forge, ForgeDeliveries, Sign
 use crate::git::{self, Address, Refs};
 use crate::identity::Record;
 
-/// The number of repositories is limited because each needs a watcher, a reporter and a mirror.
+/// The maximum number of connected repositories. Each needs a watcher, a reporter and a mirror.
 const REPOSITORIES_MAX: usize = 1_000;
 
 /// The allowed polling intervals: from a second to a day.
@@ -85,7 +85,7 @@ impl Repositories {
         if let Some(forge) = &connection.forge {
             changes.extend(self.register_hooks(forge, &repository, connected, &webhook_secret).await?);
         }
-        // Refs that already exist when we first see them start no runs.
+        // Store the current positions of existing refs, so that they start no runs.
         for (name, object) in refs.iter().filter(|(name, _)| is_new || (was_plain && Tip::pull_of(name).is_some())) {
             Tip::new(name, object).save(&repository.id, &mut changes);
         }
@@ -213,8 +213,8 @@ impl Repositories {
         Ok(changes)
     }
 
-    /// Returns the changes that delete a repository's notes and its documents that never expire. Unsent statuses are
-    /// kept, and are sent if the repository is connected again.
+    /// Returns the changes that delete a repository's notes for the operator, and its documents that never expire.
+    /// Unsent statuses are kept, and are sent if the repository is connected again.
     async fn leftovers(&self, repository: &Repository) -> Result<DocumentChanges, ServiceError> {
         let id = &repository.id;
         let prefix = repository.prefix();

@@ -75,10 +75,10 @@ impl Repositories {
         let Some(seen) = self.unless_replayed(&repository.id, raw.body).await? else { return Ok(Receipt::Ignored) };
         match self.rerun(&repository, rerun).await {
             Ok(()) => self.service.save(seen).await.map(|()| Receipt::Accepted),
-            // One click can name several checks of the same run.
+            // Ignore a run that is already running again, because one click can name several checks of the same run.
             Err(ServiceError::RunOpen) => Ok(Receipt::Ignored),
             Err(error) => {
-                // GitHub does not show our response to the person who clicked.
+                // Leave a note for the operator, because GitHub does not show our response to the person who clicked.
                 self.note(&repository.id, Topic::Delivery, &format!("a check could not be run again: {error}")).await;
                 Err(error)
             }

@@ -77,7 +77,8 @@ impl Repositories {
         if let Some(own) = known.iter().find(by_identity).or_else(|| known.iter().find(by_name)) {
             return Ok(Record::Own(Box::new(own.clone())));
         }
-        // An admin who only renews a token must not hand the tenant's secrets to whoever has taken the name.
+        // Refuse a name that belonged to another repository. An admin who only renews a token must not hand the
+        // tenant's secrets to whoever has taken the name.
         if let Some(other) = known.iter().find(|it| !reuse_name && (it.was_called(typed) || it.was_called(name))) {
             let fate = if other.is_called(typed) { String::new() } else { format!(", which is now {}", other.name) };
             let verdict = if identity.is_some() { "is not" } else { "without its forge's API may not be" };

@@ -30,7 +30,7 @@ pub struct Repositories {
 }
 
 impl Repositories {
-    /// Without a `config`, stored repositories can be read, but none can be connected.
+    /// Creates the repository service. Without a `config`, stored repositories can be read, but none can be connected.
     pub fn new(service: Arc<Service>, config: Option<RepositoryConfig>) -> Self {
         Self {
             service,

@@ -25,7 +25,8 @@ impl Repositories {
         Ok(views)
     }
 
-    /// Describes a repository, with its overview, its notes and the events that are waiting for approval.
+    /// Describes a repository, with its pipeline files, its notes for the operator, and the events that are waiting for
+    /// approval.
     pub async fn view_of(&self, caller: &Caller, repository: Repository) -> Result<RepositoryView, ServiceError> {
         let prefix = repository.prefix();
         let now = wall_ms();

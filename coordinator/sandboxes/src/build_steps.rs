@@ -23,7 +23,7 @@ const STEP_MS_MAX: u64 = 60 * 60 * 1000;
 /// How long a build step may wait in the queue: half of the time for which a build is remembered.
 const QUEUE_MS_MAX: u64 = 12 * 60 * 60 * 1000;
 
-/// Where a step gets the files to copy.
+/// The staging directory, in which a `COPY` step receives the uploaded files.
 const STAGE: &str = "/tmp/.longshore-copy";
 
 const ADD_USER: &str = include_str!("scripts/add-user.sh");
@@ -34,10 +34,11 @@ const OPEN_DIRECTORIES: &str = include_str!("scripts/open-directories.sh");
 const FIND_BASH: &str = r#"test -x /bin/bash || { echo "the image has no /bin/bash, which runs every command" >&2; exit 1; }
 exec /bin/bash -p "$@""#;
 
-/// Removes the variables of a step before the shell of a `RUN` starts.
+/// A script that removes the variables that Longshore sets for a step, before the shell of a `RUN` starts.
 ///
-/// Harbor gives every trial the environment with which such a shell was started. A trial need not have the build's
-/// network, so the script itself sets the proxy's variables, on its first line.
+/// The evaluation harness Harbor gives every trial the environment with which that shell was started. A trial's network
+/// can differ from the build's. So the proxy variables are removed too, and the first line of the `RUN` script sets
+/// them again.
 const CLEAN_ENVIRONMENT: &str = r#"unset CI HOSTNAME "${!LONGSHORE_@}"
 for LONGSHORE_NAME in {http,https,all,no}_proxy {HTTP,HTTPS,ALL,NO}_PROXY NODE_USE_ENV_PROXY; do
     [ -n "${!LONGSHORE_NAME}" ] || continue
@@ -58,7 +59,7 @@ struct Chain<'a> {
 }
 
 impl Sandboxes {
-    /// The steps of a recipe with literal arguments, and the settings of its template.
+    /// Returns the build steps and the template's settings for a recipe whose variables are already expanded.
     pub(crate) fn steps_of(&self, recipe: &Recipe, rules: Option<&PoolRules>) -> (Vec<PlannedStep>, Settings) {
         let DefaultUser { needed_at, is_recipes_own } = DefaultUser::of(&recipe.instructions);
         let add_default_user = add_user(default_user::NAME);
@@ -125,7 +126,7 @@ impl<'a> Chain<'a> {
             }
             Action::Env(variables) => self.settings.env.extend(variables.iter().cloned()),
             Action::User(user) => {
-                // E2B creates a user who does not exist. A number needs no account.
+                // Create the user if it does not exist, as E2B does. A numeric user id needs no account.
                 let is_name = user.starts_with(|first: char| first.is_ascii_alphabetic()) && !user.contains(':');
                 if is_name && user != "root" {
                     self.add(name, as_bash(&add_user(user)));
@@ -134,7 +135,8 @@ impl<'a> Chain<'a> {
             }
             Action::Workdir(path) => {
                 self.settings.workdir = Some(joined(self.settings.workdir.as_deref().unwrap_or("/"), path));
-                // A missing working directory is created for the step's user.
+                // Run an empty step as the current user, because starting a step creates its working directory for that
+                // user.
                 self.add(name, as_bash(":")).spec.user = Some(current_user);
             }
         }
@@ -196,8 +198,8 @@ fn joined(directory: &str, path: &str) -> String {
     clean.display().to_string()
 }
 
-/// The staged file or directory to copy for a pattern. The archive contains only matching files, so this is the part of
-/// the pattern before its first wildcard.
+/// Returns the path in the staging directory to copy for a `COPY` pattern. The uploaded archive contains only matching
+/// files, so the path ends before the pattern's first wildcard.
 fn staged(pattern: &str) -> String {
     let plain = pattern
         .split('/')

@@ -54,7 +54,7 @@ struct Build {
     run: RunId,
     tenant: String,
     order: BuildOrder,
-    /// Set from the start of the build until the template is stored.
+    /// The data of a build in progress. It is set from the start of the build until the template is stored.
     open: Option<Started>,
     /// Why the build has failed before its run was submitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -249,7 +249,7 @@ impl Sandboxes {
         };
         match submitted.await {
             Ok(settings) => build.open = Some(Started { settings, expansion: None, ..started }),
-            // The tenant is at its limit of runs. The next check of the build retries.
+            // The tenant is at its limit of runs. Keep the build open, so that its next check retries the submission.
             Err(SandboxError::NoRoom(_)) => return Ok(BuildState::Building),
             Err(SandboxError::Service(error)) if error.is_temporary() => return Err(error.into()),
             Err(error) => build.refusal = Some(error.to_string()),
@@ -311,7 +311,7 @@ impl Sandboxes {
         let Some(state) = self.service.store.run(build.run).await? else { return Ok(BuildState::Waiting) };
         let view = state.view;
         match view.summary.outcome {
-            // The log may still grow until the run is marked as done.
+            // Keep reporting `Building` until the run is marked as done, because its log can still grow until then.
             Some(_) if !self.service.store.summary(build.run).await?.is_some_and(|(_, is_done)| is_done) => {
                 Ok(BuildState::Building)
             }
@@ -320,7 +320,8 @@ impl Sandboxes {
                 let Some(Started { recipe, mut settings, service, .. }) = build.open.take() else {
                     return Ok(BuildState::Ready);
                 };
-                // A build that an older coordinator has started expands its variables in its last step.
+                // Take the variables' values from the last step, if it reports any. A build that an older coordinator
+                // started expands its variables in that step.
                 let values = view.steps.last().and_then(|step| step.outputs.as_ref()).map(|outputs| &outputs.values);
                 for (name, value) in &mut settings.env {
                     values
@@ -357,7 +358,7 @@ impl Sandboxes {
 fn failure(run: RunId, steps: &[StepView]) -> BuildState {
     let failed = steps.iter().find(|step| step.outcome.as_ref().is_some_and(|it| !it.is_passed()));
     let outcome = failed.and_then(|step| step.outcome.as_ref()).map(Outcome::to_string).unwrap_or_default();
-    // The SDKs read the number of the instruction, without a suffix.
+    // Strip a suffix such as `-user` from the step's name, because the SDKs expect only the instruction's number.
     let step = failed.and_then(|step| step.step.as_str().split('-').next()).unwrap_or(LAST_STEP).to_owned();
     let reason = format!("step {step} of the build: {outcome}; `longshore logs {run}` prints its log");
     BuildState::Failed { step, reason }

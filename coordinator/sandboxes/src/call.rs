@@ -18,7 +18,8 @@ use crate::patience::Patience;
 use crate::requests::Resumption;
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// How long a call waits for its worker's link: a restart takes seconds, and clients wait for a minute.
+/// How long a call waits for its worker to connect to the leader. A worker restarts in seconds, and clients wait for a
+/// minute.
 pub(crate) const AWAY_MAX: Duration = Duration::from_secs(45);
 
 /// The pause before a retry.
@@ -104,7 +105,7 @@ pub(crate) async fn send_data(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) 
 }
 
 impl Sandboxes {
-    /// Opens a channel to a sandbox. Waits for the worker's link without a timeout.
+    /// Opens a channel to a sandbox. Waits without a timeout until the sandbox's worker is connected.
     pub(crate) async fn open_at(
         &self,
         place: &Place,
@@ -228,7 +229,7 @@ impl Sandboxes {
             && let Some(place) = record.place()
         {
             return match timeout(wait, self.wait_for_end(place)).await {
-                // The run also ends when a pause keeps only the files.
+                // Report a paused sandbox as paused, not as ended. Its run also ends when a pause keeps only the files.
                 Ok(_) if sandbox.record().phase(wall_ms()) == Phase::Paused => {
                     SandboxError::unusable(&sandbox.record())
                 }

@@ -97,7 +97,7 @@ impl Following {
     }
 
     async fn end_flood(&mut self) -> SandboxError {
-        // The signal fails if the process has already ended.
+        // Only log an error, because sending the signal also fails if the process has already ended.
         if let Err(error) = self.sandboxes.call(&self.sandbox, &Call::Signal(Which::Pid(self.pid), SIGKILL)).await {
             tracing::debug!(%error, "cannot kill a command that printed too much");
         }

@@ -1,7 +1,8 @@
 //! Decides when a build creates the account `user`.
 //!
-//! E2B's clients expect that account in every template. A Dockerfile that was written for Docker expects its name and
-//! the id 1000 to be free. For a recipe that may need either, the account is created as late as possible.
+//! E2B's clients expect that account in every template. A Dockerfile that was written for Docker expects the name
+//! `user` and the id 1000 to be free. For a recipe that might need that name or id, the account is created as late as
+//! possible.
 
 use crate::recipe::{Action, Instruction};
 
@@ -12,7 +13,8 @@ const ACCOUNT_TOOLS: [&str; 4] = ["useradd", "adduser", "groupadd", "addgroup"];
 pub(crate) struct DefaultUser {
     /// The index of the first instruction that needs the account. `None` if only the finished template needs it.
     pub(crate) needed_at: Option<usize>,
-    /// Whether the recipe creates an account of this name. That account gets no rights that Docker would not give it.
+    /// Whether the recipe creates an account named `user` itself. That account gets no rights that Docker would not
+    /// give it.
     pub(crate) is_recipes_own: bool,
 }
 
@@ -20,7 +22,7 @@ impl DefaultUser {
     /// Analyses a recipe's instructions, whose variables must already be expanded.
     pub(crate) fn of(instructions: &[Instruction]) -> Self {
         let actions: Vec<&Action> = instructions.iter().map(|instruction| &instruction.action).collect();
-        // The SDKs begin every Dockerfile with Docker's defaults.
+        // Recognise a Dockerfile by `USER root` and `WORKDIR /`, which the SDKs put before its instructions.
         let is_dockerfile =
             matches!(actions[..], [Action::User(user), Action::Workdir(path), ..] if user == "root" && path == "/");
         // The words by which a script can name the account.
@@ -63,7 +65,7 @@ impl DefaultUser {
 fn creates_account(command: &str) -> bool {
     let is_tool = |word: &str| word.rsplit('/').next().is_some_and(|program| ACCOUNT_TOOLS.contains(&program));
     let call: Vec<&str> = words(command).skip_while(|word| !is_tool(word)).collect();
-    // `adduser USER GROUP` adds an existing user to a group.
+    // Do not count `adduser USER GROUP`, which only adds an existing user to a group.
     let joins_group = call.len() == 3 && call.iter().all(|word| !word.starts_with('-'));
     !call.is_empty() && !joins_group
 }

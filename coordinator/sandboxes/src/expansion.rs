@@ -21,7 +21,8 @@ pub(crate) fn script(recipe: &Recipe) -> Option<String> {
             has_variables |= argument.contains('$');
             let _ = writeln!(script, "{name}={}; report {name} \"${name}\"", expanding(argument));
         }
-        // As in Docker, all values of one `ENV` see the variables from before that instruction.
+        // Assign the variables only now. As in Docker, all values of one `ENV` see the variables from before that
+        // instruction.
         if let Action::Env(variables) = &instruction.action {
             for (position, (variable, _)) in variables.iter().enumerate() {
                 let _ = writeln!(script, "v_{variable}=${}", value_name(number, position));
@@ -31,7 +32,7 @@ pub(crate) fn script(recipe: &Recipe) -> Option<String> {
     has_variables.then_some(script)
 }
 
-/// The recipe with literal arguments. `value` looks up what the step of [`script`] has reported.
+/// Returns the recipe with its variables expanded. `value` looks up a value that the step of [`script`] reported.
 pub(crate) fn apply<'a>(recipe: &Recipe, value: impl Fn(&str) -> Option<&'a String>) -> Result<Recipe, String> {
     let mut literal = recipe.clone();
     for (number, instruction) in literal.instructions.iter_mut().enumerate() {
@@ -43,7 +44,7 @@ pub(crate) fn apply<'a>(recipe: &Recipe, value: impl Fn(&str) -> Option<&'a Stri
     literal.check().map(|()| literal)
 }
 
-/// The arguments in which variables are expanded. A script expands its own.
+/// The arguments in which variables are expanded. A `RUN` script is left out, because its shell expands it.
 fn arguments(action: &mut Action) -> Vec<&mut String> {
     match action {
         Action::Run { user, .. } => user.iter_mut().collect(),
@@ -57,8 +58,9 @@ fn value_name(instruction: usize, position: usize) -> String {
     format!("a{instruction}_{position}")
 }
 
-/// The right side of a shell assignment in which only `$NAME` and `${NAME…}` have a meaning. They read the prefixed
-/// variables of [`PRELUDE`]. The SDKs have resolved a Dockerfile's quotes, so an apostrophe is text.
+/// Quotes `text` as the right side of a shell assignment, in which only `$NAME` and `${NAME…}` are expanded. Both forms
+/// read the prefixed variables of [`PRELUDE`]. An apostrophe is literal text, because the SDKs have already resolved
+/// the Dockerfile's quotes.
 fn expanding(text: &str) -> String {
     let starts_name = |rest: &str| rest.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_');
     let mut word = String::from('"');

@@ -79,7 +79,7 @@ impl Sandboxes {
                 bytes += piece.len() as u64;
                 check_size(bytes)?;
                 for part in piece.chunks(PIECE_BYTES) {
-                    // If sending fails, the supervisor's reply gives the reason.
+                    // Ignore the error of a failed send, because the supervisor's reply gives the reason.
                     if send_data(&mut to, part).await.is_err() {
                         break 'all;
                     }

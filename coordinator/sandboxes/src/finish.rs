@@ -7,7 +7,8 @@ use crate::error::SandboxError;
 
 /// Runs changes to sandboxes and templates as tasks of the leader's [`Term`].
 pub trait Finish {
-    /// Completes `change` even if the caller stops waiting. The end of the term drops the change, as a crash would.
+    /// Completes `change` even if the caller stops waiting. If this node stops being the leader, the change is dropped,
+    /// as in a crash.
     fn finish<T: Send + 'static>(
         self,
         change: impl Future<Output = Result<T, SandboxError>> + Send + 'static,

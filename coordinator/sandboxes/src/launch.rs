@@ -159,7 +159,7 @@ impl Sandboxes {
         }
     }
 
-    /// The open runs of all sandboxes and spares.
+    /// The open runs of all sandboxes and spares (containers that were started in advance).
     pub(crate) async fn open_runs(&self) -> Result<BTreeSet<RunId>, SandboxError> {
         let filter = RunFilter { name: Some(NAME.to_owned()), state: Some(RunPhase::Open), ..RunFilter::default() };
         let runs = self.service.store.list_runs(&filter, u32::MAX).await?;

@@ -87,7 +87,8 @@ pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record,
             if timeout_ms > 0 {
                 next.timeout_ms = timeout_ms;
             }
-            // If this event resumes a paused sandbox, clear the flag, because the processes have survived this pause.
+            // If this event resumes a paused sandbox, clear `lost_processes`, because the processes have survived this
+            // pause.
             next.lost_processes &= record.phase(now) == Phase::Running;
             Running { place, times_out_at_ms: now + timeout_ms }
         }
@@ -97,7 +98,8 @@ pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record,
         }
         (Running { place, .. }, Event::Pause) => Stopped { place, paused_at_ms: now },
         (Running { place, times_out_at_ms }, Event::AutoPause) => Stopped { place, paused_at_ms: times_out_at_ms },
-        // The record still says `Running` if a client reboots the sandbox before `AutoPause` was recorded.
+        // Accept `Running` too. The record still has that state if a client reboots the sandbox before `AutoPause` was
+        // recorded.
         (Running { times_out_at_ms: paused_at_ms, .. } | Stopped { paused_at_ms, .. }, Event::StoreFiles(files)) => {
             next.lost_processes = true;
             Stored { files, paused_at_ms }

@@ -37,7 +37,7 @@ impl Links {
             let found = self.all.lock().get(worker).and_then(|own| own.last()).map(|(_, opener)| opener.clone());
             match found {
                 Some(opener) => return opener,
-                // Cannot fail: `self` holds the sender.
+                // Ignore the result. The wait cannot fail, because `self` holds the sender.
                 None => drop(opened.changed().await),
             }
         }
@@ -45,7 +45,8 @@ impl Links {
 }
 
 impl Sandboxes {
-    /// Serves a worker's link until it breaks or the term ends. The worker then connects to the next leader.
+    /// Serves a worker's link until it breaks or this node stops being the leader. The worker then connects to the next
+    /// leader.
     pub async fn carry_link(&self, term: Term, worker: WorkerId, io: impl AsyncRead + AsyncWrite + Unpin) {
         let Ok((opener, carried)) = Opener::new(io).await else { return };
         let links = &self.links;

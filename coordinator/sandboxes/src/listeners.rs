@@ -16,7 +16,7 @@ const LISTEN: &str = "0A";
 
 impl Sandboxes {
     /// Refuses a port unless every server on it listens on all addresses. The supervisor connects through the loopback,
-    /// so it would reach the other servers too.
+    /// so it would reach servers that listen only on localhost too.
     pub async fn check_exposed(self: &Arc<Self>, sandbox: &Arc<Sandbox>, port: u16) -> Result<(), SandboxError> {
         let (ipv4, ipv6) = tokio::try_join!(self.socket_table(sandbox, "tcp"), self.socket_table(sandbox, "tcp6"))?;
         let addresses: Vec<&str> = ipv4.lines().chain(ipv6.lines()).filter_map(|line| listener(line, port)).collect();
@@ -30,7 +30,7 @@ impl Sandboxes {
     async fn socket_table(self: &Arc<Self>, sandbox: &Arc<Sandbox>, name: &str) -> Result<String, SandboxError> {
         let place = Place { user: Some("0".to_owned()), path: format!("/proc/net/{name}") };
         let mut pieces = pin!(match self.read(Arc::clone(sandbox), place).await {
-            // A kernel without IPv6 has no table for it.
+            // Treat a missing table as empty, because a kernel without IPv6 has no `tcp6` table.
             Err(SandboxError::Inside(failure)) if failure.cause == Cause::NotFound => return Ok(String::new()),
             pieces => pieces?,
         });

@@ -38,7 +38,7 @@ const SHELL: &str = "/bin/bash";
 /// The maximum combined size of a sandbox's metadata and variables, which the leader keeps in memory.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
 
-/// How long a template's service may take to become ready, and the pause between two checks.
+/// How long a template's background command may take to become ready, and the pause between two checks.
 const READY_MAX: Duration = Duration::from_secs(50);
 const READY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -141,7 +141,7 @@ impl Sandboxes {
         Ok(sandbox)
     }
 
-    /// Claims a spare container. Returns `None` if the spare is unusable.
+    /// Claims a spare, which is a container that was started in advance. Returns `None` if the spare is unusable.
     async fn claim_spare(
         self: &Arc<Self>,
         by: &Caller,
@@ -150,7 +150,8 @@ impl Sandboxes {
         record_at: &RecordAt<'_>,
         patience: &Patience,
     ) -> Result<Option<Record>, SandboxError> {
-        // The policy may have changed since the spare started, and its run is not in the audit log yet.
+        // Check the policy again, because it might have changed since the spare started. Then add the spare's run to
+        // the audit log, which does not have it yet.
         self.check_launch(launch).await?;
         match self.claim(run, launch, record_at, patience).await {
             Ok(record) if by.holder().is_some() => {
@@ -280,7 +281,7 @@ impl Sandboxes {
         }
         let container = record.container.resized(resumption.sizes);
         if resumption.reboots {
-            // A request that is refused must leave the processes alive.
+            // Validate the request before deleting the container, so that a refused request leaves the processes alive.
             check_timeout(resumption.timeout_ms)?;
             self.check_launch(&Launch { container, ..launch_of(&record) }).await?;
             self.store(sandbox).await
@@ -342,7 +343,8 @@ impl Sandboxes {
             return Err(SandboxError::Invalid(reason.to_owned()));
         }
         self.check_launch(&Launch { egress: egress.clone(), ..launch_of(&next) }).await?;
-        // The sandbox keeps its proxy, so that network access can be allowed again later.
+        // Express "no network" as an empty allow list. The sandbox then keeps its proxy, so that network access can be
+        // allowed again later.
         let egress = egress.or_else(|| next.reach.egress.as_ref().map(|_| Egress::Allow(Vec::new())));
         next.reach = Reach { egress, revision: next.reach.revision + 1 };
         self.update(sandbox, next, DocumentChanges::new()).await?;
@@ -384,7 +386,7 @@ impl Sandboxes {
     }
 }
 
-/// An empty allow list means no network, so the container starts without a proxy.
+/// Whether a container needs the egress proxy. An empty allow list means no network, and so needs no proxy.
 fn needs_proxy(egress: &Egress) -> bool {
     *egress != Egress::Allow(Vec::new())
 }

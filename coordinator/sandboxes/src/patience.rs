@@ -5,7 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// The SDKs time out after a minute. Evaluation harnesses retry after a 429, but abandon a trial after a timeout.
+/// The deadline for responding to a request for a sandbox. The SDKs time out after a minute. Evaluation harnesses retry
+/// after a 429, but abandon a trial after a timeout.
 const ANSWER_WITHIN: Duration = Duration::from_secs(50);
 
 /// Tracks a request's deadline, and whether its client is still connected.

@@ -1,5 +1,5 @@
-//! Frees memory for a sandbox that is waiting to start. Spares are cancelled first. Then paused sandboxes lose their
-//! processes and keep only their files.
+//! Frees memory for a sandbox that is waiting to start. Spares (containers that were started in advance) are cancelled
+//! first. Then paused sandboxes lose their processes and keep only their files.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,14 +45,15 @@ impl Sandboxes {
             sleep(PAUSE).await;
             let waits = self.waits_for_room(run).await.ok().flatten();
             has_waited_for_room |= matches!(waits, Some(Waits::Anywhere | Waits::At(_)));
-            // A start that is merely slow goes on, so that the next request finds the image on its host.
+            // Give up only on a sandbox that is waiting for memory or a worker. A start that is merely slow continues,
+            // so that the next request finds the image on the host.
             if waits.is_some() && patience.has_left() {
                 return SandboxError::Abandoned;
             }
             if (waits.is_some() || has_waited_for_room) && patience.is_due() {
                 return SandboxError::NoRoom("no worker had room in time".to_owned());
             }
-            // If this future is dropped during a cancel, a spare is left behind and later ends by itself.
+            // It is safe to drop this future while it cancels spares, because a leftover spare later ends by itself.
             if let Some(waits @ (Waits::Anywhere | Waits::At(_))) = waits
                 && !self.drop_spares(|_| true).await
                 && let Some(paused) = self.gives_way(&waits, self.reserved_bytes(container))
@@ -74,14 +75,15 @@ impl Sandboxes {
         }))
     }
 
-    /// Chooses the sandbox that has been paused longest, on a host where storing paused sandboxes can make room for
-    /// `bytes`.
+    /// Chooses the paused sandbox that must give up its memory. Only hosts on which paused sandboxes can make room for
+    /// `bytes` count. The choice is the sandbox with the fewest failed attempts to store it, and then the longest
+    /// pause.
     fn gives_way(&self, waits: &Waits, bytes: u64) -> Option<Arc<Sandbox>> {
         let mut hosts = self.service.workers();
         hosts.retain(|host| !host.draining && self.links.has(&host.worker));
         let mut room: BTreeMap<_, _> =
             hosts.into_iter().map(|host| (host.worker, host.capacity.memory_bytes.unwrap_or(u64::MAX))).collect();
-        // A sandbox that is larger than every host runs alone on the largest host.
+        // Cap the request at the largest host's memory, because an even larger sandbox runs alone on that host.
         let bytes = bytes.min(*room.values().max()?);
         let all = self.table.all();
         for record in all.iter().map(|sandbox| sandbox.record()) {
@@ -104,7 +106,8 @@ impl Sandboxes {
         candidates.min_by_key(|(rank, _)| *rank).map(|(_, sandbox)| sandbox)
     }
 
-    /// Stores a paused sandbox to free its memory. Only one is stored at a time, because one may be enough.
+    /// Saves a paused sandbox's files and deletes its container, to free its memory. Sandboxes are handled one at a
+    /// time, because the first might free enough.
     async fn take_memory_of(self: Arc<Self>, paused: Arc<Sandbox>) {
         let Ok(_alone) = self.making_room.try_lock() else { return };
         let Ok(_turn) = paused.turn.try_lock() else { return };

@@ -22,7 +22,7 @@ const FRESH: Duration = Duration::from_millis(UNCLAIMED_MS / 4 * 3);
 /// The maximum number of templates with spares, across all tenants. The least recently used template is evicted.
 const TEMPLATES_MAX: usize = 32;
 
-/// Spares have a lower priority than any sandbox that a client is waiting for.
+/// The scheduling priority of spares, which is lower than that of any sandbox that a client is waiting for.
 const PRIORITY: i32 = -1;
 
 #[derive(Default)]
@@ -62,7 +62,7 @@ impl Spares {
         self.0.lock().iter().flat_map(|stock| &stock.runs).filter(|(since, _)| since.elapsed() < FRESH).count()
     }
 
-    /// Forgets all spares at the end of a term.
+    /// Forgets all spares when this node stops being the leader.
     pub(crate) fn clear(&self) {
         self.0.lock().clear();
     }
@@ -89,7 +89,8 @@ impl Sandboxes {
         taken
     }
 
-    /// Cancels runs without waiting. If a cancel fails, the term has ended, and the next leader cancels the run.
+    /// Cancels runs without waiting. If a cancel fails, this node is no longer the leader, and the next leader cancels
+    /// the run.
     pub(crate) fn cancel_in_background(self: &Arc<Self>, runs: Vec<RunId>) {
         for run in runs {
             let sandboxes = Arc::clone(self);
@@ -124,7 +125,7 @@ impl Sandboxes {
 
     /// Cancels the spares that match `is_meant` to free their memory. Returns whether there were any.
     pub(crate) async fn drop_spares(&self, is_meant: impl Fn(&Launch) -> bool) -> bool {
-        // A spare that cannot be cancelled ends by itself later.
+        // Only log a failed cancel, because an unclaimed spare later ends by itself.
         !join_all(self.spares.remove(is_meant).into_iter().map(|run| self.cancel_or_log(run))).await.is_empty()
     }
 }

@@ -24,11 +24,11 @@ const LOAD_WAIT: Duration = Duration::from_secs(8);
 #[derive(Default)]
 pub(crate) struct Table {
     all: Mutex<BTreeMap<String, Arc<Sandbox>>>,
-    /// The current term, once `all` has been loaded for it.
+    /// The current term of leadership, once `all` has been loaded for it.
     term: watch::Sender<Option<Term>>,
 }
 
-/// The leader's handle to one sandbox. It is valid for one term.
+/// The leader's handle to one sandbox. It is valid only for the term of leadership in which it was created.
 pub struct Sandbox {
     /// The stored record, and the reading of the clock to which its times refer.
     record: watch::Sender<(Arc<Record>, ClockReading)>,
@@ -59,7 +59,7 @@ impl Sandbox {
         !matches!(&*self.watched.lock(), Some((its, saved)) if *its == run && matches!(saved.has_changed(), Ok(false)))
     }
 
-    /// The term in which the record was loaded. All changes to the sandbox must run within this term.
+    /// The term of leadership in which the record was loaded. All changes to the sandbox must run within this term.
     pub fn term(&self) -> Term {
         self.term.clone()
     }
@@ -96,20 +96,20 @@ impl Sandbox {
 }
 
 impl Table {
-    /// Fills the table at the start of a term.
+    /// Fills the table when this node becomes the leader.
     pub(crate) fn load(&self, term: Term, records: Vec<Record>) {
         let entry = |record: Record| (record.id.clone(), Sandbox::new(record, term.clone()));
         *self.all.lock() = records.into_iter().map(entry).collect();
         self.term.send_replace(Some(term));
     }
 
-    /// Empties the table at the end of a term.
+    /// Empties the table when this node stops being the leader.
     pub(crate) fn unload(&self) {
         self.term.send_replace(None);
         self.all.lock().clear();
     }
 
-    /// `None` while this node is not the leader, or has not loaded the records yet.
+    /// The current term of leadership. `None` while this node is not the leader, or has not loaded the records yet.
     pub(crate) fn term(&self) -> Option<Term> {
         self.term.borrow().clone()
     }
@@ -126,7 +126,7 @@ impl Table {
 }
 
 impl Sandboxes {
-    /// Returns the current term. If this node is not the leader, waits a few seconds for it to take over.
+    /// Returns the current term of leadership. If this node is not the leader, waits a few seconds for it to take over.
     pub async fn term(&self) -> Result<Term, SandboxError> {
         let mut term = self.table.term.subscribe();
         drop(timeout(LOAD_WAIT, async { drop(term.wait_for(Option::is_some).await) }).await);

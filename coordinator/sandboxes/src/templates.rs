@@ -154,7 +154,8 @@ impl Sandboxes {
         }
         let (image, files) = match name.strip_prefix(OF_RUN).and_then(|rest| rest.split_once('/')) {
             Some((run, step)) => {
-                // The files of a step may have private sources and secrets, as in a debug session.
+                // Require the scope `debug`, as a debug session does, because a step's files can contain private
+                // sources and secrets.
                 by.require(Scope::Debug)?;
                 let run =
                     run.parse().map_err(|_| SandboxError::Invalid(format!("`{run}` is not the whole id of a run")))?;
@@ -266,7 +267,7 @@ impl Sandboxes {
         let _turn = self.naming.lock().await;
         let (gone, kept): (Vec<_>, Vec<_>) = self.tags_of(tenant, name).await?.into_iter().partition(goes);
         let mut changes: DocumentChanges = gone.iter().flat_map(Templates::delete).collect();
-        // Writing a tag overrides the deletion of the template that had this tag before.
+        // Add the writes after the deletions, so that writing a tag overrides the deletion of its previous template.
         changes.extend(also);
         let mut builds = BTreeSet::new();
         for old in &gone {

@@ -70,7 +70,7 @@ impl Sandboxes {
         for sandbox in all {
             let record = sandbox.record();
             let is_due = match record.state {
-                // From its timeout on, the sandbox's run may have ended.
+                // Check a sandbox on every tick once its timeout has passed, because its run might have ended.
                 SandboxState::Running { times_out_at_ms, .. } => now >= times_out_at_ms,
                 SandboxState::Stopped { .. } | SandboxState::Stored { .. } => {
                     sweeps && lifecycle::due(&record, now).is_some()
@@ -107,10 +107,10 @@ impl Sandboxes {
             return self.end_in_turn(sandbox, ending).await;
         }
         if sandbox.has_clock_jumped() {
-            // The next leader must find the corrected time.
+            // Store the record again, so that the next leader finds the corrected time.
             self.update(sandbox, Record::clone(&sandbox.record()), DocumentChanges::new()).await?;
-            // If this host was suspended, the time has really passed for the supervisor, which may have paused the
-            // sandbox.
+            // Send the timeout to the supervisor again. If this host was suspended, the time has really passed for the
+            // supervisor, which might have paused the sandbox.
             if let (SandboxState::Running { place, .. }, Phase::Running) = (&record.state, record.phase(now))
                 && let Err(error) = self.ask_at(place, &record.reach, &live(&sandbox.record())).await
             {
@@ -154,7 +154,7 @@ impl Sandboxes {
     }
 }
 
-/// A guard that clears the leader's in-memory state when the term ends.
+/// A guard that clears the leader's in-memory state when this node stops being the leader.
 struct Leading<'a>(&'a Sandboxes);
 
 impl Drop for Leading<'_> {

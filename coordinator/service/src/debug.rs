@@ -27,8 +27,8 @@ pub struct DebugTarget {
 }
 
 impl Service {
-    /// Checks that a step may be debugged. Returns the lineage from which a worker restores the step's files, and
-    /// the target to pass to [`start_debug`](Self::start_debug).
+    /// Checks that a step may be debugged. Returns the lineage (the step and its ancestors) from which a worker
+    /// restores the step's files, and the target to pass to [`start_debug`](Self::start_debug).
     pub async fn plan_debug(
         &self,
         caller: &Caller,

@@ -29,7 +29,7 @@ pub enum ServiceError {
     /// `too_many_guesses`: the caller's address is rate-limited.
     #[error("too many wrong tokens have come from this address")]
     TooManyGuesses,
-    /// `no_pass`: a worker did not present a valid pass.
+    /// `no_pass`: a worker did not present a valid pass, the credential that proves its identity.
     #[error("this coordinator has --strict-workers, and the request has no valid pass of a worker")]
     NoPass,
     /// `policy_breach`: the pipeline violates the policy. The fields are the message and the violations.

@@ -1,4 +1,5 @@
-//! Workers prove who they are, and get only the blobs that they need (P33).
+//! Issues and checks passes, the credentials with which workers prove who they are. A worker gets only the blobs that
+//! it needs (P33).
 
 use std::time::Duration;
 
@@ -13,15 +14,16 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// How long to wait for a worker's claim: it may request a blob while its `accepted` message is still in the broker.
-/// This is shorter than a standby's timeout for forwarded requests.
+/// How long a blob request waits until the leader knows that the worker has claimed the step. A worker can request a
+/// blob while its `accepted` message is still in the broker. The wait is shorter than a standby's timeout for forwarded
+/// requests.
 const CLAIM_WAIT: Duration = Duration::from_secs(8);
 const PAUSE_FIRST: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 impl Service {
-    /// Issues or renews a worker's pass, encrypted to the worker's key, and returns the policy for its pool.
-    /// A coordinator without tokens issues no passes.
+    /// Issues or renews a worker's pass (its identity credential), encrypted to the worker's key, and returns the
+    /// policy for its pool. A coordinator without tokens issues no passes.
     pub async fn issue_pass(
         &self,
         caller: &Caller,

@@ -38,7 +38,7 @@ pub struct Service {
     pub tokens: Arc<Tokens>,
     /// The tenants' quotas.
     pub limits: Arc<TenantLimits>,
-    /// Whether workers need a pass, and may download only the blobs that they need (P33).
+    /// Whether workers need a pass (an identity credential), and may download only the blobs that they need (P33).
     pub strict_workers: bool,
     pub(crate) guesses: Arc<Guesses>,
     /// The uploads that no run uses yet.
@@ -148,7 +148,7 @@ impl Service {
         }
         let own = live.advertised_url.as_ref()?;
         let leader = self.store.leader().await.ok()??;
-        // The store may still name this process as the leader.
+        // Ignore our own URL, because the store might still name this process as the leader.
         (leader.starts_with("http") && leader != *own).then_some(leader)
     }
 
@@ -177,7 +177,8 @@ mod tests {
 
     use super::*;
 
-    /// Otherwise such a command would block its client, and the shutdown of the process, forever.
+    /// Pending commands must fail when this node stops being the leader. Otherwise they would block their clients, and
+    /// the shutdown of the process, forever.
     #[tokio::test]
     async fn commands_that_no_term_takes_fail_when_the_term_ends() {
         let dir = tempfile::TempDir::new().unwrap();

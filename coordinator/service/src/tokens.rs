@@ -13,10 +13,10 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// Token names and tenant names must be short enough to show in tables.
+/// The maximum length of a token's or tenant's name, so that names fit into tables.
 const NAME_CHARS_MAX: usize = 100;
 
-/// The number of tokens is limited because they are all listed in one response.
+/// The maximum number of stored tokens. They are all listed in one response.
 const TOKENS_MAX: usize = 10_000;
 
 /// The longest lifetime of a token is a hundred years, so that every expiry date can be formatted.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Further warnings are dropped, because nobody would read them.
+/// The maximum number of warnings for one request. Further warnings are dropped, because nobody would read them.
 const WARNINGS_MAX: usize = 20;
 
 /// The warnings of one request, without duplicates.

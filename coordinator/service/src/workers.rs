@@ -10,11 +10,13 @@ use longshore_protocol::capabilities::Capabilities;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// How long to wait for a drain to show. A worker responds at once, and the list of workers is refreshed every second.
+/// How long to wait for the list of workers to show that a worker has started or stopped draining. A worker responds at
+/// once, and the list of workers is refreshed every second.
 const ANSWER_WAIT: Duration = Duration::from_secs(3);
 
 impl Service {
-    /// The workers that this coordinator knows. A standby and a past run's file know none.
+    /// The workers that this coordinator knows. The list is empty on a standby, and when the service only reads a past
+    /// run's database file.
     pub fn workers(&self) -> Vec<WorkerView> {
         self.live.as_ref().map(|live| live.workers.borrow().clone()).unwrap_or_default()
     }

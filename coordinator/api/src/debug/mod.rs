@@ -55,7 +55,7 @@ pub(crate) async fn input(
     session: SessionPath,
     inputs: Result<Json<Vec<DebugInput>>, JsonRejection>,
 ) -> Result<StatusCode, ApiError> {
-    // An admin may have opened the session for another tenant's run.
+    // Always allow an admin, who might have opened the session for another tenant's run.
     let may_use = |tenant: &str| caller.sees(tenant) || caller.grant.allows(Scope::Admin);
     sessions.to_worker(session?.0, may_use, lines(&inputs?.0)).await.map(|()| StatusCode::NO_CONTENT)
 }

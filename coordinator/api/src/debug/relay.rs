@@ -17,7 +17,8 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// Sessions are opened by hand, so there are few. Each session buffers a few request bodies.
+/// The maximum number of open debug sessions. People open them by hand, so there are few. Each session buffers a few
+/// request bodies.
 const SESSIONS_MAX: usize = 256;
 
 /// How long a request waits for a slow reader. This is shorter than a standby's timeout for forwarded requests.
@@ -78,7 +79,7 @@ impl Sessions {
         self.0.lock().entry(id).and_modify(|session| session.worker = Some(worker.clone()));
     }
 
-    /// The worker's stream. Only the first call gets it.
+    /// Returns the stream that carries a session's input to the worker. A second call for the same session fails.
     pub(super) fn attach(&self, id: ExecutionId, closing: CancellationToken) -> Result<Body, ApiError> {
         let unattached = self.0.lock().get_mut(&id).and_then(|session| session.unattached.take());
         let (order, pipe) = unattached.ok_or(ServiceError::NotFound("session"))?;

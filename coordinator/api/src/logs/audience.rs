@@ -21,7 +21,8 @@ const CROWD_INTERVAL: Duration = Duration::from_millis(200);
 /// object storage, or its client may have stalled.
 const OTHERS_READ_MAX: Duration = Duration::from_millis(100);
 
-/// Followers at the end of a log need two cached pages: the new lines, and the empty page after them.
+/// How many recently read pages are cached. Followers at the end of a log need two cached pages: the new lines, and the
+/// empty page after them.
 const PAGES_CACHED: usize = 4;
 
 /// What one read found after a position.
@@ -105,8 +106,8 @@ impl<T> Audience<T> {
         Err(sender)
     }
 
-    /// Call this after a change. With many followers it waits for the next batch. Returns the `woken` argument for
-    /// [`page`](Self::page).
+    /// Waits until the next batch of lines is due, if the log has many followers. Call this after the log has changed.
+    /// Returns the `woken` argument for [`page`](Self::page).
     pub(super) async fn turn(self: &Arc<Self>) -> Instant {
         let now = Instant::now();
         if Arc::strong_count(self) <= FEW {
@@ -119,10 +120,10 @@ impl<T> Audience<T> {
     }
 }
 
-/// The logs, and whether their unfinished lines are wanted.
+/// Identifies an [`Audience`] by the logs that it follows, and by whether it wants unfinished lines.
 type Key = (RunId, Option<ExecutionId>, Option<Attempt>, bool);
 
-/// All audiences that use one format.
+/// All groups of log followers that use one response format.
 pub(crate) struct Audiences<T>(Mutex<BTreeMap<Key, Weak<Audience<T>>>>);
 
 impl<T> Default for Audiences<T> {

@@ -48,7 +48,7 @@ fn encode(events: &[(Position, LogEvent)]) -> Bytes {
     let mut bytes = Vec::new();
     for (position, event) in events {
         write!(bytes, "id: {position}\ndata: ").expect("it is in memory");
-        // JSON has no line breaks.
+        // One `data:` line is enough, because compact JSON has no line breaks.
         serde_json::to_writer(&mut bytes, event).expect("our types have string keys and no failing serializers");
         bytes.extend_from_slice(b"\n\n");
     }

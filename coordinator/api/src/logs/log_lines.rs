@@ -25,7 +25,7 @@ use super::log_stream::find_log;
 const LINES: usize = 200;
 const LINES_MAX: usize = 5_000;
 
-/// A response is also limited in bytes, because a single line may have 64 KiB.
+/// The approximate size limit for a response. A limit on lines is not enough, because a single line can have 64 KiB.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The position at which to start reading.
@@ -125,7 +125,7 @@ async fn open(
     let log = find_log(&*store, run, &step).await?.ok_or(ServiceError::NotFound("step"))?;
     let attempt = place.attempt.or(log.attempts.last().map(|view| view.attempt)).unwrap_or(Attempt::FIRST);
     let view = log.attempts.iter().find(|view| view.attempt == attempt);
-    // This is read before the lines are counted, so that the count is final if the log is reported as closed.
+    // `closed` is read before the lines are counted, so that the count is final if the log is reported as closed.
     let closed = view.map_or(log.phase == StepPhase::Settled, |view| view.log_closed);
     let last = store.row_of_line(log.execution, attempt, u64::MAX).await?;
     let total = last.map_or(0, |row| (row.first_line + row.lines).saturating_sub(1));

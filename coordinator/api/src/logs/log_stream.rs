@@ -1,4 +1,4 @@
-//! Follows logs until nothing more can come: line by line, or in parts.
+//! Streams logs until they are complete, either line by line or as parts (batches of lines in their stored form).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use super::audience::{Audience, Audiences, Page};
 /// A keep-alive is sent after the stream has been idle for this long.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// What a stream consists of: events or parts.
+/// An item of a log stream: either server-sent events or a [`LogPart`].
 pub(super) trait Item: Clone + Send + Sync {
-    /// The last item.
+    /// The item that marks the end of the stream.
     fn end() -> Self;
 
-    /// Keeps the connection alive.
+    /// The item that keeps an idle connection alive.
     fn keep_alive() -> Self;
 
     /// The beginning of a line that has not ended.
@@ -109,7 +109,8 @@ pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> 
 /// Unfinished lines, and how much of each the client has.
 pub(super) struct Partials {
     feed: Arc<Feed>,
-    /// The selected steps whose names look like row names. Unfinished lines of any other row are left out.
+    /// The selected steps whose names have the form of a data row's name, such as `solve#17`. Unfinished lines of all
+    /// other rows are left out.
     like_rows: BTreeSet<StepName>,
     /// Offset and length of the last partial line of each stream.
     sent: BTreeMap<(ExecutionId, Attempt, Stream), (u64, usize)>,
@@ -155,7 +156,8 @@ pub(super) struct LogStream<T> {
 }
 
 impl<T: Item> LogStream<T> {
-    /// Without `wake`, the stream ends after the existing lines. Without `partials`, it contains only complete lines.
+    /// Creates the stream. Without `wake`, the stream ends after the existing lines. Without `partials`, it contains
+    /// only complete lines.
     pub(super) fn new(
         reader: LogReader,
         wake: Option<Wake>,
@@ -210,7 +212,8 @@ impl<T: Item> LogStream<T> {
     async fn read(&mut self) -> Result<(), ChunkError> {
         let after = self.reader.position();
         let read = async {
-            // Checked before the lines are read: a log that is complete now can have no line that this page misses.
+            // Check whether the log is complete before reading its lines. In the other order, lines that arrive in
+            // between would be missed.
             let is_complete = self.wake.is_none() || self.followed.is_complete().await?;
             // The unfinished lines are also fetched first. If the page is then empty, the client has everything before
             // them, and none of them has been sent as a complete line.

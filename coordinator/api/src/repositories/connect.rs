@@ -14,7 +14,7 @@ use longshore_wire::repositories::requests::{
     RemovedRepository, RepositoryRequest, RepositoryView, SignInRequest, SignInSet,
 };
 
-/// Responds with 201 for a new repository, and with 200 if it was already connected.
+/// Connects a repository. Responds with 201 for a new repository, and with 200 if it was already connected.
 pub(crate) async fn add(
     State(repositories): State<Arc<Repositories>>,
     Extension(caller): Extension<Caller>,

@@ -12,7 +12,7 @@ use longshore_repositories::deliveries::{RawDelivery, Receipt};
 use longshore_service::ServiceError;
 use longshore_wire::transport::{DELIVERY_BYTES_MAX, EVENT_HEADER, SIGNATURE_HEADER};
 
-/// Responds with 202 if the delivery was queued, and with 200 if there is nothing to do.
+/// Receives a webhook delivery. Responds with 202 if the delivery was queued, and with 200 if there is nothing to do.
 pub(crate) async fn receive(
     State(repositories): State<Arc<Repositories>>,
     id: Result<Path<String>, PathRejection>,

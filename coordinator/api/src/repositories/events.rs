@@ -38,7 +38,7 @@ pub(crate) async fn show(
     Ok(Json(repositories.event(&service.repository(&caller, &id).await?.repository, event).await?))
 }
 
-/// Responds with 202 once the event is queued.
+/// Starts a pipeline file manually. Responds with 202 once the event is queued.
 pub(crate) async fn start(
     State(repositories): State<Arc<Repositories>>,
     Extension(caller): Extension<Caller>,
@@ -48,7 +48,7 @@ pub(crate) async fn start(
     Ok((StatusCode::ACCEPTED, Json(repositories.start_event(&caller, &id?.0, request?.0).await?)))
 }
 
-/// Responds with 202 once the events of the approved commit are queued.
+/// Approves a pull request's commit. Responds with 202 once the commit's events are queued.
 pub(crate) async fn approve(
     State(repositories): State<Arc<Repositories>>,
     Extension(caller): Extension<Caller>,

@@ -12,7 +12,8 @@ use longshore_wire::transport::DELIVERY_BYTES_MAX;
 
 use super::deliveries::{raw_delivery, status_of};
 
-/// Responds with 202 if a run was retried or repeated, and with 200 if there is nothing to do.
+/// Receives a GitHub App's webhook delivery. Responds with 202 if a run was retried or repeated, and with 200 if there
+/// is nothing to do.
 pub(crate) async fn receive(
     State(repositories): State<Arc<Repositories>>,
     forge: Result<Path<String>, PathRejection>,

@@ -6,10 +6,11 @@ use std::cmp::Ordering;
 use longshore_documents::repositories::{CommitState, Status};
 use serde::{Deserialize, Serialize};
 
-/// It is rare that more refs point to one commit. Beyond this limit, the least important claims are dropped.
+/// The maximum number of claims to one status. More refs rarely point to one commit. Beyond this limit, the least
+/// important claims are dropped.
 const CLAIMS_MAX: usize = 32;
 
-/// The claims to one status of one commit.
+/// The results (claims) that different refs have reported for one status of one commit.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Claims {
     /// The latest status of each ref. INVARIANT: the commit shows the last element.
@@ -29,7 +30,7 @@ impl Claims {
     }
 
     /// Drops the claim of a deleted branch or closed pull request, whose run nobody will finish. A pass or a failure is
-    /// kept, unless it came from an untrusted pull request: closing that must unblock the commit.
+    /// kept, unless it came from an untrusted pull request: closing such a pull request must unblock the commit.
     pub(crate) fn abandon(&mut self, reference: &str) {
         let has_verdict = |claim: &Status| {
             matches!(claim.state, CommitState::Passed | CommitState::Failed)
@@ -41,7 +42,7 @@ impl Claims {
 
     /// Returns the replacement for a stale step status. A status is stale if it belongs to a step of `file`, and comes
     /// from an earlier event of the same ref. Git hosts cannot delete a status, so the step shows the state of its file
-    /// until the new run reports on the step. If the new run has no such step, that stays so.
+    /// until the new run reports on the step. If the new run has no such step, the step keeps showing the file's state.
     pub(crate) fn inherit(&self, file: &Status) -> Option<Status> {
         let claim = self.claims.iter().find(|claim| claim.origin.reference == file.origin.reference)?;
         let is_step_of_file = claim.context.strip_prefix(&file.context)?.starts_with(" / ");
@@ -52,7 +53,7 @@ impl Claims {
         }
         let is_outdated = match claim.origin.order.cmp(&file.origin.order) {
             Ordering::Less => true,
-            // An inherited status names no step.
+            // Within one event, replace only a status that was itself inherited. Such a status names no step.
             Ordering::Equal => claim.step.is_none() && (claim.state != inherited.state || claim.key != inherited.key),
             Ordering::Greater => false,
         };
@@ -74,7 +75,8 @@ impl Claims {
         let mut shown = self.claims.last().expect("the ref has a claim").clone();
         self.switches += u32::from(shown_before.is_some_and(|before| before != shown.origin.reference));
         if self.switches > 0 {
-            // GitHub shows the newest check of a name, so a change to an older one would stay hidden.
+            // Change the key, so that GitHub gets a new check. GitHub shows only the newest check of a name, so an
+            // update to an older check would stay hidden.
             shown.key = format!("{}/{}", shown.key, self.switches);
         }
         if self.claims.iter().any(|claim| claim.state != shown.state) {

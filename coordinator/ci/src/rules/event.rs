@@ -90,7 +90,7 @@ pub(crate) fn describe(repository: &str, trigger: &Trigger, changed: Option<Vec<
         pull_request: trigger.pull.as_ref().map(|pull| pull.number),
         base: trigger.pull.as_ref().map(|pull| pull.base.clone()).unwrap_or_default(),
         fork: trigger.is_fork() || trigger.is_dependabots(),
-        // A new branch without a commit of its own, such as a release's, runs everything.
+        // Treat every file as changed for a new branch without changes of its own, such as a release branch.
         changed: changed.filter(|paths| !paths.is_empty() || trigger.before.is_some()),
     }
 }

@@ -16,10 +16,12 @@ pub(crate) struct Facts<'a> {
     pub(crate) author_is_known: bool,
 }
 
-/// A pull request is trusted only if both its commit and its author are. Anybody with read access can open a pull
-/// request from `main`, and so choose when its steps run, with which base and which title.
+/// Decides whether a pull request is trusted, which requires both a trusted commit and a trusted author. The author
+/// matters because anybody with read access can open a pull request from `main`, and so choose when its steps run, with
+/// which base and which title.
 pub(crate) fn judge(facts: &Facts<'_>) -> Pull {
-    // Dependabot's runs use the repository's pools. They are recognised by their branch name, and get no secrets.
+    // Do not treat Dependabot's pull requests as forks, so that they run in the repository's pools. Their runs are
+    // recognised by the branch name, and get no secrets.
     let is_dependabots = facts.author == "dependabot[bot]" && is_dependabots_branch(facts.branch);
     let is_own = facts.is_on_own_branch && (facts.author_may_write || is_dependabots);
     Pull {
@@ -32,7 +34,8 @@ pub(crate) fn judge(facts: &Facts<'_>) -> Pull {
     }
 }
 
-/// Whether an event already exists for this commit and base branch. A tip without a base matches any base.
+/// Whether an event already exists for this commit and base branch. `tip` is the pull request's stored position. If
+/// `tip` has no base, it matches any base.
 pub(crate) fn is_current(tip: Option<&Tip>, commit: &str, base: &str) -> bool {
     tip.is_some_and(|tip| tip.object == commit && tip.base.as_ref().is_none_or(|known| known == base))
 }

@@ -1,4 +1,5 @@
-//! Interprets the differences between the stored tips and the remote's current branches and tags.
+//! Interprets the differences between the tips (the stored positions of refs) and the remote's current branches and
+//! tags.
 
 use std::collections::BTreeMap;
 
@@ -23,10 +24,10 @@ pub(crate) fn gone(tips: &BTreeMap<String, Tip>, refs: &Refs) -> Gone {
     }
 }
 
-/// A commit that a delivery names, and that is not the newest of its branch.
+/// A commit that a webhook delivery names, and that is not the newest commit of its branch.
 pub(crate) struct Delivered {
     pub(crate) commit: String,
-    /// Whether the branch's tip is at this commit or beyond it.
+    /// Whether the branch's stored position is at this commit or beyond it.
     pub(crate) is_handled: bool,
     pub(crate) is_on_branch: bool,
 }

@@ -47,7 +47,8 @@ impl<'c> Connected<'c> {
     /// Fetches the repository and verifies its identity. Git knows a repository only by name, so changed refs are
     /// accepted only after the Git host confirms that the name still belongs to this repository.
     async fn fetch_confirmed(&self, forge: &Forge) -> Result<Refs, UpstreamError> {
-        // This sends a request only if the last identity check failed. Nothing is fetched from an unverified name.
+        // Fetch nothing unless the name is known to belong to this repository. This check sends a request only if no
+        // result of an earlier identity check can be reused.
         forge.about_within(Duration::MAX).await?;
         let remote = self.connection.remote().await?;
         let fetched = async {
@@ -84,7 +85,7 @@ impl<'c> Connected<'c> {
             history: on.history.then_some(History { branch, base }),
         };
         let mut checked_out = Box::pin(tree.check_out(&self.mirror, &trigger.commit, wanted)).await?;
-        // Gitea keeps the new LFS objects of a pull request in its fork until the merge.
+        // Retry missing Git LFS objects from the fork, where Gitea keeps a pull request's new objects until the merge.
         if !checked_out.unfetched.is_empty()
             && let Some((forge, pull)) = self.connection.forge.as_ref().zip(trigger.pull.as_ref())
             && let Some(address) = forge.fork_of(pull.number).await?
@@ -125,7 +126,7 @@ impl Upstream for Connected<'_> {
                 return Ok(self.mirror.refs().await?);
             };
             match self.fetch_confirmed(forge).await {
-                // A fetch from the new address replaces whatever refs the old one has given the mirror.
+                // The repository was renamed, so fetch again. That replaces any refs that came from the old address.
                 Err(UpstreamError::Forge(ForgeError::Moved)) => self.fetch_confirmed(forge).await,
                 fetched => fetched,
             }

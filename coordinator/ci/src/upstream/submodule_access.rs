@@ -18,7 +18,7 @@ pub(super) struct TenantAccess<'a> {
     pub(super) repositories: &'a Repositories,
     pub(super) repository: &'a Repository,
     pub(super) connection: &'a Connection,
-    /// A pull request from a fork may read only public submodules.
+    /// Whether the commit is from a fork's pull request, which is allowed to read only public submodules.
     pub(super) is_fork: bool,
 }
 

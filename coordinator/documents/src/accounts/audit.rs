@@ -12,7 +12,7 @@ use crate::random;
 /// Entries are kept for a year, plus time to audit that year.
 const KEEP_MS: Millis = 400 * 24 * 60 * 60 * 1000;
 
-/// This many cancellations fit on one line of the web UI.
+/// How many cancellations are listed for a run. This many fit on one line of the web UI.
 const CANCELS_MAX: u32 = 5;
 
 /// The audit log, by entry id. The ids sort newest first.

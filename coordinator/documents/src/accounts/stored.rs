@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::holder::Holder;
 use crate::random;
 
-/// The prefix lets secret scanners recognise a leaked token.
+/// The prefix of every stored token, by which secret scanners recognise a leaked token.
 const PREFIX: &str = "lst_";
 
 /// The tokens that were added through the API, by id.

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 /// lock its tenant out for a day.
 const COUNTS_MS: Millis = 60 * 60 * 1000;
 
-/// Even the smallest blob occupies one disk block.
+/// The minimum size that an upload counts as, because even the smallest blob occupies one disk block.
 const BLOB_BYTES_MIN: u64 = 4096;
 
 /// The unused uploads of all tenants.

@@ -9,7 +9,8 @@ use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use longshore_wire::repositories::note::{Note, SHOWN_MS, Topic};
 use parking_lot::Mutex;
 
-/// A message is truncated because it may quote a Git host, or a name that an untrusted user chose.
+/// The length at which a note's message is truncated. A message can quote a Git host, or a name that an untrusted user
+/// chose.
 const MESSAGE_CHARS_MAX: usize = 1_000;
 
 /// Identifies a note.
@@ -45,7 +46,7 @@ pub fn note_changes(topic: Topic, repository: &str, message: Option<&str>) -> Do
     Notes::put(key, &note, (!lasts).then_some(at_ms + SHOWN_MS))
 }
 
-/// Anybody can send deliveries that get rejected, so a rejection is noted at most once in this interval.
+/// The minimum time between two notes about rejected webhook deliveries, which anybody can send.
 const NOTE_INTERVAL_MS: Millis = 10_000;
 
 /// Rate-limits notes about rejected deliveries. Holds the time of the last note for each repository and topic.

@@ -1,5 +1,6 @@
 //! Isolates the caches of some runs from the rest of their tenant. Each pull request from a fork has its own *scope*,
-//! and so does each ref whose run gets a limited secret. Runs outside a scope can neither read nor poison its caches.
+//! and so does each ref whose run gets a secret that is limited to some branches or tags. Runs outside a scope can
+//! neither read nor poison its caches.
 
 use longshore_pipeline::Pipeline;
 

@@ -12,7 +12,7 @@ pub struct SecretKey<'a> {
     pub name: &'a str,
 }
 
-/// The rule of each limited secret. Other secrets have no document here.
+/// The rule of each secret that is limited to some branches or tags. Other secrets have no document here.
 pub struct SecretRules;
 
 impl Collection for SecretRules {

@@ -125,8 +125,8 @@ impl Collection for DueStatuses {
 }
 
 impl Status {
-    /// The maximum number of step statuses per run. The steps written in a file always fit. If computed matrices exceed
-    /// the limit, only their first instances get statuses.
+    /// The maximum number of step statuses per run. The steps written in a file always fit. If matrices that are
+    /// computed at run time exceed the limit, only their first instances get statuses.
     pub const STEPS_MAX: usize = 200;
 
     /// The status of a whole run, or `None` if the run reports no status. `outcome` is passed separately because the

@@ -7,7 +7,8 @@ use longshore_protocol::process::wall_ms;
 use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use serde::{Deserialize, Serialize};
 
-/// How long the tip of a missing ref is kept in case the ref returns. This outlasts a restore of the Git host.
+/// How long the last position of a missing ref is kept in case the ref returns. This outlasts a restore of the Git
+/// host.
 const MISSING_KEEP_MS: Millis = 30 * 24 * 60 * 60 * 1000;
 
 /// The Git object to which a branch, tag or pull request pointed when its last event was created.
@@ -34,7 +35,7 @@ pub struct TipKey<'a> {
     pub name: &'a str,
 }
 
-/// The tips of all refs.
+/// The last known position of every ref.
 pub struct Tips;
 
 impl Collection for Tips {

@@ -18,7 +18,7 @@ use super::model::{DueDelivery, StoredWebhook};
 /// The request timeout. A receiver should record the event and respond, and process the event afterwards.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// Web servers commonly reject longer URLs.
+/// The maximum length of a webhook's URL. Web servers commonly reject longer URLs.
 const URL_BYTES_MAX: usize = 2_048;
 
 /// Checks the URL of a new webhook.
@@ -40,7 +40,8 @@ impl StoredWebhook {
 /// The connection to one webhook's receiver.
 pub struct Receiver<'a> {
     hook: &'a StoredWebhook,
-    /// If the client cannot be built, every attempt fails with that error, so that the delivery log shows it.
+    /// The HTTP client. If the client cannot be built, every attempt fails with that error, so that the delivery log
+    /// shows it.
     client: Result<Client, String>,
 }
 

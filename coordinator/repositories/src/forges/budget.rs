@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::error::ForgeError;
 
-/// GitHub allows an account 100 concurrent requests, and others may use the account too.
+/// Our limit of concurrent requests. GitHub allows an account 100 concurrent requests, and others may use the account
+/// too.
 const CONCURRENT_MAX: usize = 32;
 
 /// The rate limit's window: one minute, plus a margin for latency, because the Git host counts requests on arrival.
@@ -21,7 +22,7 @@ const WINDOW: Duration = Duration::from_secs(65);
 /// The part of a limit that polls may use. The rest is for statuses and for the requests that events cause.
 const POLL_SHARE: f64 = 2.0 / 3.0;
 
-/// The budgets that are in use, by a hash of Git host and account.
+/// The rate limit budgets that are in use, by a hash of Git host and account.
 #[derive(Default)]
 pub(crate) struct Budgets(Mutex<HashMap<blake3::Hash, Weak<Budget>>>);
 
@@ -35,7 +36,7 @@ pub(super) struct Budget {
     polls_per_hour: AtomicU64,
 }
 
-/// One repository's claim on a budget for its polls. Dropping it releases the claim.
+/// One repository's share of an account's rate limit, reserved for its polls. Dropping the `Poller` releases the share.
 pub(super) struct Poller {
     budget: Arc<Budget>,
     /// The number of polling requests per hour that the repository would like to send.
@@ -97,14 +98,15 @@ impl Budget {
 }
 
 impl Poller {
-    /// Stretches the intervals of all pollers by the same factor, until together they fit their share of the limit.
+    /// Returns this repository's polling interval. All intervals of an account are stretched by the same factor, until
+    /// the polls together fit into `POLL_SHARE` of the rate limit.
     pub(super) fn interval(&self, wanted: Duration, requests: u32, per_minute: u32) -> Duration {
         let total = self.claim((u64::from(requests) * 3600).div_ceil(wanted.as_secs().max(1)));
         let allowed = f64::from(per_minute) * 60.0 * POLL_SHARE;
         wanted.mul_f64((total as f64 / allowed).max(1.0))
     }
 
-    /// Replaces this poller's claim, and returns the sum of all claims.
+    /// Sets this repository's polling requests per hour, and returns the total for the account.
     fn claim(&self, polls_per_hour: u64) -> u64 {
         self.budget.polls_per_hour.fetch_add(polls_per_hour, Relaxed);
         let before = self.polls_per_hour.swap(polls_per_hour, Relaxed);

@@ -65,7 +65,7 @@ struct Response {
 }
 
 impl Client {
-    /// `root` is the Git host's address for browsers.
+    /// Creates a client for a Git host's API. `root` is the Git host's address for browsers.
     pub(super) fn new(root: &str, dialect: &'static Dialect, budget: Arc<Budget>) -> Result<Self, String> {
         let url = Url::parse(root).map_err(|error| error.to_string())?;
         let http = http::outgoing(&url, ANSWER_MAX).map_err(|error| http::first_cause(&error))?;
@@ -177,7 +177,7 @@ fn failure(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> ForgeError {
         403 if secs.is_some() || said.contains("rate limit") => ForgeError::Limited(wait),
         429 => ForgeError::Limited(wait),
         401 | 403 => ForgeError::Denied(said),
-        // A redirect means that the repository was renamed.
+        // Treat a redirect as "not found", because it means that the repository no longer has this name.
         300..=399 | 404 => ForgeError::NotFound,
         400 | 405 | 410 | 422 => ForgeError::Rejected(said),
         408 | 502..=504 => ForgeError::Unavailable(said),

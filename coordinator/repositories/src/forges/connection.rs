@@ -40,7 +40,8 @@ impl Connection {
         let account = match access {
             Access::None => String::new(),
             Access::Token(token) => token.0,
-            // An App has one installation for each owner, and each installation its own limits.
+            // Keep one budget per App and owner. An App has one installation for each owner, and each installation has
+            // its own rate limits.
             Access::App { id, .. } => format!("{id} {}", name.split('/').next().unwrap_or_default()),
         };
         let client = Client::new(&root, dialect_of(kind), budgets.of(&root, &account))?;

@@ -18,6 +18,6 @@ pub(super) struct Dialect {
     pub(super) sign_in_scopes: Option<&'static str>,
     /// The rate limit points that one account may spend in a minute, if the host has such a limit.
     pub(super) points_per_minute: Option<u32>,
-    /// How long the description of an idle repository is reused.
+    /// How long the cached metadata of an idle repository, such as its name and visibility, is reused.
     pub(super) idle_about_age: Duration,
 }

@@ -61,7 +61,7 @@ pub(super) trait Host: Send + Sync {
     fn check_reporting<'a>(&'a self, forge: &'a Forge) -> Answer<'a, ()>;
 
     /// Creates an active webhook that delivers the events which [`Hint`](crate::forges::delivery::Hint) reads, as
-    /// signed JSON. Each call creates another one, so the caller first removes those with this address.
+    /// signed JSON. Each call creates another webhook, so the caller first removes the webhooks with this URL.
     fn create_hook<'a>(&'a self, forge: &'a Forge, url: &'a str, secret: &'a SecretValue) -> Answer<'a, ()>;
 
     /// Configures the host to deliver clicks on Re-run buttons to `url`. Returns `false`, and changes nothing, if the

@@ -37,7 +37,8 @@ impl Forge {
         Ok(())
     }
 
-    /// See [`Host::route_reruns`](crate::forges::forge::Host::route_reruns).
+    /// Makes the Git host deliver clicks on Re-run buttons to `url`. See
+    /// [`Host::route_reruns`](crate::forges::forge::Host::route_reruns).
     pub(crate) async fn route_reruns(
         &self,
         public_url: &str,

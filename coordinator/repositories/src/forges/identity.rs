@@ -23,7 +23,8 @@ impl Forge {
         let before = self.location();
         *self.last_about.lock() = None;
         let about = before.find(&self.client, &self.token().await?).await.inspect_err(|error| {
-            // After a transfer, the repository is hidden from a token that was issued for its old owner.
+            // Discard the token. After a transfer, the repository is hidden from a token that was issued for its old
+            // owner.
             if matches!(error, ForgeError::Denied(_) | ForgeError::NotFound | ForgeError::Replaced) {
                 self.host.forget_token();
             }
@@ -52,7 +53,7 @@ impl Forge {
         }
     }
 
-    /// How long a description should be reused while nothing happens in the repository.
+    /// How long the result of [`about`](Self::about) should be reused while nothing happens in the repository.
     pub fn idle_about_age(&self) -> Duration {
         self.client.dialect.idle_about_age
     }

@@ -23,12 +23,12 @@ pub struct PullRequest {
 
 #[derive(Clone, Deserialize, PartialEq)]
 pub(super) struct User {
-    /// Gitea's built-in users have negative ids.
+    /// The user's id. It is signed, because Gitea's built-in users have negative ids.
     pub(super) id: i64,
     pub(super) login: String,
 }
 
-/// The head or the base of a pull request.
+/// One side of a pull request: its source branch (head) or its target branch (base).
 #[derive(Clone, Deserialize)]
 pub struct End {
     /// The branch's name, without `refs/heads/`.
@@ -58,8 +58,8 @@ impl PullRequest {
         self.user.as_ref().map_or("ghost", |user| &user.login)
     }
 
-    /// Whether head and base are in the same repository. This alone does not make a pull request trusted: on Gitea,
-    /// anybody with read access can open a pull request without a fork.
+    /// Whether the source and target branches are in the same repository. This alone does not make a pull request
+    /// trusted: on Gitea, anybody with read access can open a pull request without a fork.
     pub fn is_within_repository(&self) -> bool {
         self.head.repo.as_ref().zip(self.base.repo.as_ref()).is_some_and(|(head, base)| head.id == base.id)
     }

@@ -48,7 +48,7 @@ impl Forge {
     pub(super) async fn list_pulls(&self, query: &str) -> Result<Vec<PullRequest>, ForgeError> {
         let address = self.address();
         let pulls: Vec<_> = match self.list::<Option<PullRequest>>(&format!("/pulls?{query}")).await {
-            // The repository may be empty, or have pull requests disabled.
+            // Treat "not found" as an empty list, because the repository might be empty or have pull requests disabled.
             Err(ForgeError::NotFound) => return self.confirm(&address).await.map(|()| Vec::new()),
             pulls => pulls?.into_iter().flatten().collect(),
         };

@@ -18,7 +18,7 @@ pub(super) const CONTEXT_CHARS_MAX: usize = 255;
 /// Statuses that are sent within this time share one check that the repository still has its name.
 const NAME_CHECK_AGE: Duration = Duration::from_secs(1);
 
-/// No repository has this commit.
+/// A commit id that no repository has. It is used to test permissions without changing anything.
 pub(super) const NO_COMMIT: &str = "0000000000000000000000000000000000000001";
 
 impl Forge {
@@ -66,7 +66,7 @@ impl Forge {
         let body = json!({
             "state": state,
             "context": cut(&status.context, CONTEXT_CHARS_MAX),
-            // GitHub rejects four-byte UTF-8 characters in a description.
+            // Replace four-byte UTF-8 characters, which GitHub rejects in a description.
             "description": cut(&status.description, DESCRIPTION_CHARS_MAX).replace(|c: char| c.len_utf8() > 3, "\u{fffd}"),
             "target_url": link,
         });

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use longshore_pipeline::label_value;
 use reqwest::Url;
 
-/// An address is limited in length because the repository's name becomes the value of a label.
+/// The maximum length of an address. It is limited because the repository's name becomes the value of a label.
 const BYTES_MAX: usize = 240;
 
 const FORMS: &str = "write https://HOST/OWNER/NAME, ssh://HOST/PATH, USER@HOST:PATH, git://HOST/PATH or /PATH";
@@ -24,7 +24,7 @@ pub struct Address {
 /// How a repository is reached.
 pub(super) enum Transport {
     Web,
-    /// `login` is the destination as `ssh` takes it.
+    /// The SSH protocol. `login` is the destination as `ssh` takes it.
     Ssh {
         login: String,
         path: String,

@@ -12,7 +12,8 @@ use super::submodules::Module;
 /// The attributes that decide which bytes a checkout writes. `filter` must be the first.
 const CONVERTING: [&str; 6] = ["filter", "text", "crlf", "eol", "ident", "working-tree-encoding"];
 
-/// Paths are checked in batches, because git repeats each path for each attribute and a command's output is limited.
+/// How many paths one `git check-attr` call gets. Git repeats each path for each attribute, and a command's output is
+/// limited.
 const PATHS_PER_CALL: usize = 4_000;
 
 /// How git converts a blob into a file. Equal blobs with equal conversions give equal files. The default value converts
@@ -33,7 +34,7 @@ pub(super) fn rule_files(listing: &Listing) -> impl Iterator<Item = (&OsString, 
     listing.blobs.iter().filter(move |(path, _)| is_rule(path))
 }
 
-/// One conversion for each path. The index must have the module's [`rule_files`].
+/// Returns how git converts each of `paths` in a checkout. The index must have the module's [`rule_files`].
 pub(super) async fn conversions(
     module: &Module,
     index: &Index,
@@ -46,7 +47,7 @@ pub(super) async fn conversions(
     for batch in paths.chunks(PATHS_PER_CALL) {
         let check = index.git(&["check-attr", "--cached", "--stdin", "-z"]).args(CONVERTING);
         let output = check.in_bounded_memory().input(batch, 0).output().await?;
-        // Each answer has three fields: path, attribute and value.
+        // Take every third field, because each record of the output consists of path, attribute and value.
         let values: Vec<&[u8]> = output.split(|byte| *byte == 0).skip(2).step_by(3).collect();
         all.extend(values.chunks_exact(CONVERTING.len()).map(|values| Conversion {
             values: values.iter().any(|value| *value != b"unspecified").then(|| blake3::hash(&values.join(&0))),

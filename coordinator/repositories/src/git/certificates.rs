@@ -17,7 +17,8 @@ const DEFAULT_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/
 /// The bytes that make one line of PEM.
 const LINE_BYTES: usize = 48;
 
-/// A file for `GIT_SSL_CAINFO`. It is written for each call, because certificates get renewed.
+/// Writes the trusted CA certificates to a file for `GIT_SSL_CAINFO`. The file is written for each call, because
+/// certificates get renewed.
 pub(super) fn bundle() -> io::Result<NamedTempFile> {
     let mut pem = trusted_by_git();
     for certificate in rustls_native_certs::load_native_certs().certs {
@@ -28,7 +29,7 @@ pub(super) fn bundle() -> io::Result<NamedTempFile> {
     file.write_all(&pem).map(|()| file)
 }
 
-/// The CA certificates, in PEM, that git trusts and the HTTP clients may not.
+/// The CA certificates, in PEM, that git trusts and the HTTP clients might not trust.
 pub(super) fn trusted_by_git() -> Vec<u8> {
     match env::var_os("GIT_SSL_CAINFO") {
         Some(file) => fs::read(file).unwrap_or_default(),

@@ -38,7 +38,8 @@ const START_GIT: &str = r#"umask 022; ulimit -c 0
 [ -z "$FILE_BLOCKS" ] || ulimit -f "$FILE_BLOCKS"
 exec git "$@""#;
 
-/// Starts ssh as git would. Only a failure of ssh itself keeps its exit code, [`SSH_FAILED`].
+/// Starts ssh as git would. The script exits with [`SSH_FAILED`] if ssh itself fails, and with 1 after any other
+/// failure.
 const START_SSH: &str = r#"eval "$GIT_SSH_COMMAND" '"$@"' || exit $(($? == 255 ? 255 : 1))"#;
 const SSH_FAILED: i32 = 255;
 
@@ -129,8 +130,8 @@ struct Group(Option<Pid>);
 
 impl Git {
     pub(super) fn new() -> Self {
-        // A commit graph would be one more file that can be damaged. By default, git syncs neither loose objects nor
-        // refs.
+        // Disable the commit graph, which would be one more file that can be damaged. Enable fsync for loose objects
+        // and refs, which git does not sync by default.
         let settings = [
             "gc.autoDetach=false",
             "core.commitGraph=false",
@@ -259,7 +260,7 @@ impl Git {
         let stdin = child.stdin.take();
         let send = async {
             if let Some(mut stdin) = stdin {
-                // If git stops reading, its exit status says why.
+                // Ignore a write error. If git stops reading, its exit status says why.
                 stdin.write_all(&self.input).await.ok();
             }
             Ok(())

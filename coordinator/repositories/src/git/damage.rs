@@ -12,20 +12,20 @@ use walkdir::{DirEntry, WalkDir};
 use super::cleanup;
 use super::command::{Git, GitError};
 
-/// Returns whether the mirror is gone afterwards.
+/// Deletes the mirror if it is damaged. Returns whether the mirror is gone afterwards.
 pub(super) async fn remove_if_damaged(dir: &Path) -> Result<bool, GitError> {
     if !dir.exists() {
         return Ok(true);
     }
     let Err(GitError::Failed(reason)) = verify(dir).await else { return Ok(false) };
     tracing::warn!(mirror = %dir.display(), reason, "a mirror is damaged, and is fetched again");
-    // Without `HEAD` the directory is no repository, even if its removal is interrupted.
+    // Delete `HEAD` first, so that the directory no longer counts as a repository even if its removal is interrupted.
     cleanup::remove_file(&dir.join("HEAD")).await;
     tokio::fs::remove_dir_all(dir).await?;
     Ok(true)
 }
 
-/// [`GitError::Failed`] says what is damaged.
+/// Checks the mirror's configuration, objects and packs. [`GitError::Failed`] says what is damaged.
 async fn verify(dir: &Path) -> Result<(), GitError> {
     let git = |args: &[&str]| Git::of(dir).env("GIT_REF_PARANOIA", "1").args(args);
     git(&["config", "--local", "core.bare"]).run_in_time().await?;

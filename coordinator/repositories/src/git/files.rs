@@ -1,5 +1,5 @@
 //! Updates the files of one repository or submodule from one commit to another. A file is written only if its blob or
-//! its conversion differs.
+//! its conversion (such as line endings) differs.
 //!
 //! `git read-tree -u` cannot do this: it keeps a file whose attributes have changed, and resets Git LFS files to their
 //! pointers.
@@ -22,7 +22,7 @@ use super::submodules::Module;
 /// the size limit divided by this factor, and the real size is checked after each batch.
 const GROWTH_MAX: u64 = 64;
 
-/// The files of a module that are currently on disk.
+/// The files of a repository or submodule that are currently on disk.
 #[derive(Default)]
 pub(super) struct Files {
     /// The files by their paths within the module.
@@ -98,7 +98,8 @@ impl Update {
         Ok(self.kept)
     }
 
-    /// One size for each missing file. A blob that the mirror lacks counts as empty, and fails when it is written.
+    /// Returns the blob size of each file that must be written. A blob that the mirror lacks counts as empty, and fails
+    /// when it is written.
     async fn blob_sizes(&self, module: &Module) -> Result<Vec<u64>, GitError> {
         if self.missing.is_empty() {
             return Ok(Vec::new());
@@ -111,7 +112,7 @@ impl Update {
     }
 }
 
-/// Records the sizes of files that git has just written, and which of them are pointers.
+/// Records the sizes of files that git has just written, and which of them are Git LFS pointers.
 fn inspect(dir: &Path, files: &mut [(OsString, File)]) -> io::Result<()> {
     for (path, file) in files {
         let path = dir.join(&*path);

@@ -16,8 +16,8 @@ pub struct History<'a> {
 }
 
 impl History<'_> {
-    /// The `.git` gets only the history of the commit and of the base, with the tags in it. It names neither the mirror
-    /// nor a token.
+    /// Creates `.git` in `dir`, with only the history of the commit and of the base branch, and the tags in that
+    /// history. Neither the mirror's path nor a token appears in `.git`.
     pub(super) async fn write(self, module: &Module, dir: &Path) -> Result<(), GitError> {
         let Module { mirror, commit, remote, .. } = module;
         Git::new()
@@ -31,7 +31,7 @@ impl History<'_> {
         let head = self.branch.map_or_else(|| "refs/checked-out".to_owned(), |branch| format!("refs/heads/{branch}"));
         let mut specs = vec![format!("+{commit}:{head}")];
         if let Some(base) = self.base {
-            // The base may have been deleted since the event.
+            // Skip the base branch if it has been deleted since the event.
             if let Some(tip) = mirror.commit(&format!("refs/heads/{base}")).await? {
                 specs.push(format!("+{}:refs/remotes/origin/{base}", tip.id));
             }

@@ -16,10 +16,10 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// `dir` must not exist yet.
+    /// Creates an index of `blobs` in the directory `dir`, which must not exist yet.
     pub(super) async fn create(mirror: &Mirror, dir: PathBuf, blobs: &[(&OsString, &Blob)]) -> Result<Self, GitError> {
         tokio::fs::create_dir_all(&dir).await?;
-        // Older releases turned all conversions off with this file.
+        // Delete `info/attributes`, with which older releases turned off all conversions of `.gitattributes`.
         cleanup::remove_file(&mirror.dir.join("info/attributes")).await;
         let index = Self { mirror: mirror.clone(), dir };
         let mut entries = Vec::new();
@@ -40,12 +40,13 @@ impl Index {
 
     /// Writes files that do not exist yet below `target`. `blob_bytes` is their size before any conversion.
     pub(super) async fn write(&self, paths: &[OsString], blob_bytes: u64, target: &Path) -> Result<(), GitError> {
-        // The prefix must end with a slash.
+        // `join("")` adds the trailing slash that `--prefix` needs.
         let write = self.git(&["checkout-index", "-z", "--stdin", "--prefix"]).args([target.join("")]);
-        // Git may hold a blob, the base of its delta, and the converted file at once.
+        // Allow three times the blobs' size in extra memory. Git can hold a blob, its delta base and the converted file
+        // at once.
         let write = write.with_extra_memory(blob_bytes.saturating_mul(3)).with_files_of_at_most(self.mirror.bytes_max);
         match write.input(paths, 0).output().await {
-            // The commit's author reads this message.
+            // Remove the coordinator's directory from the message, because the commit's author reads it.
             Err(GitError::Failed(said)) => Err(GitError::Failed(said.replace(&*target.join("").to_string_lossy(), ""))),
             written => written.map(drop),
         }

@@ -32,6 +32,8 @@ pub(super) struct Blob {
     pub(super) id: String,
 }
 
+/// The files and submodules of a commit.
+///
 /// INVARIANT: each path occurs once, has only directories above it, and has no `.`, `..` or `.git`. So writing or
 /// removing a path never follows a symbolic link, and never leaves the checkout.
 #[derive(Default)]
@@ -42,7 +44,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Adds the number of entries to `size`.
+    /// Lists a commit's files and submodules, and adds the number of entries to `size`.
     pub(super) async fn of(mirror: &Mirror, commit: &str, size: &mut Size) -> Result<Self, GitError> {
         let list = mirror.git(&["ls-tree", "-r", "-t", "-z", commit]).output().await?;
         size.entries += memchr::memchr_iter(0, &list).count() as u64;

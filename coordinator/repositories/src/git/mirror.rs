@@ -14,7 +14,7 @@ use super::cleanup;
 use super::command::{Git, GitError, Remote};
 use super::damage::{remove_if_damaged, remove_leftovers};
 
-/// The number of refs is limited because each ref is a document in the store.
+/// The maximum number of branches and tags. Each of them is a document in the store.
 const REFS_MAX: usize = 50_000;
 
 /// If more files than this have changed, all files count as changed.
@@ -105,7 +105,8 @@ impl Mirror {
         }
     }
 
-    /// Starts again with an empty mirror if this one is damaged, or has another object format than the remote.
+    /// Fetches the refspecs `specs`. Starts again with an empty mirror if the mirror is damaged, or if its object
+    /// format differs from the remote's.
     async fn fetch_refs(&self, remote: &Remote, specs: &[&str]) -> Result<(), GitError> {
         if !self.dir.join("HEAD").exists() {
             self.create(ObjectFormat::Sha1).await?;
@@ -114,7 +115,7 @@ impl Mirror {
             Err(error @ GitError::Unavailable(_)) => error,
             done => return done,
         };
-        // Suspect the mirror only if the remote is reachable.
+        // Check the mirror for damage only if the remote is reachable.
         let Ok(refs) = advertised(remote).await else { return Err(error) };
         let own = self.git(&["rev-parse", "--show-object-format"]).run_in_time().await.unwrap_or_default();
         let own = if own.starts_with(b"sha256") { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
@@ -124,7 +125,7 @@ impl Mirror {
         }
         self.create(format).await?;
         if specs != BRANCHES_AND_TAGS {
-            // A mirror without its branches would make them look deleted.
+            // Fetch the branches and tags into the new mirror too, or they would look deleted.
             self.fetch_within_limit(remote, &BRANCHES_AND_TAGS).await?;
         }
         self.fetch_within_limit(remote, specs).await
@@ -258,7 +259,8 @@ impl Mirror {
 
     /// The text of a pipeline file. The inner error is for its author.
     pub async fn text(&self, id: &str) -> Result<Result<String, String>, GitError> {
-        // UTF-16 takes twice the bytes, and has a byte order mark.
+        // Allow twice the size limit plus two bytes, because a file in UTF-16 is twice as large and has a byte order
+        // mark.
         match self.git(&["cat-file", "blob", id]).at_most(2 * FILE_BYTES_MAX as u64 + 2).output().await {
             Err(GitError::TooLarge(_)) => Ok(Err(format!("the file has more than {FILE_BYTES_MAX} bytes"))),
             bytes => Ok(decode(bytes?).map_err(|error| format!("the file cannot be read: {error}; {SAVE_AS_UTF8}"))),
@@ -278,7 +280,8 @@ pub async fn default_branch(remote: &Remote) -> Result<String, GitError> {
     Ok(branch.unwrap_or_default().to_owned())
 }
 
-/// Each change of a raw diff has two fields: `:OLD_MODE NEW_MODE …`, and the path.
+/// Returns the changed paths in the output of `git diff --raw`. Each change of a raw diff has two fields:
+/// `:OLD_MODE NEW_MODE …`, and the path.
 fn paths_in(diff: &str) -> Vec<String> {
     let mut paths = Vec::new();
     let mut fields = diff.split_terminator('\0');

@@ -39,7 +39,8 @@ pub(super) struct Submodules<'a> {
 }
 
 /// The settings of `.gitmodules` that decide which files a clone has. `branch`, `shallow`, `ignore` and
-/// `fetchRecurseSubmodules` do not: a clone always has the commit that its parent names.
+/// `fetchRecurseSubmodules` are ignored, because a clone always checks out the submodule commit that the parent
+/// repository records.
 #[derive(Clone, Copy, Default)]
 struct Settings<'a> {
     path: Option<&'a str>,
@@ -108,8 +109,8 @@ impl Submodules<'_> {
         Ok(Module { path, remote, mirror, commit: commit.to_owned(), listing })
     }
 
-    /// A mirror that is fetched without a token is temporary. So untrusted code can neither read what was fetched with
-    /// a token, nor fill the disk.
+    /// Returns the mirror for a submodule. A mirror that is fetched without a token is temporary. So untrusted code can
+    /// neither read what was fetched with a token, nor fill the disk.
     fn mirror_of(&self, remote: &Remote, bytes_max: u64) -> Mirror {
         let name = format!("submodule-{}", &blake3::hash(remote.address.name().as_bytes()).to_hex()[..32]);
         Mirror::new(if remote.authorization.is_some() { self.home } else { self.scratch }.join(name), bytes_max)
@@ -129,13 +130,14 @@ async fn fetch(mirror: &Mirror, remote: &Remote, id: &str) -> Result<bool, GitEr
     Ok(mirror.commit(id).await?.is_some() || mirror.fetch_commit(remote, id).await?)
 }
 
-/// As in git, the last value of a key wins, and so does the last submodule that claims a path.
+/// Groups the settings of `.gitmodules` by submodule path. As in git, the last value of a key wins, and so does the
+/// last submodule that claims a path.
 fn settings_by_path(config: &[(String, String)]) -> BTreeMap<&str, Settings<'_>> {
     let mut by_name = BTreeMap::<&str, Settings<'_>>::new();
     let mut names = BTreeMap::new();
     for (key, value) in config {
         let Some((name, key)) = key.strip_prefix("submodule.").and_then(|rest| rest.rsplit_once('.')) else { continue };
-        // Git ignores a name that would lead out of `.git/modules`.
+        // As git does, skip a name that would lead out of `.git/modules`.
         if name.is_empty() || name.split(['/', '\\']).any(|part| part == "..") {
             continue;
         }

@@ -28,7 +28,7 @@ const PREFIX: &str = "tree-";
 pub struct Tree {
     /// The coordinator's directory for this repository.
     home: PathBuf,
-    /// `None` until the first checkout, and after one that has failed while it wrote files.
+    /// The checkout on disk. `None` before the first checkout, and after a checkout that failed while writing files.
     disk: Option<Disk>,
     lfs: Lfs,
 }
@@ -56,7 +56,7 @@ pub struct CheckedOut {
     pub unfetched: Unfetched,
 }
 
-/// INVARIANT: `root` has exactly what the other fields describe.
+/// The state of the checkout on disk. INVARIANT: `root` has exactly what the other fields describe.
 #[derive(Default)]
 struct Disk {
     /// The checkout's canonical path, which contains no symbolic links.
@@ -146,7 +146,8 @@ impl Disk {
         self.root.with_file_name("scratch")
     }
 
-    /// Removes the stale files of all modules before it writes any, because a path can move to another module.
+    /// Updates the files on disk to the commits of `modules`. Removes the stale files of all modules before it writes
+    /// any, because a path can move to another module.
     async fn move_to(mut self, modules: &[Module], size: &mut Size) -> Result<Self, GitError> {
         let mut updates = Vec::new();
         let mut stale = Vec::new();
@@ -185,7 +186,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Creates the directory of a submodule. On a file system that ignores case, a link could be in its way.
+    /// Creates the directory of a submodule. Each path component is checked, because a symbolic link could have the
+    /// same name on a case-insensitive file system.
     fn add_gitlink(&mut self, path: PathBuf) -> Result<(), GitError> {
         let mut dir = self.root.clone();
         for name in &path {

@@ -58,7 +58,8 @@ impl Service {
             },
             (None, None) => None,
         };
-        // A repository's runs belong to two tenants: its own, and the tenant for pull requests from forks.
+        // Do not filter by tenant if the label names a repository. Its runs belong to two tenants: its own, and the
+        // tenant for pull requests from forks.
         let of_repository = label.as_deref().and_then(|label| label.strip_prefix(REPOSITORY)?.strip_prefix('='));
         let repository = match of_repository {
             Some(name) => self.repository_labelled(caller, name).await?,

@@ -1,4 +1,4 @@
-//! Reopens a settled run.
+//! Retries steps of a run that has ended, which reopens the run.
 
 use longshore_core::NotRetried;
 use longshore_core::journal::NotPassed;
@@ -52,7 +52,8 @@ impl Service {
                     "that would repeat a step whose output gave another step its rows, and rows are read only once; \
                  retry fewer with `--only`, or start a new run",
                 ),
-                // The run was found in the store, so its journal must be unreadable. That error is already logged.
+                // Report an internal error instead of "not found". The run is in the store, so its journal must be
+                // unreadable. The cause is already logged.
                 NotRetried::Unknown => ServiceError::Internal("the run's journal cannot be read".to_owned()),
             }
         })?;

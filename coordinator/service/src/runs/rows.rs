@@ -1,4 +1,4 @@
-//! Finds the steps of a run that have rows.
+//! Finds the steps of a run that execute once for each data row (`for_each`).
 
 use longshore_core::view::StepView;
 use longshore_pipeline::select_names;

@@ -22,7 +22,8 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// A stored summary can be three times as large, because a masked or non-UTF-8 byte may be replaced by three bytes.
+/// The size limit for a stored step summary. It is three times the limit for the step, because a masked or non-UTF-8
+/// byte can be replaced by three bytes.
 const STORED_SUMMARY_BYTES_MAX: usize = 3 * SUMMARY_BYTES_MAX;
 
 /// A step as it was submitted. Environment values are hidden unless the caller has the scope `submit` or `debug`.
@@ -36,7 +37,8 @@ pub async fn step_definition(
     };
     let steps: HashMap<&str, &PlannedStep> = pipeline.steps.iter().map(|step| (step.name.as_str(), step)).collect();
     let of_row = || steps.get(RowId::of_name(name.as_str())?.0.as_str()).copied();
-    // The name of a computed matrix instance starts with the matrix values of its placeholder step.
+    // The instances of a matrix that is computed at run time are not in the submitted pipeline, so find the placeholder
+    // step that stands for them. An instance's name starts with the placeholder's name and matrix values.
     let is_placeholder = |step: &&PlannedStep| match step.name.as_str().strip_suffix(']') {
         Some(open) => name.as_str().starts_with(&format!("{open},")),
         None => step.name.as_str() == name.base(),
@@ -75,7 +77,8 @@ impl Service {
     pub async fn approve_steps(&self, caller: &Caller, run: RunId, typed: &str) -> Result<Vec<StepView>, ServiceError> {
         let found = self.own_run_of(caller, run).await?;
         let view = found.view().await?;
-        // The name of a computed matrix selects only the step that stands for its instances.
+        // Match steps by their base name too. For a matrix that is computed at run time, `selected_steps` returns only
+        // the placeholder step, and not the instances that need the approval.
         let whole: HashSet<_> = selected_steps(&view, typed)?.into_iter().map(|step| step.step.as_str()).collect();
         let is_meant = |step: &&StepView| whole.contains(step.step.as_str()) || whole.contains(step.step.base());
         let waiting = view.steps.iter().filter(|step| step.awaits_approval.is_some());
@@ -92,11 +95,12 @@ impl Service {
         Ok(found.view().await?.steps.into_iter().filter(|step| approved.contains(&step.execution)).collect())
     }
 
-    /// Explains one step from the journal and, if this process leads, from the core.
+    /// Explains why a step is in its state. Uses the journal and, if this process is the leader, the scheduler's live
+    /// state.
     pub async fn explain(&self, found: &FoundRun, step: StepName) -> Result<(StepView, Why), ServiceError> {
         let run = found.summary.run;
         let (step, view) = step_of(found, step).await?;
-        // The core is asked before the journal is read, so that its answer is never newer than the journal.
+        // Ask the scheduler before reading the journal, so that the scheduler's answer is never newer than the journal.
         let leads = found.is_own && self.live.as_ref().is_some_and(|live| *live.leading.borrow());
         let present = if leads && view.outcome.is_none() {
             let execution = view.execution;

@@ -77,7 +77,8 @@ impl Service {
     ) -> Result<(bool, RunSummary), ServiceError> {
         let SubmitRequest { run, pipeline } = request;
         if pipeline.steps.iter().any(|step| step.spec.features.sandbox.is_some()) {
-            // This field names a snapshot, which could belong to another tenant.
+            // Clients must not set the `sandbox` field, because it names a snapshot, which could belong to another
+            // tenant.
             return Err(ServiceError::InvalidPipeline(
                 "`spec.extras.sandbox` must be empty: the coordinator fills it".to_owned(),
             ));
@@ -98,7 +99,7 @@ impl Service {
     ) -> Result<(bool, RunSummary), ServiceError> {
         let tenant = &ticket.tenant;
         let run = ticket.run;
-        // Third-party clients may send a pipeline that was never validated.
+        // Validate on the server too, because third-party clients can send a pipeline that was never validated.
         validate(&pipeline).map_err(ServiceError::InvalidPipeline)?;
         let limits = self.limits.of(tenant);
         let usage = Usage::of(&pipeline);
@@ -106,7 +107,8 @@ impl Service {
             return Err(ServiceError::RunExists(run));
         }
         let mut blobs = Vec::new();
-        // A repeated request succeeds even if the run's blobs have since been deleted.
+        // Skip these checks for a repeated request, so that it succeeds even if the run's blobs have since been
+        // deleted.
         if self.repeated(&ticket).await?.is_none() {
             self.admit(tenant, usage)?;
             self.check_policy(tenant, &pipeline, by_step).await?;

@@ -22,11 +22,11 @@ pub(super) static DIALECT: Dialect = Dialect {
     headers: &[],
     probe_path: "/version",
     page_size_parameter: "limit",
-    // The page size depends on the server's configuration.
+    // Assume no minimum page size, because the size depends on the server's configuration.
     full_page_min: 1,
     sign_in_scopes: Some("read:user read:repository"),
     points_per_minute: None,
-    // Gitea has no rate limit, so every poll can request a fresh description.
+    // Gitea has no rate limit, so every poll can request the repository's metadata again.
     idle_about_age: Duration::from_secs(1),
 };
 
@@ -49,7 +49,7 @@ impl Host for Gitea {
             if rights::author_may_write(forge, pull).await? {
                 return Ok(true);
             }
-            // Older versions ignore `poster`.
+            // Check each result's author too, because older Gitea versions ignore the `poster` filter.
             let closed = forge.list_pulls(&format!("state=closed&poster={}&", percent_encoded(&author.login))).await?;
             Ok(closed.iter().any(|other| other.merged_at.is_some() && other.user == pull.user))
         })
@@ -62,7 +62,8 @@ impl Host for Gitea {
     fn check_reporting<'a>(&'a self, forge: &'a Forge) -> Answer<'a, ()> {
         Box::pin(async move {
             match forge.set_status_of_no_commit().await {
-                // Gitea's versions report the missing commit with different errors.
+                // Count all these errors as success, because Gitea's versions use different errors for the missing test
+                // commit.
                 Err(ForgeError::Rejected(_) | ForgeError::NotFound | ForgeError::Failed(_)) => Ok(()),
                 answer => answer,
             }

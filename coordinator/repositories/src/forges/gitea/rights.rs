@@ -24,7 +24,8 @@ use crate::forges::pull_request::{PullRequest, User};
 /// How many pages of the activity feed are searched for a push. A page usually has 50 entries.
 const FEED_PAGES_MAX: u32 = 10;
 
-/// Gitea adds a push to the feed in the background, and may show its pull request sooner.
+/// How long to wait before the activity feed is read again. Gitea adds a push to the feed in the background, so its
+/// pull request can appear first.
 const FEED_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Deserialize)]
@@ -59,7 +60,7 @@ pub(super) async fn author_may_write(forge: &Forge, pull: &PullRequest) -> Resul
         return Ok(false);
     }
     let teams: Vec<Team> = match forge.get("/teams").await {
-        // The repository belongs to a user, so it has no teams.
+        // The repository belongs to a user and has no teams, so every assignee has write access.
         Err(ForgeError::Rejected(_)) => return Ok(true),
         teams => if_shown(teams)?.unwrap_or_default(),
     };

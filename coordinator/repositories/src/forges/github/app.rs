@@ -52,8 +52,8 @@ impl App {
         Ok(Self { id, signer, token: Mutex::default() })
     }
 
-    /// An installation may cover the repositories of several tenants, so the token covers only the repository of
-    /// `forge`.
+    /// Returns an installation token that covers only the repository of `forge`, because the whole installation can
+    /// cover the repositories of several tenants.
     pub(super) async fn token(&self, forge: &Forge) -> Result<SecretValue, ForgeError> {
         if let Some((token, _)) = self.token.lock().as_ref().filter(|(_, since)| since.elapsed() < TOKEN_USE) {
             return Ok(token.clone());
@@ -90,8 +90,8 @@ impl App {
         }
     }
 
-    /// An App has one webhook, which another service may rely on. So it is changed only if it already points to this
-    /// coordinator.
+    /// Sets the URL and secret of the App's webhook, and returns whether it did. An App has only one webhook, which
+    /// another service might rely on. So the webhook is changed only if it already points to this coordinator.
     pub(super) async fn set_hook(
         &self,
         client: &Client,

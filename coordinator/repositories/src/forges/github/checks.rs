@@ -38,7 +38,7 @@ pub(super) async fn set(forge: &Forge, status: &Status, link: &str, summaries: &
         CommitState::Running => ("in_progress", None),
         CommitState::Passed => ("completed", Some("success")),
         CommitState::Failed => ("completed", Some("failure")),
-        // With `neutral`, a commit that nothing has tested could be merged.
+        // Do not use `neutral`, which would allow an untested commit to be merged.
         CommitState::Infra => ("completed", Some("action_required")),
         CommitState::Cancelled => ("completed", Some("cancelled")),
         CommitState::Skipped => ("completed", Some("skipped")),

@@ -30,12 +30,12 @@ pub(super) static DIALECT: Dialect = Dialect {
     probe_path: "/meta",
     page_size_parameter: "per_page",
     full_page_min: 100,
-    // The token that an App gets for a person has no scopes.
+    // Request no scopes, because the token that an App gets for a person has none.
     sign_in_scopes: None,
     // The secondary rate limit, from which conditional requests are not exempt.
     points_per_minute: Some(900),
-    // A repository's description contains counters and a temporary token. It changes so often that even conditional
-    // requests may always count against the rate limit.
+    // Cache a repository's metadata for minutes. It contains counters and a temporary token, and changes so often that
+    // even conditional requests might always count against the rate limit.
     idle_about_age: Duration::from_mins(5),
 };
 
@@ -75,7 +75,7 @@ impl Host for GitHub {
 
     fn author_may_write<'a>(&'a self, forge: &'a Forge, pull: &'a PullRequest) -> Answer<'a, bool> {
         Box::pin(async move {
-            // An App, such as Dependabot, is no collaborator.
+            // Return `false` for an App such as Dependabot, because Apps are not collaborators.
             let Some(author) = pull.user.as_ref().filter(|user| !user.login.ends_with("[bot]")) else {
                 return Ok(false);
             };
@@ -120,7 +120,7 @@ impl Host for GitHub {
         };
         Box::pin(async move {
             match create(&["push", "pull_request", "merge_group"]).await {
-                // A server without merge queues rejects the event `merge_group`.
+                // Retry without the event `merge_group`, which a server without merge queues rejects.
                 Err(ForgeError::Rejected(_)) => create(&["push", "pull_request"]).await.map(drop),
                 created => created.map(drop),
             }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::git::mirror::is_object_id;
 
-/// The current version, and the two earlier names that `git-lfs` still reads.
+/// The accepted values of a pointer's `version`: the current URL, and two earlier URLs that `git-lfs` still reads.
 const VERSIONS: [&str; 3] =
     ["https://git-lfs.github.com/spec/v1", "https://hawser.github.com/spec/v1", "http://git-media.io/v/2"];
 
@@ -24,7 +24,7 @@ pub(in crate::git) struct Pointer {
 }
 
 impl Pointer {
-    /// `git-lfs` never treats a larger file as a pointer.
+    /// The maximum size of a pointer file. `git-lfs` never treats a larger file as a pointer.
     pub(in crate::git) const BYTES_MAX: u64 = 1023;
 
     /// Parses a pointer. Returns `None` for any other content, which a clone leaves unchanged.

@@ -1,5 +1,5 @@
-//! `lfs.fetchinclude` and `lfs.fetchexclude` of `.lfsconfig`: which pointers a clone replaces. No other key is read, so
-//! a commit cannot say where requests go.
+//! Reads `lfs.fetchinclude` and `lfs.fetchexclude` from `.lfsconfig`, which select the Git LFS files to download. No
+//! other key is read, so a commit cannot choose where requests go.
 
 use std::path::Path;
 

@@ -24,7 +24,7 @@ use crate::git::command::{Git, GitError, REMOTE_MAX, Remote};
 
 const MEDIA_TYPE: &str = "application/vnd.git-lfs+json";
 
-/// The defaults of `git-lfs`, which servers are made for.
+/// The batch size and the number of parallel downloads. Both are the defaults of `git-lfs`, which servers expect.
 const OBJECTS_PER_BATCH: usize = 100;
 const DOWNLOADS_AT_ONCE: usize = 8;
 
@@ -121,17 +121,18 @@ impl Server {
     async fn at(link: &Link) -> Result<Self, GitError> {
         let batch_url = format!("{}/objects/batch", link.href.trim_end_matches('/'));
         let batch_url = Url::parse(&batch_url).map_err(|_| malformed())?;
-        // A server without TLS may keep its objects in a bucket with TLS. If this system has no CA certificates, plain
-        // HTTP still works.
+        // Enable TLS even for a plain HTTP server, which might keep its objects in a bucket with TLS. Fall back to a
+        // client without TLS if this system has no CA certificates.
         let builder = blocking(|| with_tls(&trusted_by_git()).unwrap_or_else(|_| plain())).await;
         let builder = if is_loopback(&batch_url) { builder.no_proxy() } else { builder };
         let builder = builder.user_agent(concat!("git-lfs/3 (longshore ", env!("CARGO_PKG_VERSION"), ")"));
-        // The client drops `Authorization` when a redirect leads to another host or port.
+        // Following redirects is safe, because the client drops `Authorization` when a redirect leads to another host
+        // or port.
         let client = builder.referer(false).read_timeout(SILENCE_MAX).timeout(REMOTE_MAX).build().map_err(outage)?;
         Ok(Self { client, batch_url, headers: link.headers()? })
     }
 
-    /// One result for each pointer.
+    /// Downloads one batch of objects, and returns a result for each pointer.
     async fn download_all(&self, pointers: &[Pointer], store: &Store) -> Result<Vec<Result<(), GitError>>, GitError> {
         let body = json!({"operation": "download", "transfers": ["basic"], "objects": pointers});
         let request =
@@ -146,7 +147,8 @@ impl Server {
         }
         let batch: Batch = serde_json::from_slice(&answer).map_err(|_| malformed())?;
         let downloads: Vec<_> = pointers.iter().map(|pointer| self.download_one(pointer, &batch, store)).collect();
-        // During an outage each download would wait for its own timeout, and hold the repository up.
+        // Stop at the first sign of an outage. Otherwise each download would wait for its own timeout, and delay the
+        // repository.
         let until_outage = |result| match result {
             Err(outage @ GitError::Unavailable(_)) => Err(outage),
             other => Ok(other),

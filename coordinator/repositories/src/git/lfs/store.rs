@@ -15,7 +15,8 @@ use super::pointer::Pointer;
 use crate::git::command::GitError;
 use crate::git::mirror::Mirror;
 
-/// INVARIANT: a file gets the name of an object only after its content was verified and synced.
+/// A directory of downloaded Git LFS objects. INVARIANT: a file gets the name of an object only after its content was
+/// verified and synced.
 #[derive(Clone)]
 pub(super) struct Store {
     dir: PathBuf,
