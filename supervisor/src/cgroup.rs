@@ -1,4 +1,4 @@
-//! What the kernel counts for the container: how much memory is in use, and how often it has enforced a limit.
+//! Reads the container's cgroup counters: how much memory is in use, and how often the kernel has enforced a limit.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The command that runs, or ran last: its pipes, its output, and how it ends.
+//! Manages the container's current or most recent command: its pipes, its output, and its termination.
 
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, OwnedFd};
@@ -140,7 +140,7 @@ impl Command {
             fault: Fault::Container,
         })?;
         let stdio = [null.as_fd(), out_end.as_fd(), err_end.as_fd()];
-        // Taken before the start, so that the reported time is never too short.
+        // Read the clock before starting the command, so that the reported duration is never too short.
         let now = clock::boot_ms();
         let watch = Watch::begin(start, groups, now);
         let sandbox =
@@ -211,8 +211,8 @@ impl Command {
         match rustix::io::read(pipe, &mut scratch[..room]) {
             Ok(0) => source.end(),
             Ok(read) => source.push(&scratch[..read]),
-            // No process is left to write. The pipe is still open only because its write end was sent over a socket and
-            // is still queued there, perhaps forever.
+            // Treat an empty pipe as the end of the stream. No process is left to write. The pipe is still open only
+            // because its write end was sent over a socket and is still queued there, perhaps forever.
             Err(Errno::AGAIN) if self.processes_gone => source.end(),
             Err(Errno::AGAIN | Errno::INTR) => {}
             Err(_) => source.end(),
@@ -302,7 +302,8 @@ impl Command {
         }
         let limited = !self.killed && now_ms >= self.limit_at_ms;
         if limited || self.kill_at_ms.is_some_and(|at| now_ms >= at) {
-            // P17: a healthy worker would have stopped the command earlier.
+            // P17: the supervisor ends the command at its time limit. A healthy worker would have stopped the command
+            // earlier.
             if self.by == EndedBy::Itself {
                 self.by = EndedBy::Limit;
                 self.timed_out_ms.get_or_insert(now_ms);
@@ -338,7 +339,8 @@ impl Command {
         if self.exit.is_none() && self.processes_gone && self.sources.iter().all(|source| source.pipe.is_none()) {
             let hit = self.watch.end(groups);
             if self.sample_at_ms.is_some() {
-                // The kernel knows the peak of a single process, also between two samples.
+                // Raise the sampled peak to the largest single process's peak, which the kernel tracks even between two
+                // samples.
                 let seen = self.usage.peak_memory_bytes.max(groups.used_bytes());
                 self.usage.peak_memory_bytes = seen.max(Some(self.usage.max_rss_bytes));
             }

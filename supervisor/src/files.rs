@@ -1,4 +1,4 @@
-//! Walking and removing without following links, and without a bound on depth.
+//! Walks and deletes directory trees of any depth, without following symbolic links.
 
 use std::ffi::{CStr, CString, OsStr};
 use std::os::fd::{AsFd, OwnedFd};

@@ -48,7 +48,7 @@ impl<'a> Incoming<'a> {
             Some(ToSupervisor::InjectEnd) => self.ended = true,
             Some(message) => {
                 self.deferred.push_back(message);
-                // `End` does not wait for the tar's end.
+                // Stop reading the tar if the worker has sent `End`, which tells the supervisor to exit at once.
                 let last = matches!(self.deferred.back(), Some(ToSupervisor::End));
                 if last || self.deferred.len() > DEFERRED_MAX {
                     self.ended = true;

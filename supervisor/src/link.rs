@@ -154,7 +154,8 @@ impl Link {
     /// Queues a message. Without a connection it is dropped: the next hello carries the same information.
     pub(crate) fn send(&mut self, message: &FromSupervisor) {
         if let Some(connection) = &mut self.connection {
-            // The message cannot be too long: reasons are the only long texts, and those are cut where they are made.
+            // Ignore the encoding error. The message cannot be too long: reasons are the only long texts, and those are
+            // cut where they are made.
             let _ = encode(message, &mut connection.out);
         }
     }

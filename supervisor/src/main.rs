@@ -70,7 +70,8 @@ fn main() -> ExitCode {
         return ExitCode::from(EXIT_USAGE);
     };
     if std::process::id() != 1 {
-        // The supervisor often kills "every process". Outside a container that would kill the host's processes.
+        // Refuse to run except as process 1. The supervisor often kills "every process". Outside a container that would
+        // kill the host's processes.
         eprintln!("longshore-supervisor is not process 1: refused");
         return ExitCode::from(EXIT_USAGE);
     }

@@ -1,4 +1,4 @@
-//! The pipes of commands.
+//! Creates the pipes for a command's standard streams.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -28,7 +28,8 @@ pub(crate) fn for_input(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
 fn of_user(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
     if uid != 0 && fchown(&writer, Some(Uid::from_raw(uid)), None).is_err() {
-        // Under gVisor a pipe's owner cannot be changed after it is created.
+        // Create the pipe as the command's user, because under gVisor a pipe's owner cannot be changed after it is
+        // created.
         return Ok(sys::acting_as(uid, 0, || pipe_with(PipeFlags::CLOEXEC))?);
     }
     Ok((reader, writer))

@@ -1,5 +1,5 @@
-//! What a command gets for as long as it runs: its secrets' files, its data row, the files for its values and summary,
-//! and its caches.
+//! Sets up what a command has only while it runs, and removes it afterwards: its secrets' files, its data row, the
+//! files for its values and summary, and its caches.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -146,7 +146,7 @@ fn lock(cache: &CacheMount, owner: Owner) -> io::Result<Option<File>> {
         Err(Errno::WOULDBLOCK) => return Ok(None),
         locked => locked?,
     }
-    // The Engine creates the cache's directory with root as its owner.
+    // Give the cache to the command's user, because the Engine creates the cache's directory with root as its owner.
     if owner.uid != 0 && directory.metadata()?.uid() == 0 {
         fchown(&directory, Some(owner.uid), Some(owner.gid))?;
     }

@@ -58,7 +58,7 @@ fn pass(from: &Side, to: &mut Side, scratch: &mut [u8]) -> rustix::io::Result<()
         match recv(&from.socket, &mut *scratch, RecvFlags::empty()) {
             Ok((0, _)) => {
                 to.is_complete = true;
-                // The socket may be closed already, with an answer that is still to be read.
+                // Ignore a failed shutdown. The socket may be closed already, with an answer that is still to be read.
                 let _ = shutdown(&to.socket, Shutdown::Write);
             }
             Ok((read, _)) => to.unsent = scratch[send_some(&to.socket, &scratch[..read])?..read].to_vec(),
@@ -72,7 +72,8 @@ fn pass(from: &Side, to: &mut Side, scratch: &mut [u8]) -> rustix::io::Result<()
 fn send_some(socket: &OwnedFd, bytes: &[u8]) -> rustix::io::Result<usize> {
     match send(socket, bytes, SendFlags::NOSIGNAL) {
         Err(Errno::AGAIN | Errno::INTR) => Ok(0),
-        // The peer has stopped reading. The data that it sent earlier must still be delivered.
+        // The peer has stopped reading, so discard these bytes without an error. The data that the peer sent earlier
+        // must still be delivered.
         Err(Errno::PIPE) => Ok(bytes.len()),
         sent => sent,
     }

@@ -1,5 +1,5 @@
-//! What the worker asks of the supervisor: to start, extend and stop commands, to unpack and pack tars, and to clean
-//! up.
+//! Handles the worker's requests to the supervisor: to start, extend and stop commands, to unpack and pack tars, and to
+//! clean up.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ impl Supervisor {
                 }
                 Ok(())
             }
-            // This is the only message that a worker with another protocol version may send.
+            // `End` is the only message that a worker with another protocol version may send.
             ToSupervisor::End => {
                 self.end = Some(End::Requested);
                 Ok(())
@@ -97,11 +97,12 @@ impl Supervisor {
             }
             // Ignore the remaining frames of a tar whose unpacking has failed.
             ToSupervisor::InjectData(_) | ToSupervisor::InjectEnd => {}
-            // An extraction blocks, which would keep the loop from ending the command in time.
+            // Ignore a request to extract files while a command is running. An extraction blocks, which would keep the
+            // loop from ending the command in time.
             ToSupervisor::Extract(_) if self.is_busy() => {}
             ToSupervisor::Extract(request) => {
                 let socket = self.link.path().with_file_name(EXTRACT_SOCKET);
-                // The worker sees an error as the early end of that connection.
+                // Ignore the error here. The worker notices it, because the extraction's connection ends early.
                 let _ = extract::send(
                     &socket,
                     self.link.key.bytes(),
@@ -170,7 +171,7 @@ impl Supervisor {
         } else if !self.clean {
             Some("the container was not cleaned since its last command")
         } else if start.lease.is_some_and(|lease| clock::boot_ms() >= lease.term_at_ms()) {
-            // P18: the worker may have been stopped after its own check of the lease.
+            // P18: check the lease here too, because the worker might have been suspended after its own check.
             Some("its lease has ended")
         } else {
             None

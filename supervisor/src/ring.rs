@@ -1,4 +1,4 @@
-//! The output of one stream that the worker has not acknowledged (P16).
+//! Buffers a command's stdout or stderr until the worker has acknowledged the bytes (P16).
 
 use std::collections::VecDeque;
 
@@ -32,7 +32,8 @@ pub(crate) struct Ring {
     sent: u64,
 }
 
-/// The next bytes to send, all of one read.
+/// The next chunk of output to send to the worker. Its bytes share one timestamp, `at_ms`: the time at which the
+/// supervisor read them from the command's pipe.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Piece<'a> {
     pub(crate) offset: u64,

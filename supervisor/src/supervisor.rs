@@ -129,7 +129,7 @@ impl Supervisor {
         self.send_output();
         self.show_life(now_ms);
         if self.link.flush().is_err() {
-            // The worker may have sent something before it closed the connection.
+            // Before disconnecting, read any messages that the worker sent before it closed the connection.
             while matches!(self.receive(), Ok(true)) {}
             self.disconnect();
         }

@@ -284,7 +284,7 @@ impl Unpacker {
     fn set_times(self) -> io::Result<()> {
         let root = Directory::root()?;
         for (path, mtime) in self.times {
-            // A later entry of the tar may have replaced the directory.
+            // Skip a directory that cannot be opened, because a later entry of the tar may have replaced the directory.
             let Ok(parent) = files::open_parent(&root.opened, &path) else { continue };
             let Some(directory) = path.file_name().and_then(|name| files::open_dir(&parent, name).ok()) else {
                 continue;

@@ -60,7 +60,7 @@ fn read(path: &str) -> String {
     let mut bytes = Vec::new();
     let opened = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(path);
     if let Ok(file) = opened.and_then(regular) {
-        // A table that cannot be read to its end is read as far as it goes.
+        // Ignore a read error, and use the part of the user or group table that was read.
         let _ = file.take(TABLE_BYTES_MAX).read_to_end(&mut bytes);
     }
     String::from_utf8_lossy(&bytes).into_owned()

@@ -1,6 +1,7 @@
-//! Builds the supervisor, which the worker carries in its binary: static, for whatever image it comes to.
+//! Builds the supervisor, which is embedded in the worker's binary. The supervisor is linked statically, so that it
+//! runs in any image.
 //!
-//! Cargo can hand one package's binary to another only in its nightly form, so this runs cargo itself.
+//! Only nightly Cargo lets a package depend on another package's binary, so this script runs Cargo itself.
 
 use std::env;
 use std::ffi::OsString;
@@ -20,8 +21,8 @@ const PROFILE: &str = "supervisor";
 fn main() {
     let here = PathBuf::from(var("CARGO_MANIFEST_DIR"));
     let root = here.ancestors().nth(2).expect("this crate lies two levels below the workspace's root");
-    // The binary's sources, and the lock file, so that an updated dependency gets into it. If the supervisor is not
-    // affected, the cargo below ends at once.
+    // Rerun this script when the supervisor's sources or the lock file change, so that the binary gets updated
+    // dependencies. If the supervisor is not affected, the Cargo call below ends at once.
     for source in ["supervisor/src", "supervisor/Cargo.toml", "Cargo.lock"] {
         println!("cargo::rerun-if-changed={}", root.join(source).display());
     }
@@ -30,14 +31,15 @@ fn main() {
 
     let target = var("TARGET").into_string().expect("target triples are ASCII");
     let out = PathBuf::from(var("OUT_DIR"));
-    // Beside the directories of all build scripts: clippy, the tests and the simulator each have another OUT_DIR, and
-    // would each build the same program. One for each source tree, which cargo would tell apart only by their times.
+    // Build in a shared directory outside `OUT_DIR`. Clippy, the tests and the simulator each have their own `OUT_DIR`,
+    // and would each build the same program. Each source tree gets its own directory, because Cargo would tell trees
+    // apart only by modification times.
     let name = format!("{PACKAGE}-of-{:016x}", hash(root.as_os_str().as_encoded_bytes()));
     let dir = out.ancestors().nth(2).expect("cargo's layout: build/PACKAGE/out").join(name);
     let status = cargo(root, &target, &dir).status().expect("cargo runs this, so cargo can be run");
     assert!(status.success(), "building the supervisor failed ({status}); cargo has said above why");
 
-    // A copy, which still has this name after the next build there.
+    // Copy the binary to `OUT_DIR`, because the next build in the shared directory replaces the original.
     let binary = out.join(PACKAGE);
     std::fs::copy(dir.join(&target).join(PROFILE).join(PACKAGE), &binary).expect("cargo has just built it");
     let bytes = std::fs::read(&binary).expect("it has just been copied");
@@ -59,13 +61,15 @@ fn cargo(root: &Path, target: &str, dir: &Path) -> Command {
     let mut cargo = Command::new(var("CARGO"));
     cargo.current_dir(root).arg("build").args(["--locked", "--package", PACKAGE, "--bins"]);
     cargo.args(["--profile", PROFILE]);
-    // Named although it may be the host: otherwise the flags below would be those of macros and build scripts too,
-    // which cannot be static.
+    // Pass `--target` even if it is the host's. Otherwise the flags below would also apply to macros and build scripts,
+    // which cannot be linked statically.
     cargo.args(["--target", target]);
-    // Its own, or it would wait for ever for the lock of the cargo that waits for it.
+    // Use a separate target directory. Otherwise this Cargo would deadlock on the lock of the outer Cargo, which is
+    // waiting for it.
     cargo.arg("--target-dir").arg(dir).env("CARGO_BUILD_BUILD_DIR", dir);
     cargo.env("RUSTFLAGS", "-C target-feature=+crt-static");
-    // These would count before RUSTFLAGS, or are for our caller's crates: clippy wraps the compiler of a workspace.
+    // Remove the variables that would override `RUSTFLAGS`, or that are meant for the outer build, such as Clippy's
+    // compiler wrapper.
     for name in ["CARGO_ENCODED_RUSTFLAGS", "RUSTC_WORKSPACE_WRAPPER", "CARGO_BUILD_RUSTFLAGS", "CARGO_BUILD_TARGET"] {
         cargo.env_remove(name);
     }

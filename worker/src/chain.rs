@@ -83,7 +83,7 @@ mod tests {
             assert!(!chain.is_worth_a_commit(&Costs::default()));
         }
         assert!(ran(600_000).is_worth_a_commit(&Costs::default()));
-        // This holds even if the worker's commits take seconds.
+        // A ten-minute build is committed even if the worker's commits take seconds.
         assert!(ran(600_000).is_worth_a_commit(&measured(10_000, 250)));
         assert!(!ran(60_000).is_worth_a_commit(&measured(10_000, 250)));
     }

@@ -135,7 +135,8 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     // A container that had secrets is not kept, because the command may have copied them into files that nobody asked
     // to keep. A row's container is not kept either, because a debug session on a row starts from the parent's files.
     let serves_debugging = failed && !facts.is_committed && !facts.has_secrets && !facts.is_row;
-    // Siblings must be able to reuse containers even when most of them fail.
+    // When failures are frequent, prefer reusing the container to keeping it for debugging. Siblings must be able to
+    // reuse containers even when most of them fail.
     let siblings_need_it = facts.may_reset && facts.is_flooded;
     if !facts.is_idle {
         Fate::Remove
@@ -177,9 +178,10 @@ impl Limit {
 
 pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: bool) -> Limit {
     let (count, time) = match kind {
-        // A stopping worker commits its parked containers just before it exits, as far as time allows.
+        // Parked containers do not expire while the worker is stopping. A stopping worker commits its parked containers
+        // just before it exits, as far as time allows.
         Kind::Parked => (config.parked_max(), Some(config.parked_for).filter(|_| !is_stopping)),
-        // No more siblings start at once than there are slots.
+        // Keep at most one spare container per slot, because no more siblings start at once than there are slots.
         Kind::Spare => {
             (config.parked_max().min(config.slots as usize), Some(if is_stopping { Duration::ZERO } else { SPARE_FOR }))
         }

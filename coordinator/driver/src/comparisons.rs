@@ -39,7 +39,7 @@ impl Comparisons {
                 Ok(update) => update.err(),
                 Err(_) => Some("the manifests could not be read in time".to_owned()),
             };
-            // This fails only when the leader's term has ended.
+            // Ignore a send error, which occurs only when this coordinator has stopped leading.
             let _ = writer.send(TaskResult::Compared { comparison: Box::new(comparison), obstacle }).await;
         }));
     }

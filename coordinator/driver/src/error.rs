@@ -1,4 +1,4 @@
-//! Why a leader's term ends early.
+//! The errors that make a coordinator stop leading.
 
 use longshore_storage::store::StoreError;
 

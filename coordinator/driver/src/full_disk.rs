@@ -78,7 +78,8 @@ impl FullDisk {
                 // A cleanup that was cut short by the end of its term is repeated in the next one.
                 has_cleaned = *leading.borrow();
             }
-            // Deleting a run may only free pages inside the database file, which does not show as free disk space.
+            // Count a deleted run as freed space. Deleting a run may only free pages inside the database file, which
+            // does not show as free disk space.
             let has_room = collector.take_has_deleted() || room.is_some_and(|room| room.free >= *self.resume_at.lock());
             let resumes = *paused.borrow() && has_room && (has_cleaned || !is_low);
             if resumes || (!*paused.borrow() && (has_cleaned || !is_low)) {

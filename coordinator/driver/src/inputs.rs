@@ -1,4 +1,5 @@
-//! Collects the inputs of a batch: everything that came while the last transaction ran.
+//! Collects the writer's next batch: all requests, worker messages and task results that arrived during the last
+//! transaction.
 
 use std::time::Duration;
 
@@ -99,7 +100,8 @@ impl<'a> Inputs<'a> {
         let first = tokio::select! {
             biased;
             () = stop.cancelled() => return None,
-            // The epoch is renewed every second, however busy the other sources are.
+            // This branch comes before requests and messages, so that leadership is renewed every second however many
+            // of them arrive.
             _ = self.renew.tick() => Arrival::Renew,
             Some(command) = self.commands.recv() => Arrival::Request(command),
             Some(report) = self.reports.recv() => Arrival::TaskResult(report),

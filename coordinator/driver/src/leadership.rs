@@ -1,4 +1,4 @@
-//! The one way to run something while this coordinator leads (P21).
+//! Runs a task only while this coordinator is the leader (P21). All such tasks go through this module.
 //!
 //! A *term* is one uninterrupted period of leadership. Another coordinator might lead between two terms, so each term
 //! reads its state from the store again. All tasks of one term must have ended before the next term starts.

@@ -30,7 +30,7 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
             tracing::debug!(%error, number, "a tick was not confirmed");
             interval.tick().await;
         }
-        // After one lease duration, the tick has expired in its queue and will not come back.
+        // Wait at most one lease duration for the tick. After that, it has expired in its queue and will not come back.
         drop(tokio::time::timeout(lease, returned.wait_for(|returned| *returned >= number)).await);
         // Wait a whole interval before the next tick, however long this tick took, so that a lease never expires early.
         interval.reset();

@@ -1,4 +1,5 @@
-//! The one writer of the fleet's state, and the tasks around it.
+//! The driver connects the core to the store and the broker. It consists of the *writer*, the only task that changes
+//! the fleet's state, and the writer's background tasks.
 //!
 //! Every input takes the same path: a batch of inputs → core → one transaction → effects → acknowledgements.
 //!

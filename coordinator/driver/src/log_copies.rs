@@ -63,7 +63,7 @@ impl LogCopies {
 
     /// Starts the new copies. Call this once the batch is saved: the source log may be created in that batch.
     pub(crate) fn start(&mut self, shared: &Shared, tasks: &TaskHandles) {
-        // One pool of connections for each store, however many steps hit the cache.
+        // Open each store only once, so that it has one connection pool however many steps hit the cache.
         let mut others: BTreeMap<_, Option<Arc<dyn Store>>> = BTreeMap::new();
         for (follower, log, closed) in self.new.drain(..).filter(|(.., closed)| !closed.is_cancelled()) {
             let open = || Some(Arc::new(shared.history.as_ref()?.other_store(log.run)?) as Arc<dyn Store>);
@@ -134,7 +134,8 @@ impl LogCopy {
     }
 
     async fn read(&mut self, reader: &mut LogReader, segments: &mut Vec<Segment>) -> Result<Rest, ChunkError> {
-        // Check this before reading the lines: if the log is already closed, the read cannot miss a line.
+        // Check whether the log is open before reading the lines: if the log is already closed, the read cannot miss a
+        // line.
         let is_open = self.store.is_log_open(&self.log).await?;
         while segments.iter().map(Segment::weight).sum::<usize>() < PIECE_BYTES {
             let page = reader.next_parts().await?;

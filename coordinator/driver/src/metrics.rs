@@ -175,7 +175,8 @@ pub(crate) fn entry_saved(entry: &Entry) {
                 metrics::counter!("longshore_steps_cached_total").increment(1);
             }
             let phases = [("prepare", phases.prepare_ms), ("exec", phases.exec_ms), ("snapshot", phases.snapshot_ms)];
-            // A phase that took no time was not reached: for example, a failed step has no snapshot.
+            // Skip phases with a duration of zero, which the attempt never reached. For example, a failed step has no
+            // snapshot.
             for (phase, ms) in phases.into_iter().filter(|(_, ms)| *ms > 0) {
                 metrics::histogram!("longshore_phase_seconds", "phase" => phase).record(seconds(ms));
             }

@@ -152,7 +152,7 @@ impl Publisher {
     async fn wait_until_leading(&mut self) {
         while self.renewed.borrow_and_update().is_none_or(|renewed| renewed.elapsed() >= LAPSE) {
             if self.renewed.changed().await.is_err() {
-                // The leader's term is over, and this task is about to be cancelled.
+                // Wait forever: this coordinator has stopped leading, and this task is about to be cancelled.
                 std::future::pending::<()>().await;
             }
         }
@@ -190,8 +190,8 @@ impl Publisher {
 
     async fn report(&self, reports: Vec<TaskResult>) {
         for report in reports {
-            // If the leader's term is over, nobody receives this. The rows stay, and the next term publishes them
-            // again.
+            // Ignore a send error, which means that this coordinator has stopped leading. The messages stay in the
+            // outbox, and the next leader publishes them again.
             drop(self.reports.send(report).await);
         }
     }

@@ -45,7 +45,8 @@ impl NextPass {
 pub async fn serve(feed: &Feed, subject: Subject, consumer: &mut dyn Consumer) {
     let mut queued = feed.subscribe_documents(subject);
     loop {
-        // This comes before the pass, so a document that is queued during the pass causes another pass.
+        // Clear the notification before processing the queue, so that a document that is queued meanwhile causes
+        // another pass.
         queued.mark_unchanged();
         match consumer.pass().await {
             NextPass::Now => {}

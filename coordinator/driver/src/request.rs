@@ -278,7 +278,8 @@ pub async fn ask<T>(
         driver.send(request(reply)).await.ok()?;
         answer.await.ok()
     };
-    // Stop waiting when the leader's term ends: otherwise the request would wait for the next term, or for ever.
+    // Stop waiting when this coordinator stops leading. Otherwise the request would wait until it leads again, which
+    // might be never.
     tokio::select! {
         biased;
         answer = answered => answer,

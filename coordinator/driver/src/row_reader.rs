@@ -83,7 +83,8 @@ impl RowReader {
                     }
                 }
             };
-            // If the leader's term is over, the next leader asks again.
+            // Ignore a send error, which means that this coordinator has stopped leading. The next leader requests the
+            // rows again.
             drop(writer.send(TaskResult::Rows { by, answer }).await);
         }));
     }

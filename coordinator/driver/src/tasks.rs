@@ -1,4 +1,4 @@
-//! Starts the tasks around the writer and connects them with it.
+//! Starts the leader's background tasks, and connects them to the writer through channels.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -79,7 +79,8 @@ pub(crate) fn start(
     spawn(Box::pin(report_lengths(broker, topology, looks_ordered, reports.clone())));
     let (webhooks, webhooks_seen) = watch::channel(Vec::new());
     if shared.deliver_webhooks {
-        // The sender need not wait for the leader's term's first transaction, because duplicate deliveries are allowed.
+        // Start the webhook sender without waiting for the new leader's first transaction, because duplicate deliveries
+        // are allowed.
         let sender = WebhookSender { store: shared.store.clone(), feed: shared.feed.clone(), reports: reports.clone() };
         spawn(Box::pin(sender.run(webhooks_seen)));
     }

@@ -1,4 +1,5 @@
-//! One term of a leader (P21): recover, then process batches until the epoch is lost or the process ends.
+//! Runs one *term*, an uninterrupted period as leader (P21): recovers the state from the store, then processes batches
+//! of inputs until leadership is lost or the process ends.
 
 use std::sync::Arc;
 
@@ -36,8 +37,9 @@ async fn run_term(
     tasks: &Tasks,
     stop: &CancellationToken,
 ) -> Result<(), TermError> {
-    // Replaying a long journal takes longer than the epoch takes to expire: without renewals, two coordinators would
-    // take the epoch from each other for ever. If the epoch is lost anyway, the first transaction fails.
+    // Keep renewing the epoch (the claim to leadership) during recovery. Replaying a long journal takes longer than the
+    // epoch takes to expire: without renewals, two coordinators would take the epoch from each other for ever. If the
+    // epoch is lost anyway, the first transaction fails.
     let recovering = stop.child_token();
     tasks.spawn(recovering.clone().run_until_cancelled_owned(renew(shared.store.clone(), epoch)));
     let begun = begin(shared, epoch, commands, tasks, stop).await.map_err(unreadable);
@@ -58,7 +60,7 @@ async fn begin<'a>(
     let Started { handles, deliveries, reports, begun } = start(&shared, epoch, recovered.counters.outbox, tasks, stop);
     let mut writer = Writer::new(shared, epoch, recovered, handles);
     writer.begin().await?;
-    // If the receiver is gone, the leader's term has ended.
+    // Ignore a send error, which means that this coordinator has stopped leading.
     let _ = begun.send(());
     Ok((writer, Inputs::new(commands, reports, deliveries)))
 }

@@ -70,7 +70,7 @@ impl WebhookSender {
         }
         let (reply, saved) = oneshot::channel();
         let is_saved = self.reports.send(TaskResult::Documents { changes, reply }).await.is_ok() && saved.await.is_ok();
-        // If the results were not saved, the leader's term has ended and this task is about to be cancelled.
+        // If the results were not saved, this coordinator has stopped leading, and this task is about to be cancelled.
         Ok(if is_saved { NextPass::Now } else { NextPass::within(LOOK_AGAIN) })
     }
 }

@@ -49,7 +49,7 @@ impl Room {
         Some(Self {
             available: bytes(disk.f_bavail),
             free: bytes(disk.f_bfree),
-            // A file system without a limit reports no inodes at all.
+            // Treat a total of zero inodes as unlimited, which is how a file system without an inode limit reports it.
             inodes: if disk.f_files == 0 { u64::MAX } else { disk.f_ffree },
             part_bytes: (bytes(disk.f_blocks) / DISK_DIVISOR).min(BYTES_MAX) / PARTS,
         })

@@ -1,4 +1,4 @@
-//! The variables that name a bundle of certificates in PEM.
+//! Sets the environment variables that point programs to a PEM bundle of CA certificates.
 
 use std::io;
 use std::path::Path;

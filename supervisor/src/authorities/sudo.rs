@@ -50,7 +50,8 @@ impl SudoRule {
         if self.is_wanted.get() {
             let _ = fs::remove_file(LINK); // the command may have removed it
         }
-        // Once sudo is installed, the directory belongs to its package.
+        // Remove the rules directory that we created only if sudo is not installed. Once sudo is installed, the
+        // directory belongs to its package.
         if self.has_made_directory.take() && !Path::new("/etc/sudoers").exists() {
             let _ = fs::remove_dir(DIRECTORY); // the command may have put rules there
         }

@@ -1,4 +1,4 @@
-//! The processes that callers start in a sandbox.
+//! The request and reply types for the processes that callers start in a sandbox.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! `/dev`: a tmpfs of the container, with the nodes that the runtime made.
+//! Restores the container's `/dev` between commands. It is a tmpfs with the device nodes that the container runtime
+//! created.
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, OsStr};

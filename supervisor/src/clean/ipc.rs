@@ -1,4 +1,4 @@
-//! System V shared memory, message queues and semaphores.
+//! Removes the System V shared memory, message queues and semaphores that a command has left behind.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ const TABLES: [(IpcKind, &str, &str); 3] = [
 /// Removes every object in the container's IPC namespace.
 pub(super) fn remove_all() -> Result<(), String> {
     for (kind, path, id_column) in TABLES {
-        // A kernel without System V IPC has no such table.
+        // Skip a table that cannot be read, because a kernel without System V IPC has none.
         let Ok(table) = fs::read_to_string(path) else { continue };
         let found = objects(&table, id_column);
         if found.is_empty() {

@@ -81,7 +81,8 @@ impl Baseline {
         contents: &mut Option<Contents>,
         signals: &Signals,
     ) -> Result<(), String> {
-        // An `exec` through the Engine may run at any time.
+        // Kill all processes again, because an `exec` through the Engine can start one at any time. If there was one,
+        // the container must be restored again.
         self.is_restored &= !sys::signal_all(libc::SIGKILL);
         kill_all(signals)?;
         let beside_files = if self.is_restored { Ok(()) } else { self.restore_beside_files(&clean.volumes) };

@@ -1,4 +1,5 @@
-//! Directories that no snapshot keeps: declared VOLUMEs, tmpfs mounts (`/dev/shm` among them), and message queues.
+//! Between commands, cleans the directories that no snapshot keeps: declared VOLUMEs, tmpfs mounts (`/dev/shm` among
+//! them), and message queues.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -94,7 +95,8 @@ impl ScratchDir {
             let nanos = i64::try_from(self.stat.st_mtime_nsec).unwrap_or(0);
             files::set_mtime(&self.directory, self.stat.st_mtime, nanos).map_err(explain)?;
         }
-        // A default ACL, for instance, would change the modes of the next command's files.
+        // Fail if the directory's extended attributes have changed. A default ACL, for instance, would change the modes
+        // of the next command's files.
         if attributes::read(&self.directory).ok() != self.attributes {
             return Err("its extended attributes were changed".to_owned());
         }

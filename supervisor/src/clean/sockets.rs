@@ -94,8 +94,8 @@ fn look_into(
             FileType::Socket => files::unlink_unseen(&directory, name)?,
             FileType::RegularFile => {
                 let stat = rustix::fs::statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
-                // A commit does not write the image's files again. A file that is changed gets a new inode, and a new
-                // ctime.
+                // Count only the files with a recent ctime. A commit does not write the image's files again. A file
+                // that is changed gets a new inode, and a new ctime.
                 if latest_ms(stat.st_ctime, stat.st_ctime_nsec) >= began {
                     let number = |value: i64| u64::try_from(value).unwrap_or(0);
                     contents.add_file(&inside, number(stat.st_size), number(stat.st_blocks), stat.st_nlink);

@@ -54,7 +54,7 @@ fn restore(root: impl AsFd, path: &Path, original: &Original, contents: Option<&
     if original.kind() == FileType::Directory {
         return restore_directory(root, path, original);
     }
-    // A new inode keeps nothing that the step added, such as hard links or flags.
+    // Delete the file and create it again. A new inode keeps nothing that the step added, such as hard links or flags.
     let (directory, name) = clear(root, path)?;
     match original.kind() {
         FileType::RegularFile => {
@@ -100,7 +100,8 @@ fn restore_directory(root: impl AsFd, path: &Path, original: &Original) -> io::R
 fn set_settings(file: impl AsFd, original: &Original) -> Result<(), Errno> {
     let (user, group) = owner(original);
     fs::fchown(&file, user, group)?;
-    // Even a new file may have attributes, inherited from its directory's default ACL.
+    // Read the file's current attributes, in order to remove those that the original lacks. Even a new file may have
+    // attributes, inherited from its directory's default ACL.
     let mut others = attributes::read(&file)?;
     for (name, value) in &original.attributes {
         if others.remove(name).as_ref() != Some(value) {

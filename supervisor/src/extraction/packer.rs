@@ -127,7 +127,8 @@ impl<W: Write> Packer<W> {
         header.set_gid(metadata.gid);
         match link {
             Some(to) => self.tar.append_link(&mut header, &name, to)?,
-            // A file in a shared cache may shrink meanwhile, and the tar must stay readable.
+            // Pad the content with zeros to the size in the header. A file in a shared cache may shrink meanwhile, and
+            // the tar must stay readable.
             None => self.tar.append_data(&mut header, &name, content.chain(io::repeat(0)).take(size))?,
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! One entry of a step's `outputs`.
+//! Parses and matches one file pattern from a step's `outputs`.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! A secret in base64 and in URLs.
+//! Computes the base64 and URL-encoded forms of a secret, so that they are masked in output too.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
@@ -27,9 +27,10 @@ pub(super) fn base64_within(secret: &[u8]) -> Vec<String> {
     let mut forms = Vec::new();
     for before in 0..3_usize {
         let encoded = STANDARD_NO_PAD.encode([&[0; 2][..before], secret].concat());
-        // Only the characters that depend on nothing but the secret.
+        // Keep only the base64 characters that depend on the secret alone, and not on the bytes around it.
         let own = encoded.get((before * 8).div_ceil(6)..(before + secret.len()) * 8 / 6).unwrap_or_default();
-        // A line break may fall within the first few characters of the encoded secret.
+        // Also mask the form without its first characters, because a line break may fall within the first few
+        // characters of the encoded secret.
         for rest in (0..PART_BYTES_MIN).filter_map(|skipped| own.get(skipped..)) {
             forms.push(rest.to_owned());
             forms.push(rest.replace('+', "-").replace('/', "_"));

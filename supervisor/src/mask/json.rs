@@ -1,4 +1,5 @@
-//! The values inside a secret that is JSON, such as a service account's key.
+//! Extracts the values from a JSON secret, such as a service account's key, so that they are also masked when printed
+//! alone.
 
 use serde_json::Value;
 
@@ -39,7 +40,7 @@ pub(super) fn values(secret: &str) -> Vec<InnerValue> {
 }
 
 fn collect_in_text(text: &str, field: &str, values: &mut Vec<InnerValue>) {
-    // Editors on Windows begin a file with a byte order mark.
+    // Strip the byte order mark that editors on Windows put at the start of a file.
     let parsed = serde_json::from_slice::<Value>(text.trim_start_matches('\u{feff}').as_bytes());
     if let Some(document) = parsed.ok().filter(|document| !document.is_number()) {
         collect(document, field, values);
@@ -56,7 +57,7 @@ fn collect(value: Value, field: &str, values: &mut Vec<InnerValue>) {
         Value::Number(number) => number.to_string(),
         Value::String(text) => text,
     };
-    // Secret managers wrap a JSON document in a text field of their own.
+    // Parse each string as JSON too, because secret managers wrap a JSON document in a text field of their own.
     collect_in_text(&text, field, values);
     let is_credential = CREDENTIAL_WORDS.iter().any(|word| field.contains(word));
     let bytes_min = if is_credential { CREDENTIAL_BYTES_MIN } else { PART_BYTES_MIN };

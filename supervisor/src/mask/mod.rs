@@ -138,7 +138,7 @@ impl Masker {
                 Some(_) => shown.extend_from_slice(MASK),
                 None => shown.push(byte),
             }
-            // Secrets may overlap.
+            // Mask up to the end of whichever match reaches furthest, because secrets can overlap.
             self.covered = self.covered.max(longest.unwrap_or(0)).saturating_sub(1);
             at += 1;
         }

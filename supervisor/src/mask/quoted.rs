@@ -1,17 +1,18 @@
-//! A secret as shells, JSON and other formats write it between their quotes.
+//! Computes the escaped forms that a secret has in quoted strings of shells, JSON and other formats, so that they are
+//! masked in output too.
 
 /// How one format escapes a character. `None` means that the character is unchanged.
 type Escape = fn(char) -> Option<String>;
 
 const ESCAPES: [Escape; 23] = [
-    // Shells: `set -x`, `export -p`, `declare -p`, `printf %q`.
+    // The escapes that shells use in `set -x`, `export -p`, `declare -p`, `printf %q`.
     |c| (c == '\'').then(|| r"'\''".to_owned()),
     |c| (c == '\'').then(|| r#"'"'"'"#.to_owned()),
     |c| backslashed(c, "\"\\$`"),
     |c| backslashed(c, " !\"$&'()*,;<>?[\\]^`{|}"),
     |c| in_c(c, "'\\"),
     |c| in_c(c, "'\\").or_else(|| beyond_ascii(c, |byte| format!("\\{byte:03o}"))),
-    // JSON: as most write it, as Python does, as PHP does, as Go does, and within JSON.
+    // The escapes of JSON: the common form, those of Python, PHP and Go, and JSON nested in a JSON string.
     json,
     json_in_ascii,
     |c| backslashed(c, "/").or_else(|| json_in_ascii(c)),
@@ -22,10 +23,10 @@ const ESCAPES: [Escape; 23] = [
     |c| in_c(c, "\\"),
     |c| in_c(c, "\\").or_else(|| beyond_ascii(c, |byte| format!("\\x{byte:02x}"))),
     |c| in_c(c, "'\\").or_else(|| beyond_ascii(c, |byte| format!("\\x{byte:02x}"))),
-    // YAML and SQL; CSV.
+    // Doubled quotes: single ones in YAML and SQL, and double ones in CSV.
     |c| (c == '\'').then(|| "''".to_owned()),
     |c| (c == '"').then(|| "\"\"".to_owned()),
-    // XML, as in test reports: a text, an attribute; HTML.
+    // The entities in XML text and attributes, as in test reports, and in HTML.
     |c| entity(c, None, None),
     |c| entity(c, Some("quot"), None),
     |c| entity(c, Some("quot"), Some("apos")),

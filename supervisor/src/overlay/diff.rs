@@ -130,7 +130,7 @@ impl Diff {
         };
         diff.kept = 1;
         let layers = overlay.lower.iter().map(PathBuf::as_path).collect();
-        // The root merges all layers, whatever its attributes say.
+        // Never treat the root as opaque, because it merges all layers whatever its attributes say.
         let mut pending = vec![diff.enter(root, &before.details, Directory { opaque: false, ..now }, layers)?];
         while let Some(directory) = pending.pop() {
             diff.look_into(baseline, &directory, &mut pending)?;
@@ -182,7 +182,8 @@ impl Diff {
         self.count()?;
         let upper = baseline.overlay.upper.join(path);
         let prefix = baseline.overlay.prefix();
-        // If the directory is gone, a link may be in its place.
+        // Read the entry only if its parent directory still exists, because a symbolic link might have replaced that
+        // directory.
         let now = if above.now.is_some() { Entry::read(&upper, prefix)? } else { None };
         let of_image = || image::look_up(path, &above.layers, prefix);
         match (baseline.entries.get(path), now.unwrap_or(Entry::Whiteout)) {
@@ -190,7 +191,8 @@ impl Diff {
                 self.kept += 1;
                 self.idle += 1;
             }
-            // Another inode may mean that the directory was moved away, and a cache's mount with it.
+            // Require the directory to have the same inode as before. Another inode may mean that the directory was
+            // moved away, and a cache's mount with it.
             (Some(Entry::Directory(before)), Entry::Directory(now))
                 if before.inode == now.inode && (now.opaque || !before.opaque) =>
             {

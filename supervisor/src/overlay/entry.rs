@@ -1,4 +1,4 @@
-//! One file of a layer, with all that shows whether it has changed.
+//! Reads the metadata of one file in an overlay layer, which is used to detect whether the file has changed.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};

@@ -1,4 +1,4 @@
-//! The directories of a container's root, as `/proc/PID/mountinfo` names them.
+//! Finds the overlay directories that make up a container's root file system, by parsing `/proc/PID/mountinfo`.
 
 use std::fs;
 use std::io;

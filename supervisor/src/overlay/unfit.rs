@@ -1,4 +1,4 @@
-//! Why a container cannot be reset.
+//! The reasons why a container's files cannot be reset to those of the parent step for reuse.
 
 use std::io;
 use std::path::Path;

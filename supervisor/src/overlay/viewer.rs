@@ -29,7 +29,8 @@ pub fn serve(socket: &Path) {
     while let Ok(mut stream) = UnixStream::connect(socket)
         && stream.read_exact(&mut [0]).is_ok()
     {
-        // One large comparison must not hold up the others. The worker sees every error as the connection's end.
+        // Serve each connection in its own thread, so that one large comparison does not hold up the others. The worker
+        // sees every error as the connection's end.
         let _ = std::thread::Builder::new().spawn(move || serve_baseline(Connection(BufReader::new(stream))));
     }
 }

@@ -1,4 +1,4 @@
-//! What each call does.
+//! Handles the calls that a sandbox receives, such as starting a process or reading a file, and produces their replies.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::os::fd::AsFd as _;

@@ -1,4 +1,4 @@
-//! Describes what is at a path.
+//! Reads the metadata of a file, directory or link, for the replies to a sandbox's file calls.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
@@ -29,7 +29,7 @@ pub(super) fn of(path: &Path, names: &Names) -> io::Result<Entry> {
         group: names.of_group(own.gid()),
         modified_ms: own.mtime().saturating_mul(1000).saturating_add(own.mtime_nsec() / 1_000_000),
         target: target.map(|target| target.display().to_string()),
-        // Opening a device or a pipe has side effects.
+        // Read extended attributes only from regular files, because opening a device or a pipe has side effects.
         attributes: reached.filter(Metadata::is_file).and_then(|_| of_users(path)).unwrap_or_default(),
     })
 }

@@ -1,4 +1,5 @@
-//! Serves one file call. This code runs in a separate process, so it is allowed to block.
+//! Serves one call on a sandbox's files, such as a read, a write or a directory listing. This code runs in a separate
+//! process, so it is allowed to block.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -37,7 +38,7 @@ pub(super) fn serve(socket: BorrowedFd<'_>, view: &View, path: &str, action: Fil
         ErrorKind::NotFound => Cause::NotFound.because(format!("path '{}' does not exist", path.display())),
         _ => Failure::of(path.display(), error),
     };
-    // If this fails, the caller has left.
+    // Ignore a failure to send the reply, which means that the caller has disconnected.
     drop(call.reply(&done.unwrap_or_else(|error| Reply::Failed(failure(error)))));
 }
 
@@ -85,7 +86,7 @@ impl FileCall {
         let missing: Vec<&Path> = directory.ancestors().take_while(|above| !above.exists()).collect();
         for one in missing.into_iter().rev() {
             match fs::create_dir(one) {
-                // Another call has just created the directory.
+                // An existing directory is not an error: another call has just created it.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 made => made.and_then(|()| chown(one, Some(self.owner.uid), Some(self.owner.gid)))?,
             }

@@ -1,4 +1,4 @@
-//! Until when a sandbox runs, and whether its processes are stopped.
+//! Tracks when a sandbox expires, and whether its processes are paused.
 
 use std::rc::Rc;
 
@@ -51,7 +51,8 @@ impl Life {
         if self.pauses && self.until_ms.is_some_and(|until| now_ms >= until) {
             self.pause();
         }
-        // A process may have been woken by one of its own timers.
+        // Send SIGSTOP again while the sandbox is paused, because a process may have been woken by one of its own
+        // timers.
         if self.is_stopped() {
             sys::signal_all(libc::SIGSTOP);
         }

@@ -1,4 +1,4 @@
-//! One process that a caller has started: its streams, its output and its end.
+//! One process that a caller has started in a sandbox, with its standard streams, buffered output and exit status.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -161,7 +161,8 @@ impl Streams {
         if let Some(size) = start.terminal {
             let (own, theirs) = sys::open_terminal()?;
             resize(own.as_fd(), size)?;
-            // Programs open their terminal again by its name. Not every runtime allows changing the terminal's owner.
+            // Give the terminal to the user, because programs open it again by its name. Ignore a failure, because not
+            // every runtime allows changing its owner.
             let _ = fchown(&theirs, Some(Uid::from_raw(uid)), None);
             let streams = Self { input: Some(own.try_clone()?), outputs: [Some(own), None] };
             return Ok((streams, [theirs.try_clone()?, theirs.try_clone()?, theirs]));

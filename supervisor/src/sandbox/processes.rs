@@ -1,4 +1,4 @@
-//! The table of the processes that callers have started, and of those that have ended last.
+//! The table of the processes that callers have started in a sandbox, both running and recently ended.
 
 use std::collections::VecDeque;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};

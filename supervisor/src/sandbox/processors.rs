@@ -66,7 +66,8 @@ impl Processors {
         let idle_percent = |processor: &usize| {
             Some(self.idle_ms.get(processor)?.saturating_sub(*before.get(processor)?) * 100 / elapsed_ms)
         };
-        // Sandboxes that share a CPU see the same figures. Randomness keeps them from moving together.
+        // Choose among the free CPUs at random. Sandboxes that share a CPU see the same figures. Randomness keeps them
+        // from moving together.
         let random = RandomState::new();
         let mut free: Vec<usize> = sys::affinity(0).difference(&self.chosen).copied().collect();
         free.retain(|processor| idle_percent(processor).is_some_and(|idle| idle >= FREE_IDLE_PERCENT));

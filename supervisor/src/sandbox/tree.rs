@@ -1,4 +1,4 @@
-//! The processes of the container, as `/proc` lists them, and signals to many of them.
+//! Lists the container's processes from `/proc`, and sends signals to groups of them.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! What a sandbox has used in its last hour.
+//! Records a sandbox's resource usage over the last hour.
 
 use std::collections::VecDeque;
 

@@ -151,8 +151,9 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
     unsafe {
         libc::setsid();
         reset_signals();
-        // In a user namespace, the `/proc` files of a process that is not dumpable belong to the host's root. Until the
-        // program is executed, this process shows only a copy of the supervisor.
+        // Make the process dumpable, so that it can write its OOM score. In a user namespace, the `/proc` files of a
+        // process that is not dumpable belong to the host's root. Until the program is executed, this process shows
+        // only a copy of the supervisor.
         libc::prctl(libc::PR_SET_DUMPABLE, 1, 0, 0, 0);
         if raise_oom_score() < 0 {
             return AT_SETUP;
@@ -167,7 +168,8 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
             return AT_SETUP;
         }
         if plan.keeps_orphans {
-            // Older gVisors refuse this. Orphans are then known by their session alone.
+            // Become the subreaper for orphaned descendants. Older versions of gVisor refuse this call, and orphans are
+            // then identified by their session alone.
             libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
         }
         // Change the directory while still root: the step's user may have a working directory that only root can enter.

@@ -1,4 +1,4 @@
-//! Signals and children.
+//! Wraps the system calls for signals and child processes.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -104,7 +104,7 @@ pub(crate) fn signal_all(signal: libc::c_int) -> bool {
 
 /// Hides this process's memory and descriptors from other processes of the same user: the step may run as that user.
 pub(crate) fn hide() {
-    // The call cannot fail with this value.
+    // Ignore the result, because setting `NotDumpable` cannot fail.
     let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
 }
 
@@ -154,7 +154,8 @@ pub(crate) fn acting_as<T>(uid: u32, gid: u32, act: impl FnOnce() -> T) -> T {
     let done = act();
     // SAFETY: the arguments are plain integers.
     unsafe { (libc::seteuid(0), libc::setegid(0)) };
-    // The kernel resets the dumpable flag whenever the effective ids change.
+    // Make the supervisor non-dumpable again, because the kernel resets the dumpable flag whenever the effective ids
+    // change.
     hide();
     done
 }

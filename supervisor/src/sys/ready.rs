@@ -1,4 +1,4 @@
-//! What a poll has found.
+//! The file descriptors that a `poll` call has reported as ready.
 
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, RawFd};
 

@@ -1,4 +1,4 @@
-//! Pseudo-terminals.
+//! Wraps the system calls for pseudo-terminals, which interactive processes in a sandbox use.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};

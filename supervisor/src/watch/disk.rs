@@ -151,7 +151,7 @@ impl Disk {
         let inodes_before = std::mem::take(&mut self.free_inodes);
         for (place, before) in &mut self.places {
             let Ok(disk) = rustix::fs::statvfs(place.as_str()) else { continue };
-            // Root may also use the reserved blocks.
+            // Track the free blocks as well as the available ones, because root can also write to the reserved blocks.
             let [all, free, available] =
                 [disk.f_blocks, disk.f_bfree, disk.f_bavail].map(|it| it.saturating_mul(disk.f_frsize));
             self.bound = self.bound.saturating_add(before.replace(free).unwrap_or(free).saturating_sub(free));

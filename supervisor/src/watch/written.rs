@@ -100,7 +100,8 @@ fn deleted_but_open() -> u64 {
         sys::acting_as(owner.uid(), owner.gid(), || {
             for path in fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path()) {
                 if let Some(file) = fs::metadata(&path).ok().filter(fs::Metadata::is_file)
-                    // The link count cannot identify a deleted file, because gVisor leaves it at 1.
+                    // Recognize a deleted file by the suffix of its link in `/proc`. The link count cannot identify a
+                    // deleted file, because gVisor leaves it at 1.
                     && fs::read_link(&path).is_ok_and(|name| name.as_os_str().as_encoded_bytes().ends_with(b" (deleted)"))
                     && is_on_disk(rustix::fs::statfs(&path))
                     && seen.insert((file.dev(), file.ino()))

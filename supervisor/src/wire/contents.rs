@@ -58,7 +58,8 @@ impl Contents {
 
     /// Adds a regular file, as `stat` describes it: its length, its blocks of 512 bytes, and its number of hard links.
     pub fn add_file(&mut self, path: &Path, bytes: u64, blocks: u64, links: u64) {
-        // A commit writes a file once, and this is called for each of its names.
+        // Divide the size by the number of hard links. A commit writes a file once, but this function is called for
+        // each of its names.
         self.bytes += bytes / links.max(1);
         let stored = blocks * 512;
         if bytes.saturating_sub(stored) >= HOLES_BYTES_MIN {

@@ -1,4 +1,4 @@
-//! What a command gets for as long as it runs.
+//! The message types that describe what the supervisor provides to a command while it runs, such as secrets and caches.
 
 use std::fmt;
 

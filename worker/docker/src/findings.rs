@@ -1,5 +1,5 @@
-//! What a worker found out about an Engine by starting a container. The worker of the next local run need not repeat
-//! the test.
+//! Saves what a worker learned about a Docker Engine from a test container, such as whether IPv6 works. The worker of
+//! the next local run need not repeat the test.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

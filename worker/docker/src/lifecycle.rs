@@ -1,5 +1,5 @@
-//! A step's container, from its creation to its removal: with a supervisor and a pooled network namespace where they
-//! work.
+//! Creates and removes a step's container. The container gets a supervisor and a pooled network namespace if the Engine
+//! supports them.
 
 use std::io::Cursor;
 use std::time::Duration;
@@ -60,7 +60,7 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
     body.network_disabled = is_bare.then_some(true);
     let created = parts.supervisors.create(spec.name.as_str(), body, config, spec.resources).await;
     if created.is_err() {
-        // Nothing has run in the namespace.
+        // Return the network namespace to the pool as clean, because nothing has run in it.
         parts.namespaces.give_back(&spec.name, true).await;
     }
     created.map_err(|error| containers::create_error(error, spec))?;
@@ -86,7 +86,7 @@ async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str)
     made.retain(|path| containers::mount_points(&spec.shape).any(|mount| mount != path && mount.starts_with(path)));
     let tar = Cursor::new(direct::directories_of_root(&made));
     match parts.supervisors.inject(&spec.name, Some(user), "/", tar).await {
-        // There is no such user: the start will fail, and say so.
+        // Ignore an unknown user here, because the command's start will fail and report it.
         Err(error) if error.class() == ErrorClass::Request => Ok(()),
         injected => injected,
     }

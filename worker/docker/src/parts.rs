@@ -1,4 +1,5 @@
-//! What a [`DockerEngine`](super::DockerEngine) consists of.
+//! The components that the methods of a [`DockerEngine`](super::DockerEngine) share, such as its API client,
+//! supervisors and network namespaces.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};

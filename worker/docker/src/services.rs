@@ -71,7 +71,8 @@ impl ServiceContainers {
         }
         match containers::create(&self.api, &name, body).await {
             Err(EngineError::Refused { status: 409, reason, .. }) if reason.contains("is already in use") => {
-                // The Engine would restart a container that has already ended.
+                // Start only a container that has never run, because the Engine would restart a container that has
+                // already ended.
                 if self.api.inspect(&name).await?.state.and_then(|state| state.status) != Some(Status::CREATED) {
                     return Ok(());
                 }
@@ -96,7 +97,8 @@ impl ServiceContainers {
         probe: &Probe,
         is_wrapped: bool,
     ) -> Result<Probed, EngineError> {
-        // The step's container has the supervisor's binary, whatever the images have.
+        // Run port and HTTP probes in the step's container, which has the supervisor's binary whatever tools the images
+        // contain.
         let by_supervisor = |port: &u16, path: Option<&String>| {
             let argv = [format!("{MOUNTED_AT}/supervisor"), "probe".to_owned(), service.to_owned(), port.to_string()];
             (step.to_string(), argv.into_iter().chain(path.cloned()).collect())
@@ -113,7 +115,8 @@ impl ServiceContainers {
             Ok((0, _)) => Ok(Probed::Ready),
             Ok((code, output)) if output.is_empty() => Ok(Probed::NotReady(format!("exit code {code}"))),
             Ok((_, output)) => Ok(Probed::NotReady(output)),
-            // The service may end at any moment, and Engines report that with many different errors.
+            // Treat these errors as "not ready". The service may end at any moment, and Engines report that with many
+            // different errors.
             Err(error @ (EngineError::Slow { .. } | EngineError::Refused { .. })) => {
                 Ok(Probed::NotReady(error.to_string()))
             }

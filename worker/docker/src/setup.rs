@@ -141,7 +141,7 @@ async fn pool_namespaces(parts: &Parts) {
 }
 
 async fn use_supervisors(parts: &Parts) {
-    // A crash may have left directories. They are listed before steps can make new ones.
+    // List the container directories that a crash might have left behind, before steps can create new ones.
     let directories = parts.supervisors.directories().await;
     parts.supervisors.set_way(Some(ExecMode::Supervised));
     if let (Some(directories), Ok(containers)) = (directories, parts.api.list_containers(None).await) {
@@ -171,14 +171,14 @@ async fn try_supervisor(parts: &Parts) -> Result<(), String> {
     let mut tries = 0;
     parts.ipv6.set(true);
     loop {
-        // Boxed because it is large.
+        // The future is boxed because it is large.
         let Err(error) = Box::pin(parts.namespaces.first()).await else { return Ok(()) };
         let failed_to_start = matches!(error, EngineError::Refused { operation: "start", .. });
         if failed_to_start && parts.supervisors.leave_oom_score() {
             tracing::debug!(%error, "trying a supervisor without an OOM score");
             continue;
         }
-        // An Engine that does not answer says nothing about supervisors.
+        // Do not count a try in which the Engine was unreachable, because it does not show whether supervisors work.
         let is_away = matches!(error, EngineError::Unreachable { .. });
         tries += u32::from(!is_away);
         if !is_away && (error.class() != ErrorClass::Retry || tries >= TRIES) {

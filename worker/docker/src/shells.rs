@@ -42,7 +42,8 @@ impl Shells for DockerEngine {
             working_dir: given(&command.workdir),
             tty: Some(terminal.is_some()),
             attach_stdin: Some(true),
-            // Otherwise the Engine holds back Ctrl-P, which may begin its sequence for detaching.
+            // Set an unlikely key sequence for detaching. Otherwise the Engine holds back Ctrl-P, which may begin its
+            // sequence for detaching.
             detach_keys: Some("ctrl-@,ctrl-^,ctrl-@,ctrl-^".to_owned()),
             ..ExecConfig::default()
         };

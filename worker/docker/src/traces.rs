@@ -51,7 +51,7 @@ pub(super) async fn have_left(api: &Api, mut workers: Vec<WorkerId>) -> Result<B
     }
     let snapshots = snapshots::list(api).await?;
     let has_snapshot = |worker: &WorkerId| {
-        // Repository names are lower case; worker ids need not be.
+        // Convert the worker's id, because a repository name must be in lower case.
         let prefix = format!("longshore/{}:", worker.as_str().to_ascii_lowercase());
         snapshots.iter().any(|snapshot| snapshot.as_str().starts_with(&prefix))
     };

@@ -1,4 +1,5 @@
-//! Containers, and the commands that run in them.
+//! The Engine's interface for creating and removing containers, and the types that describe a container and its
+//! commands.
 
 use std::fmt;
 use std::time::Duration;

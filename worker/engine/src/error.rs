@@ -1,4 +1,4 @@
-//! What can go wrong with an Engine, and what to do about it.
+//! The errors of a container Engine, classified by how the caller should react, for example with a retry.
 
 use std::time::Duration;
 

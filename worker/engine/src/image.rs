@@ -1,4 +1,4 @@
-//! Images, and the snapshots among them.
+//! The types that describe an Engine's images, including the snapshots that are committed from containers.
 
 use longshore_protocol::{ImageHash, SnapshotId};
 use tokio::sync::mpsc;

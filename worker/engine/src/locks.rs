@@ -31,7 +31,7 @@ impl<K: Ord + Clone> Locks<K> {
             free
         };
         while !self.0.send_if_modified(take) {
-            // Cannot fail: `self` holds the sender.
+            // Waiting cannot fail, because `self` holds the channel's sender.
             let _ = changes.changed().await;
         }
         Locked { locks: self, names }

@@ -1,4 +1,4 @@
-//! What sandboxes need of an Engine (P34).
+//! The operations that a container Engine must provide for sandboxes (P34).
 
 use std::io;
 

@@ -38,7 +38,7 @@ impl Section {
     /// Appends to a temporary file, unless that would fill the disk. Blocks.
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let disk = rustix::fs::fstatvfs(&*self.file)?;
-        // Some file systems report no size at all.
+        // Skip the check for free space on a file system that reports no size at all.
         if disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < RESERVE_BYTES + bytes.len() as u64 {
             return Err(io::ErrorKind::StorageFull.into());
         }

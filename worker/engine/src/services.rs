@@ -1,4 +1,4 @@
-//! The containers that run beside a step.
+//! The Engine's interface for service containers, such as a database, that run beside a step.
 
 use std::future::Future;
 

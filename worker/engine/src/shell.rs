@@ -1,4 +1,4 @@
-//! What debug sessions need of an Engine (P31).
+//! The operations that a container Engine must provide for debug sessions (P31).
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Commits containers, and lists and removes the results.
+//! Commits containers as snapshots, and lists and removes snapshots.
 
 use longshore_protocol::SnapshotId;
 

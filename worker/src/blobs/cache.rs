@@ -133,7 +133,7 @@ fn trim(dir: &Path, bytes_max: u64) {
         if total <= bytes_max && count <= FILES_MAX {
             break;
         }
-        // Another download may have removed the file just now.
+        // Ignore a failed removal, because another download may have removed the file just now.
         drop(fs::remove_file(path));
         count -= 1;
         total -= bytes;

@@ -68,7 +68,7 @@ impl Blobs {
             }
             reader_open = reader_open && sink.write_all(&piece).await.is_ok();
         };
-        // The store drops a damaged blob, so the next submit uploads it again.
+        // Ask the store to verify its copy. The store drops a damaged blob, so the next submit uploads it again.
         if let Err(error) = Box::pin(self.store.verify(&source.blob)).await {
             tracing::debug!(%error, "cannot have a damaged source checked");
         }

@@ -1,4 +1,4 @@
-//! Connects a session to its user through the coordinator ([`longshore_protocol::debug`] shows how).
+//! Connects a debug session to its user through the coordinator ([`longshore_protocol::debug`] shows how).
 
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Restores the files for a session: the step's own files if they exist, and otherwise its parent's. Ancestors whose
-//! files are gone are run again, as in a rebuild (P20), starting from the nearest snapshot or from the image.
+//! Restores the files for a debug session: the step's own files if they exist, and otherwise its parent's. Ancestors
+//! whose files are gone are run again, as in a rebuild (P20), starting from the nearest snapshot or from the image.
 
 use longshore_engine::{Engine, Entrypoint, ExitStatus, Running};
 use longshore_protocol::debug::{DebugOrder, Lineage, PastStep};
@@ -85,7 +85,7 @@ async fn start_from<E: Engine>(scratch: &mut Scratch<'_, E>, step: &PastStep, us
 /// Pulls or builds the image, unless the Engine already has it.
 async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &User) -> Result<String, Failed> {
     let root = lineage.ancestors.first().unwrap_or(&lineage.step);
-    // A session looks at a past run, so it has no use for a newer image.
+    // Pull only missing images. A debug session looks at a past run, so it has no use for a newer image.
     let rules = ImageRules { policy: Some(PullPolicy::Missing), ..ImageRules::default() };
     let images = RunImages { context, run: lineage.run, rules };
     let Some(build) = &root.spec.features.build else {

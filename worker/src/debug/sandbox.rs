@@ -1,5 +1,5 @@
-//! The session's container as a sandbox (P34): what the user sends becomes [calls](longshore_supervisor::calls) to its
-//! supervisor.
+//! Runs a debug session's container as a sandbox (P34): what the user sends becomes
+//! [calls](longshore_supervisor::calls) to its supervisor.
 
 use std::io;
 

@@ -97,7 +97,7 @@ impl<'a, E: Engine> Scratch<'a, E> {
         };
         self.container = Some(spec.clone());
         container::create(self.context, &spec).await?;
-        // The snapshot's files remain for as long as the container exists.
+        // The session's snapshot can be removed now. The snapshot's files remain for as long as the container exists.
         self.remove_own_snapshot().await;
         Ok(spec.name)
     }

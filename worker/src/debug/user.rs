@@ -1,4 +1,4 @@
-//! The user of a session, who gets its output and may leave at any time.
+//! The connection to the user of a debug session, who receives its output and can disconnect at any time.
 
 use longshore_engine::EngineError;
 use longshore_protocol::Outcome;

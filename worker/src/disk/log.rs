@@ -83,7 +83,8 @@ impl RecordLog {
         let mut records = Records::default();
         let mut rest = &bytes[..];
         while let Some((payload, behind)) = next_frame(rest) {
-            // No crash leaves a whole frame with unreadable contents: another version wrote it, or the disk is failing.
+            // An unreadable entry is a fatal error. No crash leaves a whole frame with unreadable contents: another
+            // version wrote it, or the disk is failing.
             let bad = |error: longshore_protocol::wire::Unreadable| WorkerError::BadState {
                 path: path.clone(),
                 reason: error.to_string(),
@@ -119,7 +120,8 @@ impl RecordLog {
             queue.waiting.push(answer);
         }
         let mut file = Arc::clone(&self.file).lock_owned().await;
-        // The caller that held the file's lock before may have written this entry too.
+        // Check whether the entry is already written. The caller that held the file's lock before may have written this
+        // entry too.
         if let Ok(answer) = answered.try_recv() {
             return answer;
         }
@@ -150,7 +152,7 @@ impl LogFile {
         for waiting in waiting {
             let answer =
                 written.as_ref().map(|&()| ()).map_err(|error| io::Error::new(error.kind(), error.to_string()));
-            // A caller that gave up waiting does not need the answer.
+            // Ignore a send error, because a caller that gave up waiting does not need the answer.
             let _ = waiting.send(answer);
         }
     }

@@ -44,7 +44,7 @@ use crate::error::WorkerError;
 #[derive(Debug)]
 pub(crate) struct Disk {
     dir: PathBuf,
-    // INVARIANT: locked until this is dropped or the process is killed.
+    // INVARIANT: this file stays locked until the struct is dropped or the process is killed.
     lock: File,
 }
 
@@ -88,7 +88,8 @@ impl Disk {
     /// Creates the directory if it is missing, and locks it. P10: one process uses it at a time.
     pub(crate) fn open(dir: &Path) -> Result<Self, WorkerError> {
         for part in [dir.to_owned(), dir.join(spool::DIR), dir.join(ENGINE)] {
-            // 0700: output may contain what other users must not see.
+            // Create the directories with mode 0700, because steps' output can contain data that other users must not
+            // see.
             let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&part);
             created.map_err(|source| WorkerError::State { path: part, source })?;
         }

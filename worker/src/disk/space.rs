@@ -44,7 +44,7 @@ impl SpoolSpace {
     }
 
     pub(crate) fn of(bytes: u64) -> Arc<Self> {
-        // A semaphore can count more units than any disk has.
+        // Capping the number of units is harmless, because a semaphore can count more units than any disk has.
         let units = u32::try_from(bytes / UNIT_BYTES).unwrap_or(u32::MAX);
         let units = units.min(u32::try_from(Semaphore::MAX_PERMITS).unwrap_or(u32::MAX));
         Arc::new(Self { free: Semaphore::new(units as usize), units, waiting: watch::Sender::new(0) })

@@ -287,7 +287,7 @@ fn decode_payload(payload: &[u8]) -> Option<Frame> {
 /// Truncates a last frame that a crash left incomplete. Returns the first position that was not freed, and the end.
 pub(crate) fn recover(path: &Path) -> io::Result<[Position; 2]> {
     let file = match File::options().read(true).write(true).open(path) {
-        // The file is created with the first line.
+        // A missing spool file means that there is no output, because the file is created with the first line.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok([Position::default(); 2]),
         file => file?,
     };

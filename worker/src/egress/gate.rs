@@ -175,7 +175,8 @@ impl Gate {
 /// Whether an address belongs to this host. Only a local address can be bound, and a packet to a local address has that
 /// same address as its source. No packet is sent.
 fn is_of_this_host(address: IpAddr) -> bool {
-    // With `ip_nonlocal_bind`, any address can be bound, but a non-local address then has no route.
+    // Connect as well as bind. With `ip_nonlocal_bind`, any address can be bound, but a non-local address then has no
+    // route.
     UdpSocket::bind((address, 0)).is_ok_and(|socket| socket.connect((address, 9)).is_ok())
 }
 

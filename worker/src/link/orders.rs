@@ -65,7 +65,7 @@ async fn commit_files<E: Engine>(
     sandbox: &Served,
     snapshot: &SnapshotId,
 ) -> Result<Reply, Failure> {
-    // The name comes from outside the worker, so check it.
+    // Check that the snapshot's name belongs to this worker, because the name comes from outside.
     if !snapshot.owner().is_some_and(|owner| owner.eq_ignore_ascii_case(context.id.as_str())) {
         return Err(Cause::Invalid.because(format!("{snapshot} is no name for a snapshot of this worker")));
     }

@@ -139,7 +139,8 @@ impl<'a, E: Engine> Sender<'a, E> {
         }
         let stored = self.index.iter().rfind(|position| is_before(position, progress.stored));
         let stored = stored.copied().unwrap_or(self.index[0]);
-        // Stored output is not sent again, and freed output cannot be read.
+        // Continue from the position that the coordinator has stored. Stored output is not sent again, and freed output
+        // cannot be read.
         if progress.resends != self.resends || self.next.byte < stored.byte {
             self.resends = progress.resends;
             self.next = stored;
@@ -283,13 +284,13 @@ async fn other_news(
         if scarce {
             return std::future::pending().await;
         }
-        // Cannot fail, because `attempt.share` keeps the channel open.
+        // Waiting cannot fail, because `attempt.share` keeps the channel open.
         let _ = attempt.share.waiting().wait_for(|waiting| *waiting > 0).await;
     };
     tokio::select! {
         biased;
         () = becomes_scarce => {}
-        // Cannot fail, because `attempt` keeps the channel open.
+        // Waiting cannot fail, because `attempt` keeps the channel open.
         _ = partials.changed() => *partials_due = true,
     }
 }

@@ -101,7 +101,8 @@ impl SpoolWriter {
                     }
                     self.write_pieces(&mut pieces, acked, over).await?;
                 }
-                // The Engine is lost: no more output comes, and the sending end may never close.
+                // Close the channel from this side. The Engine is lost: no more output comes, and the sending end may
+                // never close.
                 () = stop_reading.cancelled(), if !output.is_closed() => output.close(),
                 () = self.partials.due() => {}
             }
@@ -128,7 +129,8 @@ impl SpoolWriter {
                 self.flush(acked).await?;
             }
             if let Some(over) = over.filter(|_| self.file.unsynced_bytes() >= UNSYNCED_BYTES_MAX) {
-                // The last output of a command that has ended must not wait for a slow disk.
+                // Stop waiting for the sync when the command ends. The last output of a command that has ended must not
+                // wait for a slow disk.
                 over.run_until_cancelled(self.file.sync()).await.transpose()?;
             }
         }

@@ -90,7 +90,8 @@ async fn adopt_attempt<E: Engine>(
     tracing::info!(attempt = %fence, what, "adopted an attempt");
     let attempt = context.attempts.adopt(record, progress);
     if matches!(state, FoundState::Command { .. }) {
-        // The record may not say that the command is running, if the crash came before that entry was written.
+        // Mark the attempt as running. The record may not say that the command is running, if the crash came before
+        // that entry was written.
         context.attempts.set_phase(key, Phase::Running);
     }
     let taken = record.taken.clone().map(Box::new);
@@ -116,7 +117,8 @@ async fn state_after_reboot<E: Engine>(
         Some(result) if is_removed => ("ended", FoundState::Result(result)),
         _ if record.handed_back => ("handed_back", FoundState::Lost(InfraCause::HandedBack.into())),
         _ => {
-            // Record this for the next incarnation, which will not know about the reboot.
+            // Record the attempt as having started, for the worker's next process, which will not know about the
+            // reboot.
             context.attempts.running(&record.record().claim, record.image).await;
             ("lost", FoundState::Lost("its host was restarted".into()))
         }

@@ -166,7 +166,7 @@ impl<E: Engine> Controller<'_, E> {
                 }
             }
             Control::Cancel { claim, by, at_once } => {
-                // Changes nothing if the attempt has finished, was settled or was never accepted.
+                // A cancel changes nothing if the attempt has finished, was settled or was never accepted.
                 let _ = attempts.stop(AttemptKey::of(&claim), StopReason::Cancelled(by));
                 if at_once {
                     attempts.stop_collecting(AttemptKey::of(&claim));

@@ -61,7 +61,7 @@ async fn save<E: Engine>(context: &Context<E>, mut uses: watch::Receiver<BTreeMa
     loop {
         tokio::select! {
             biased;
-            // Cannot fail: `context` holds the sender.
+            // Waiting cannot fail, because `context` holds the channel's sender.
             _ = uses.changed() => {}
             () = context.shutdown.stopped.cancelled() => return,
         }
@@ -100,7 +100,7 @@ async fn remove_round<E: Engine>(context: &Context<E>) {
                 context.host_caches.forget(&cache);
                 disk_watch::measure(context).await;
             }
-            // A container is using the cache or image.
+            // A container is using the cache or image, so mark it as recently used.
             Ok(false) => context.host_caches.note_use(&cache),
             Err(error) => tracing::warn!(name = cache.name(), %error, "cannot remove a cache or image"),
         }

@@ -26,7 +26,7 @@ pub(super) async fn serve<E: Engine>(context: Arc<Context<E>>, listener: TcpList
     let stopped = context.shutdown.stopped.clone();
     let router = Router::new()
         .route("/metrics", get(metrics))
-        // Always ok: a lost broker or Engine comes back without a restart of the worker.
+        // The health check always succeeds, because a lost broker or Engine comes back without a restart of the worker.
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .with_state(context);

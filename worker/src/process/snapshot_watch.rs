@@ -53,7 +53,8 @@ async fn follow<E: Engine>(context: &Context<E>, mut changes: mpsc::Receiver<Sna
                 Some(change) => context.snapshots.apply(change),
                 None => return,
             },
-            // An Engine that went away sends no more events, and a TCP connection may not show that.
+            // Stop following events when the Engine becomes unreachable. An Engine that went away sends no more events,
+            // and a TCP connection may not show that.
             _ = reachable.wait_for(|reachable| !*reachable) => return,
         }
     }

@@ -1,4 +1,4 @@
-//! [`Worker`]: one process beside one Engine, from its start to its end.
+//! Starts, runs and shuts down a [`Worker`], the process that runs steps on one container Engine.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -227,7 +227,7 @@ async fn start<E: Engine>(
     context.attempts.request_leases(BootTime::now()); // P18: before `hello` lists the attempts
     let hello = context.reporter.send(Event::Hello(hello(context))).await;
     adopt::resume(context, adopted).await;
-    // The configuration may allow fewer parked containers than before.
+    // Evict surplus containers, because the configuration may allow fewer parked containers than before.
     let evicting = Arc::clone(context);
     context.cleanups.start_now(async move { evict::evict_surplus(&evicting, Kind::Parked).await });
     tasks.spawn(evict::evict_expired(Arc::clone(context)));

@@ -43,7 +43,8 @@ impl Pass {
             request = request.bearer_auth(token);
         }
         let answer = http::send(request.json(&PassRequest { key: key.public(), pool: pool.clone() }), None).await?;
-        // Either the coordinator is older than 0.3.0, or the worker has no token because its steps need no blobs.
+        // Continue without a pass. Either the coordinator is older than 0.3.0, or the worker has no token because its
+        // steps need no blobs.
         if answer.status() == StatusCode::NOT_FOUND || (token.is_none() && answer.status() == StatusCode::UNAUTHORIZED)
         {
             return Ok(Answer::default());

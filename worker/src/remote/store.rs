@@ -57,7 +57,8 @@ impl BlobStore {
         let address = coordinator.as_ref().map_or("", |coordinator| &coordinator.url);
         let unusable = |reason: String| WorkerError::Blobs { reason };
         let client = longshore_protocol::http::for_address(address).map_err(|error| unusable(error.to_string()))?;
-        // The coordinator never redirects. Following a redirect would send the token to another server.
+        // Do not follow redirects. The coordinator never redirects. Following a redirect would send the token to
+        // another server.
         let client = client.redirect(reqwest::redirect::Policy::none()).connect_timeout(http::CONNECT_MAX).build();
         let client = client.map_err(|error| unusable(error.to_string()))?;
         let pass = coordinator.map(|coordinator| Pass::new(client.clone(), coordinator));
@@ -68,7 +69,8 @@ impl BlobStore {
     /// stays as it is.
     pub(crate) async fn check_token(&self) {
         let BlobSource::Http { coordinator, token } = &self.source else { return };
-        // A worker without a token may be intended for steps that need no blobs.
+        // Skip the check for a worker that has no token and was never refused. It might be intended for steps that need
+        // no blobs.
         if token.is_none() && !*self.refused.borrow() {
             return;
         }

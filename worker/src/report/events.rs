@@ -28,7 +28,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, mut queue: EventQue
             return;
         }
         for Queued { confirmed, .. } in batch.drain(..) {
-            // Most callers do not wait for the confirmation.
+            // Ignore a send error, because most callers do not wait for the confirmation.
             let _ = confirmed.send(());
         }
     }

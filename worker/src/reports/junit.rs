@@ -183,7 +183,7 @@ impl Parser {
         let of_suite = || self.suite().map(|suite| suite.name.clone());
         let name = attribute(element, "name");
         let ms = milliseconds(&attribute(element, "time"));
-        // jest-junit repeats the name as the class.
+        // Ignore a class name that equals the test's name, which is what jest-junit writes.
         let suite = Some(attribute(element, "classname")).filter(|it| !it.is_empty() && *it != name).or_else(of_suite);
         TestCase { suite: suite.unwrap_or_default(), name, ms, state: declared_state(element), ..TestCase::default() }
     }

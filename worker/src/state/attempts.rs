@@ -106,7 +106,7 @@ impl Attempts {
                 Ok(Some(self.insert(record, parent_of(&job.base), Secrets::of(job), SpoolProgress::default())))
             }
             Err(error) => {
-                // The entry may have reached the disk despite the error.
+                // Cancel the claim's entry in the record log, because it might have reached the disk despite the error.
                 self.append(Entry::Forgotten { claim }).await;
                 Err(error)
             }
@@ -250,8 +250,8 @@ impl Attempts {
         let boxed = Box::new(finished.clone());
         let entry = Entry::Finished { finished: boxed.clone(), parked: parked.cloned().map(Box::new) };
         if let Err(error) = self.log.append(entry, Durable::Host).await {
-            // The result is still reported from memory. It would only be lost if the worker crashed before `settled`
-            // arrives.
+            // Only log the failed write. The result is still reported from memory. It would only be lost if the worker
+            // crashed before `settled` arrives.
             tracing::error!(%error, "cannot write the record of a finished attempt");
         }
         let mut table = self.lock();

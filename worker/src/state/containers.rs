@@ -1,4 +1,4 @@
-//! Which of the containers that bear this worker's name are in use. The sweep removes the others.
+//! Tracks which of this worker's containers are in use. The periodic sweep removes the worker's other containers.
 
 use std::collections::BTreeSet;
 

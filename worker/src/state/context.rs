@@ -251,7 +251,7 @@ impl<E: Engine> Context<E> {
 
     /// Waits until the Engine answers.
     pub(crate) async fn engine_back(&self) {
-        // Cannot fail: `self` holds the sender.
+        // Waiting cannot fail, because `self` holds the channel's sender.
         let _ = self.reachable.subscribe().wait_for(|reachable| *reachable).await;
     }
 

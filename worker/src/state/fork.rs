@@ -1,4 +1,5 @@
-//! Which steps may use one container in turn.
+//! Identifies the steps that start from the same files with the same container settings, and so can reuse one container
+//! in turn.
 
 use longshore_protocol::SnapshotId;
 use longshore_protocol::fit::MadeWith;

@@ -53,7 +53,8 @@ impl<'a, E: Engine> RunImages<'a, E> {
         self.context.note_pulls();
         match &mut found {
             Ok(found) => self.context.host_caches.note_image(found.image.hash),
-            // The coordinator knows the image by the name that the run uses for it.
+            // Put the run's own name for the image into the error, because the coordinator knows the image by that
+            // name.
             Err(EngineError::RateLimited { reference, .. }) => name.clone_into(reference),
             Err(_) => {}
         }

@@ -214,7 +214,8 @@ impl Pool {
                 return None;
             }
             let (mut locked, ..) = select_all(locks).await;
-            // The container may have been chosen for eviction during its reset.
+            // Check that the container is still available. The container may have been chosen for eviction during its
+            // reset.
             let stays = self.staying(Kind::Spare).iter().any(|row| Arc::ptr_eq(row, &locked.row));
             if stays {
                 self.forget(&locked.row);

@@ -92,7 +92,7 @@ impl Reporter {
 
     async fn push(&self, content: Content, linger: Duration) -> Confirmation {
         let (confirmed, confirmation) = oneshot::channel();
-        // Fails when the worker has ended: then the confirmation fails too.
+        // Ignore a send error, which means that the worker has ended. The returned confirmation then fails too.
         let _ = self.queue.send(Queued { content, linger, confirmed }).await;
         confirmation
     }

@@ -77,7 +77,8 @@ impl<E: Engine> Context<E> {
             let Err(error) = published else { return true };
             tracing::info!(%error, what, "messages were not confirmed and are sent again");
             if matches!(error, PublishError::Returned { .. }) {
-                // Somebody deleted the queue. If it cannot be declared, the next publish fails too.
+                // Declare the queues again, because somebody has deleted one. If it cannot be declared, the next
+                // publish fails too.
                 let queues = self.topology.of_worker(&self.id, &self.config.pool);
                 if let Err(error) = self.broker.declare(&queues).await {
                     tracing::warn!(%error, "cannot declare the worker's queues again");

@@ -86,7 +86,7 @@ impl Stop {
                 return found;
             }
             if self.0.changed().await.is_err() {
-                // The attempt left the table: no request can come any more.
+                // Wait forever. The attempt has left the worker's table, so no stop request can come any more.
                 std::future::pending::<()>().await;
             }
         }

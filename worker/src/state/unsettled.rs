@@ -70,7 +70,7 @@ impl UnsettledValues {
 
     /// Waits until the unsettled values are so large that the worker must stop claiming jobs.
     pub(crate) async fn too_many(&self) {
-        // Cannot fail: `self` is the sender.
+        // Waiting cannot fail, because `self` is the channel's sender.
         let _ = self.0.subscribe().wait_for(|sum| *sum > CLAIMING_BYTES_MAX).await;
     }
 

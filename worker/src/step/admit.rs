@@ -22,7 +22,8 @@ pub(super) async fn admit<E: Engine>(context: &Context<E>, task: &mut Task) -> R
         devices
     } else {
         task.note(&format!("waiting until other steps leave room on this host: it needs {size}")).await;
-        // A stopping worker has no time to run a whole step, so another worker should get the step immediately.
+        // Stop waiting for room when the worker shuts down. A stopping worker has no time to run a whole step, so
+        // another worker should get the step immediately.
         let admitted = context.shutdown.stopping.run_until_cancelled(admitted);
         let admitted = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, admitted).await?;
         admitted.and_then(Result::ok).ok_or_else(|| End::stopped(StopReason::Shutdown, InfraStage::Prepare))?

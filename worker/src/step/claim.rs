@@ -57,8 +57,8 @@ async fn free_slot<E: Engine>(context: &Context<E>) -> OwnedSemaphorePermit {
     context.attempts.values.few_enough().await;
     let _ = context.draining.subscribe().wait_for(|draining| !*draining).await; // P30
     let _ = context.blobs.store.refused.subscribe().wait_for(|refused| !*refused).await;
-    // Check the disk last, because the step that had the slot may have filled the disk. Cannot fail: the context holds
-    // the sender.
+    // Check the disk last, because the step that had the slot may have filled the disk. Waiting cannot fail, because
+    // the context holds the channel's sender.
     let _ = context.host_disk.full.subscribe().wait_for(|full| !*full).await;
     slot.expect("INVARIANT: the slots are never closed")
 }
@@ -229,7 +229,7 @@ async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed 
         }
     };
     if context.shutdown.stopping.is_cancelled() {
-        // `stop_all` may have run before this attempt was in the table.
+        // Stop the attempt here, because the shutdown's `stop_all` might have run before the attempt was in the table.
         let _ = context.attempts.stop(attempt.key, StopReason::Shutdown);
     }
     attempt.lease.send_modify(|lease| lease.request(BootTime::now())); // P18: before `accepted` is sent

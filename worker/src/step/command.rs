@@ -1,4 +1,4 @@
-//! Makes the Engine's command from a step.
+//! Converts a step's specification into the command and environment that the Engine runs.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ pub(crate) fn environment(
     let mut all: IndexMap<String, String> = ours.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
     all.extend(spec.env.clone());
     if spec.exclusive {
-        // P18: set this last, so that the pipeline cannot override a value that other systems trust.
+        // P18: set the fencing token last, so that the pipeline cannot override a value that other systems trust.
         all.insert(FENCE_VARIABLE.to_owned(), attempt.to_string());
     }
     all.into_iter().collect()

@@ -77,7 +77,7 @@ pub(super) async fn wait_for_go<E: Engine>(context: &Context<E>, task: &mut Task
         tokio::select! {
             biased;
             reason = stop.requested() => return Err(End::stopped(reason, InfraStage::Exec)),
-            // Cannot fail: the attempt's handle holds the sender.
+            // Waiting cannot fail, because the attempt's handle holds the channel's sender.
             _ = leases.changed() => {}
             () = void => {}
         }

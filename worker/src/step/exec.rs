@@ -128,7 +128,8 @@ async fn start_when_free<E: Engine>(
 /// Starts the command. This call is not retried, because the command may have started even though no response arrived.
 async fn start<E: Engine>(context: &Context<E>, task: &Task, command: &CommandSpec) -> Result<Running, EngineError> {
     if task.workspace.is_supervised() {
-        // Starting a command through a supervisor takes under 1 ms, and does not involve the Engine.
+        // Skip the limit on concurrent starts. Starting a command through a supervisor takes under 1 ms, and does not
+        // involve the Engine.
         return context.engine.start(task.workspace.container(), command).await;
     }
     let _permit = context.call_limits.start.acquire().await;
@@ -303,7 +304,8 @@ impl Watcher {
             lost = layer_is_lost(context, &self.container) => Ended::Exited(Err(lost)),
         };
         if let Ended::Exited(exit) = &ended {
-            // Without an exit status nobody knows whether the command still runs, or whether more output comes.
+            // Stop reading output if the exit status is lost. Without an exit status nobody knows whether the command
+            // still runs, or whether more output comes.
             let lost = exit.is_err();
             if lost {
                 self.stop_reading.cancel();
@@ -353,7 +355,7 @@ impl Watcher {
 async fn layer_is_lost<E: Engine>(context: &Context<E>, container: &ContainerName) -> EngineError {
     let mut news = context.host_disk.image_lost.subscribe();
     loop {
-        // Cannot fail: `context` holds the sender.
+        // Waiting cannot fail, because `context` holds the channel's sender.
         let _ = news.changed().await;
         if let Some(layer) = context.engine.lost_layer(container).await {
             return EngineError::LayerLost { layer };
@@ -406,7 +408,8 @@ fn started(task: &Task, ran: Duration) -> Started {
     let ran_ms = u64::try_from(ran.as_millis()).unwrap_or(u64::MAX);
     let queue_to_start_ms = now_ms().saturating_sub(task.job.dispatched_at_ms).saturating_sub(ran_ms);
     if ran.is_zero() {
-        // An adopted command was counted when it started.
+        // Record the latency only for a new command. A command that was adopted after a restart was counted when it
+        // started.
         metrics::histogram!(QUEUE_TO_START_SECONDS).record(Duration::from_millis(queue_to_start_ms));
     }
     Started {

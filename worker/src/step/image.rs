@@ -16,7 +16,8 @@ pub(crate) async fn find<E: Engine>(
     reference: &str,
     pinned: Option<ImageHash>,
 ) -> Result<Image, End> {
-    // Debug sessions and older coordinators give only the hash.
+    // Pin the image by its hash alone if the rules lack it, because debug sessions and older coordinators give only the
+    // hash.
     if let Some(image) = pinned {
         images.rules.pinned.entry(reference.to_owned()).or_insert(PinnedImage { image, digest: None, id: None });
     }

@@ -32,7 +32,8 @@ pub(super) enum Prepared {
 pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Prepared, End> {
     let began = Instant::now();
     let prepared = prepare_container(context, task).await;
-    // Do this even after an error, so that the parent's other children do not wait for this child.
+    // Stop counting this attempt as waiting for its parent's container even after an error, so that the parent's other
+    // children do not wait for this child.
     context.attempts.stop_waiting_for_parent(task.attempt.key);
     end_phase(task, began, prepared).await
 }
@@ -78,7 +79,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                 let fork = task.workspace.fork_of_image(&task.job, staged.id.as_str());
                 return Box::pin(start_from_staged(context, task, staged, fork)).await;
             }
-            // Rows that start from one image are siblings too.
+            // Rows that start from the same image can reuse each other's containers, like the children of one parent.
             let fork = task.workspace.fork_of_image(&task.job, &id.0);
             start_from(context, task, id.0, fork).await?;
         }
@@ -186,7 +187,7 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
             Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.features.shape.is_empty() => {
                 return Err(End::wrong_shape(&reason));
             }
-            // The container may exist although the Engine did not respond.
+            // Have the container removed, because it might exist although the Engine did not respond.
             Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
         };
     // Warn about volumes only in the log of the step that starts from the image, and only if a child might need their
@@ -210,7 +211,8 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
         return End::infra(InfraStage::Prepare, InfraCause::SnapshotLost);
     }
     if image.is_cached() {
-        // The image is a staged snapshot (one with the sources already unpacked), which the next attempt makes again.
+        // Remove the damaged image. The image is a staged snapshot (one with the sources already unpacked), which the
+        // next attempt makes again.
         commit::remove_snapshot(context, &image).await;
         return End::unprepared(error);
     }

@@ -93,7 +93,7 @@ async fn run<E: Engine>(
             }
         }
         Err(error) => {
-            // P10: an adopted attempt may have a container.
+            // P10: remove the container, which an attempt that was adopted after a restart might already have.
             exclusive::remove(context, &job, &Workspace::container_of(&fence, taken.as_deref())).await;
             let outcome = Outcome::infra(InfraStage::Prepare, format!("the worker's disk: {error}"));
             let finished = Finished { claim: attempt.claim.clone(), result: AttemptResult::bare(outcome) };
@@ -150,7 +150,8 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             if let Outcome::Infra { reason, .. } = &end.outcome {
                 task.note(reason).await;
             }
-            // The attempt's container was removed, if the Engine answered.
+            // Assume that an exclusive step might still be running, because its container was removed only if the
+            // Engine responded.
             return End { may_still_run: task.job.spec.exclusive, ..end };
         }
     };

@@ -57,7 +57,8 @@ async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End
             }
             End { snapshot: Some(id), snapshot_bytes: committed.bytes, ..end }
         }
-        // The commit was only a checkpoint, which the job did not ask for, and the container still has the files.
+        // Do not fail the step. The commit was only a checkpoint, which the job did not ask for, and the container
+        // still has the files.
         Err(error @ (EngineError::DiskFull { .. } | EngineError::ReservedNames { .. }))
             if cause == Cause::Checkpoint =>
         {

@@ -30,7 +30,8 @@ pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress
     let mut route = Route::Quick;
     let error = loop {
         let Err(error) = fetch_once(shared, order, route, progress).await else {
-            // P7: every heartbeat after the response must list the snapshot.
+            // P7: add the snapshot to the worker's list before responding, because every heartbeat after the response
+            // must list the snapshot.
             shared.context.snapshots.add(&order.snapshot);
             shared.context.host_disk.note_use(&order.snapshot);
             return TransferEnd::Fetched;

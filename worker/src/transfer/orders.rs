@@ -107,7 +107,8 @@ impl<E: Engine> Orders<E> {
         let _permit = permits.acquire().await;
         let began = Instant::now();
         let mut progress = Progress::default();
-        // The name comes from a message, so check it. No other image on the host may be read or replaced.
+        // Accept only names of Longshore's own snapshots, because the name comes from a message. No other image on the
+        // host may be read or replaced.
         let is_ours = snapshot.as_str().starts_with("longshore/");
         let end = match order {
             Order::Push(order) if is_ours => push::push(&self.shared, order, &mut progress).await,

@@ -1,4 +1,4 @@
-//! What goes wrong in a transfer, and what is retried.
+//! The errors of a snapshot transfer between hosts, and the rules for retrying them.
 
 use std::io;
 use std::time::Duration;

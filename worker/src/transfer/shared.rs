@@ -1,4 +1,4 @@
-//! What the transfers of a worker share, so that nothing is done twice.
+//! The state that all of a worker's snapshot transfers share, so that they do not repeat each other's work.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

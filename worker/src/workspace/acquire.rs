@@ -71,7 +71,8 @@ impl Workspace {
                 None
             }
         };
-        // The worker may have committed the parent's container after the parent finished.
+        // Try the parent's ephemeral snapshot too, even if the job does not name it. The worker may have committed the
+        // parent's container after the parent finished.
         for id in committed.into_iter().chain(snapshot).chain([SnapshotId::ephemeral(parent)]) {
             let fork = fork_of(id.clone());
             if self.take_spare(context, child, job, &fork).await? {
@@ -183,7 +184,7 @@ async fn take_parked<E: Engine>(
     locked.take();
     context.pool.forget(&locked.row);
     if let Err(error) = context.attempts.take_container(&child.claim, &parked).await {
-        // The container now has no owner but is still marked as in use, so the sweep would not remove it.
+        // Remove the container here. It has no owner but is still marked as in use, so the sweep would not remove it.
         tracing::error!(container = %parked.container, %error, "removes a parked container: cannot record who takes it");
         unpark(context, &locked.row, &parked).await;
         return Err(error.into());

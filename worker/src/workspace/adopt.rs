@@ -1,4 +1,5 @@
-//! P10: takes over the containers that the worker's last incarnation had parked.
+//! P10: after a restart, takes over the containers that the worker's previous process had parked (kept for child
+//! steps).
 
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ pub(crate) async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &
             drop(park());
             "parked"
         }
-        // The crash came before the container was cleaned.
+        // Clean the container now, because the worker crashed before cleaning it.
         Ok(Adopted::Command { attempt, .. }) if attempt == own => {
             let cleaning = Arc::clone(context);
             let lock = park();

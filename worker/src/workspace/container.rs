@@ -16,8 +16,9 @@ pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec
         let _permit = context.call_limits.start.acquire().await;
         let began = Instant::now();
         match context.engine.create(spec).await {
-            // The container was created by an earlier try that got no response, or by an earlier incarnation. Only this
-            // attempt has a record with this name, so nothing in the container needs to be kept.
+            // Replace the existing container. The container was created by an earlier try that got no response, or by
+            // an earlier incarnation. Only this attempt has a record with this name, so nothing in the container needs
+            // to be kept.
             Err(EngineError::Exists { .. }) => {
                 context.engine.destroy(&spec.name).await?;
                 context.engine.create(spec).await

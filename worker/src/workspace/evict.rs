@@ -153,7 +153,8 @@ pub(super) async fn commit_parked<E: Engine>(
             if committed.in_doubt { Err("a commit of it may still be running".to_owned()) } else { Ok(()) }
         }
         Err(error) => {
-            // The step's children report the files as lost, and the parent is rebuilt (P20).
+            // Give up the container's files. The step's children report the files as lost, and the parent is rebuilt
+            // (P20).
             tracing::warn!(container = %parked.container, %error, "cannot commit a parked container");
             Err(error.to_string())
         }

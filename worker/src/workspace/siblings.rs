@@ -1,5 +1,5 @@
-//! Lets siblings take turns in one container (`docs/internals/decisions/siblings.md`), and records why a sibling needed
-//! a new container.
+//! Lets siblings (steps that start from the same files) take turns in one container
+//! (`docs/internals/decisions/siblings.md`), and records why a sibling needed a new container.
 
 use std::io;
 use std::time::Duration;
@@ -59,7 +59,7 @@ impl Workspace {
             committing: false,
             since_ms: now_ms(),
         };
-        // Do this first, so that the attempt's end removes the container after an error.
+        // Assign the container to the workspace first, so that the attempt's end removes the container after an error.
         self.continue_in(&taken);
         context.attempts.take_container(&child.claim, &taken).await?;
         self.pass_on(context, job, Next::Reset(spare));
@@ -78,7 +78,8 @@ impl Workspace {
             _ if job.spec.features.fresh => ContainerUse::Fresh,
             _ if self.made_with.misfit(&job.tenant, &job.spec).is_some() => ContainerUse::Unshared,
             _ if !self.may_share(context) => ContainerUse::Disabled,
-            // The earlier container was lost only because the Engine was not expecting resets yet.
+            // Do not report unreadable layers if they can be read now. The earlier container was lost only because the
+            // Engine was not expecting resets yet.
             Some(ContainerUse::NoLayers) if has_baseline => ContainerUse::NoneWaiting,
             lost => lost.unwrap_or(ContainerUse::NoneWaiting),
         });

@@ -19,7 +19,7 @@ use crate::tap::Mode;
 async fn start_until_output(fleet: &mut Fleet, worker: &Process, job: &Job, text: &str) {
     fleet.start_job(job).await;
     while !String::from_utf8_lossy(&fleet.spool(&claim(job))).contains(text) {
-        // The next heartbeat is a moment later.
+        // Let a moment pass by waiting for the next heartbeat.
         let heartbeat = fleet.heartbeat().await;
         assert_eq!(heartbeat.worker, worker.id);
     }
@@ -77,7 +77,7 @@ async fn p16_a_command_that_ended_while_the_worker_was_dead_is_adopted() {
     let finished = fleet.finished().await;
     assert_eq!((&finished.result.outcome, finished.result.parked), (&Outcome::Passed, true));
     assert_eq!(log_of(&mut fleet, &finished).await.0, "one\ntwo\n");
-    // A child can continue in it as in any other container.
+    // A child can continue in the adopted container as in any other.
     let (child, text) = fleet.run_and_read(&fleet.child("child", "cat /f", &finished)).await;
     assert_eq!((child.result.outcome, text.as_str()), (Outcome::Passed, "kept\n"));
     assert_eq!(fleet.engine.calls("create"), 1);
@@ -92,7 +92,7 @@ async fn p16_output_is_complete_however_often_the_worker_is_killed() {
     let job = fleet.job("a", "seq 400000; await end; exit 6");
     fleet.start_job(&job).await;
     for n in 0..5 {
-        // After more output was published, if there is more.
+        // Crash the worker after it has published more output.
         let message = fleet.output().await;
         assert_eq!(message.claim, claim(&job), "{n}");
         worker.crash().await;
@@ -245,7 +245,7 @@ async fn p16_an_interrupted_commit_is_repeated() {
     let commit = fleet.engine.hold("commit");
     fleet.dispatch(&job).await;
     commit.reached().await;
-    // `accepted` and `started`.
+    // Skip the events `accepted` and `started`.
     for _ in 0..2 {
         fleet.event().await;
     }

@@ -1,4 +1,5 @@
-//! Cache directories: who shares a container with them, who waits for them, and when they are removed.
+//! Tests cache directories: which steps with caches share a container, which steps wait for a cache, and when caches
+//! are removed.
 
 use longshore_engine::prelude::*;
 use longshore_engine::{EngineError, HostCache};

@@ -1,4 +1,4 @@
-//! P1, P4: how a job becomes an attempt.
+//! P1, P4: tests how a worker claims a job from the broker and records it as an attempt.
 
 use longshore_protocol::broker::{Broker as _, REASON_HEADER};
 use longshore_protocol::control::Control;
@@ -69,7 +69,7 @@ async fn p4_a_job_whose_attempt_is_settled_is_dropped() {
 #[tokio::test]
 async fn p4_a_job_is_acked_before_its_step_runs() {
     let mut fleet = Fleet::new().await;
-    // Without supervisors nothing is adopted.
+    // Run without supervisors, so that a restarted worker adopts nothing.
     fleet.direct = true;
     let (worker, _) = fleet.started().await;
     let job = fleet.job("a", "sleep 1000");

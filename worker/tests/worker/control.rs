@@ -1,4 +1,4 @@
-//! P5, P12, P22: control messages.
+//! P5, P12, P22: tests how a worker handles the coordinator's control messages.
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Phase};
@@ -142,7 +142,7 @@ async fn p22_messages_to_another_incarnation_are_ignored() {
     for other in [Incarnation { start: start + 1, nonce }, Incarnation { start, nonce: nonce ^ 1 }] {
         fleet.control_as(Epoch(9), other, &worker, stale(&job)).await;
     }
-    // Their epoch does not count either.
+    // The worker also ignores the epoch of messages that were meant for another incarnation.
     only_the_current_cancel_counted(&mut fleet, &worker, &job).await;
     worker.stop().await;
 }

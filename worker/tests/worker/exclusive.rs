@@ -64,7 +64,8 @@ async fn p18_an_exclusive_step_is_prepared_and_waits_for_its_go() {
     let mut job = exclusive(&fleet, "echo $LONGSHORE_FENCE");
     job.spec.env.insert("LONGSHORE_FENCE".to_owned(), "another".to_owned());
     accepted(&mut fleet, &job).await;
-    // No valid `go`: an answered heartbeat, a `go` for another attempt, a `go` for an earlier incarnation.
+    // None of these messages permits the start: an answered heartbeat, a `go` for another attempt, a `go` for an
+    // earlier incarnation.
     answer(&mut fleet, &worker, &job, Duration::from_millis(200)).await;
     fleet.control(&worker, go(&Job { attempt: Attempt(4), ..job.clone() })).await;
     let earlier = longshore_protocol::Incarnation { start: 0, ..worker.incarnation };
@@ -115,7 +116,7 @@ async fn p18_answered_heartbeats_keep_it_alive_and_nothing_else_does() {
     let mut job = exclusive(&fleet, "trap '' TERM; sleep 1000");
     job.spec.grace_ms = 60_000;
     running(&mut fleet, &worker, &job).await;
-    // Longer than its `go` alone would let it run.
+    // Answer heartbeats for longer than the initial permission (`go`) alone would let the step run.
     answer(&mut fleet, &worker, &job, LEASE_MIN.saturating_sub(DEAD_BEFORE_END) + Duration::from_secs(1)).await;
     assert_eq!(fleet.heartbeat_where(|hb| hb.attempts.len() == 1).await.attempts[0].phase, Phase::Running);
     // The worker keeps sending heartbeats, but nobody answers.
@@ -128,7 +129,7 @@ async fn p18_answered_heartbeats_keep_it_alive_and_nothing_else_does() {
         finished.result.outcome
     );
     let limit = LEASE_MIN.saturating_sub(DEAD_BEFORE_END);
-    // The last answer is a moment older.
+    // Allow three seconds of slack, because the last heartbeat was answered shortly before the measurement began.
     assert!(lived + Duration::from_secs(3) >= limit && lived < LEASE_MIN, "{lived:?}");
     println!("without answers it was dead after {:.1} s of a lease of {} s", lived.as_secs_f64(), LEASE_MIN.as_secs());
     worker.stop().await;
@@ -248,7 +249,7 @@ async fn p18_p10_a_taken_container_is_removed_before_its_lost_step_is_reported()
     running(&mut fleet, &worker, &job).await;
     let container = the_container(&fleet);
     worker.crash().await;
-    // One `destroy` of the adoption and one of the sweep.
+    // Make `destroy` fail twice: once during the adoption, and once during the sweep.
     refuses(&fleet, &["adopt", "destroy", "destroy"]);
     let (worker, _) = fleet.started().await;
     let finished = fleet.finished_of(&claim(&job)).await;

@@ -1,4 +1,4 @@
-//! The other side: a coordinator that follows the test's script.
+//! A fake coordinator, through which a test sends jobs to a worker and reads the worker's messages.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -136,7 +136,7 @@ impl Fleet {
     pub(crate) async fn started(&mut self) -> (Process, Hello) {
         let worker = self.start().await;
         let mut message = self.message().await;
-        // The last events of a dead incarnation come first.
+        // Skip the remaining events of the worker's previous process, which come first.
         while (&message.worker, message.incarnation) != (&worker.id, worker.incarnation) {
             message = self.message().await;
         }
@@ -244,7 +244,8 @@ impl Fleet {
             Event::Started(started) => assert_eq!(started.claim, claim(job)),
             other => panic!("started was expected, not {other:?}"),
         }
-        // The record is written beside the event. A worker that dies in between would not know that the command runs.
+        // Wait for the `running` record, which is written concurrently with the event. A worker that died before
+        // writing it would not know that the command is running.
         let written = async {
             while !self.entries_of(&claim(job)).iter().any(|entry| entry["entry"] == "running") {
                 tokio::task::yield_now().await;
@@ -292,7 +293,7 @@ impl Fleet {
         let search = async {
             loop {
                 let heartbeat = self.heartbeat().await;
-                // P7: a heartbeat from before the last event says nothing about it.
+                // P7: skip heartbeats that were sent before the last event, because they do not reflect that event.
                 let is_new = self.seen.is_none_or(|(incarnation, number)| {
                     heartbeat.incarnation == incarnation && heartbeat.last_event >= number
                 });
@@ -326,7 +327,7 @@ impl Fleet {
     /// Waits until there are this many containers: they are removed after their steps.
     pub(crate) async fn wait_for_containers(&mut self, count: usize) {
         let search = async {
-            // The next heartbeat is a moment later.
+            // Poll the containers once per heartbeat.
             while self.containers().await.len() != count {
                 self.heartbeat().await;
             }

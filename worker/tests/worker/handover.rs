@@ -1,4 +1,5 @@
-//! Which files are kept, how, and for how long: parked, committed, both or neither.
+//! Tests how a worker keeps a step's files for later steps, and for how long: in a parked container, in a snapshot, in
+//! both or in neither.
 
 use std::time::Duration;
 
@@ -91,7 +92,7 @@ async fn a_worker_that_parks_nothing_commits() {
         assert_eq!((&finished.result.snapshot, finished.result.parked), (&Some(own), false), "direct: {direct}");
         let (child, text) = fleet.run_and_read(&fleet.child("child", "cat /f", &finished)).await;
         assert_eq!((child.result.outcome, text.as_str()), (Outcome::Passed, "of the parent\n"));
-        // Only a supervisor can measure it.
+        // Only a supervisor can measure a command's resource usage.
         assert_eq!(child.result.usage.is_none(), direct);
         fleet.wait_for_containers(0).await;
         worker.stop().await;
@@ -133,7 +134,7 @@ async fn a_ten_minute_build_is_committed_and_the_short_steps_after_it_are_not() 
         last = fleet.run_job(&short).await;
         assert_eq!((&last.result.snapshot, last.result.parked), (&None, true), "{n}");
     }
-    // Their times add up until another commit is worth it.
+    // The durations of the short steps add up until another commit is worth its cost.
     let short = live(fleet.child("the last short", "work 1.5; true", &last));
     let checkpoint = fleet.run_job(&short).await;
     assert!(checkpoint.result.snapshot.is_some() && checkpoint.result.parked, "{checkpoint:?}");
@@ -211,7 +212,7 @@ async fn p7_snapshots_are_listed_once_and_followed() {
     let image = |name: &[u8]| cache_key().on_image(ImageHash::of(name));
     let first = image(b"first");
     let second = image(b"second");
-    // Committed by another worker of the same Engine.
+    // Simulate snapshots that another worker on the same Engine has committed.
     for snapshot in [&first, &second] {
         fleet.engine.add_image(snapshot.as_str(), &[], &[]);
     }

@@ -1,4 +1,4 @@
-//! The Engine's disk stays between its marks (P27).
+//! Tests that a worker keeps the Engine's disk usage between the low and high watermarks (P27).
 
 use longshore_engine::prelude::*;
 use longshore_protocol::SnapshotId;
@@ -32,7 +32,7 @@ async fn p27_the_least_recently_used_go_until_the_disk_is_below_the_low_mark() {
     neighbour.fleet.heartbeat_where(|hb| hb.evictable == names(&[1, 2, 3, 4, 0])).await;
     neighbour.stop().await;
 
-    // An attempt uses one, a transfer another, and the first name is not ours.
+    // Three images must not be evicted: an attempt uses one, a transfer uses another, and the first name is not ours.
     let child = host.job(Some(&steps[1]), "await never");
     host.fleet.start_job(&child).await;
     let _read = host.fleet.engine.hold("read_layers");
@@ -71,7 +71,7 @@ async fn p27_a_nearly_full_host_claims_nothing_until_it_has_room() {
     assert_eq!(ready.text().await.unwrap(), "the Engine's disk is nearly full\n");
     fleet.wait_for_heartbeats(3).await;
     assert_eq!(fleet.heartbeat().await.attempts, []);
-    // 2% of a large disk are enough.
+    // On a large disk, 2% of free space is enough to claim jobs again.
     fleet.engine.set_disk(100 << 30, 98 << 30, 0);
     assert!(fleet.finished().await.result.outcome.is_passed());
     worker.stop().await;
@@ -103,7 +103,7 @@ async fn p27_under_pressure_the_images_that_the_worker_has_pulled_go_least_recen
     fleet.engine.add_image("replaced:1", &[("/by", "somebody else")], &[]);
     worker.stop().await;
 
-    // It remembers them, and removes none while the disk has room.
+    // The restarted worker remembers the images that it pulled, and removes none while the disk has room.
     let (worker, _) = fleet.started().await;
     fleet.dispatch(&on(&fleet, "runs", "busy:1", "await never")).await;
     fleet.heartbeat_where(|hb| hb.attempts.iter().any(|record| record.phase == Phase::Running)).await;

@@ -78,12 +78,12 @@ async fn p10_an_engine_with_a_new_id_is_recognized_by_what_it_has() {
     let (worker, hello) = fleet.started().await;
     let id = worker.id.clone();
     marks.reached().await;
-    // After the mark it asks the Engine for its id.
+    // After marking the Engine, the worker asks it for its id.
     let asks = fleet.engine.hold("info");
     drop(marks);
     asks.reached().await;
     drop(asks);
-    // It leaves only its mark on the Engine.
+    // The stopped worker leaves only its mark on the Engine.
     worker.stop().await;
     fleet.engine.rename("after the upgrade");
     let (worker, again) = fleet.started().await;
@@ -108,7 +108,7 @@ async fn p10_a_finished_attempt_is_listed_and_reported_again_with_a_new_number()
     worker.tap.set(".output", Mode::Hold);
     let job = fleet.job("a", "echo one; echo two >&2; exit 3");
     let reported = fleet.run_job(&job).await;
-    // Its output was never published and is only on the disk.
+    // The attempt's output was never published and is only on the disk.
     worker.crash().await;
 
     let (worker, hello) = fleet.started().await;

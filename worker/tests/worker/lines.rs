@@ -1,4 +1,4 @@
-//! The line splitter against a model: any bytes, cut anywhere.
+//! Compares the line splitter with a reference model, on arbitrary bytes that arrive in arbitrary chunks.
 
 use longshore_protocol::output::{Ending, LINE_BYTES_MAX, Line, SEGMENT_BYTES_MAX, Segment, Stream};
 use longshore_worker::output::lines::LineSplitter;

@@ -243,7 +243,7 @@ async fn p9_no_job_is_claimed_while_unsettled_results_have_too_many_values() {
     let mut unsettled = Vec::new();
     for n in 0..6 {
         let mut job = with(fleet.job(&format!("s{n}"), "echo v=$BIG >> $LONGSHORE_OUTPUT"), json!({"values": true}));
-        // Six bytes each in JSON.
+        // Each of these control characters takes six bytes in JSON.
         job.spec.env.insert("BIG".to_owned(), "\u{1}".repeat(120_000));
         unsettled.push(fleet.run_job(&job).await);
     }
@@ -276,7 +276,7 @@ async fn p9_steps_that_end_at_once_wait_until_their_values_fit_into_a_heartbeat(
     for _ in 0..FIT {
         unsettled.push(fleet.finished().await);
     }
-    // Only the two that wait write to their logs, in either order.
+    // Only the two steps that wait write to their logs, in either order.
     let waiting = [fleet.output().await, fleet.output().await];
     for message in &waiting {
         assert_eq!(message.runs[0].stream, Stream::Stderr);

@@ -112,7 +112,7 @@ async fn p19_a_taken_container_never_goes_back_to_the_parent_even_after_a_crash(
         assert_eq!(fleet.accepted().await, claim(&child));
         start.reached().await;
         if started {
-            // Killed between the command's start and the first event.
+            // Kill the worker between the command's start and the first event.
             worker.tap.set(".events", Mode::Hold);
             drop(start);
             worker.tap.holds("\"started\"").await;

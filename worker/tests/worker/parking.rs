@@ -1,4 +1,4 @@
-//! P19: parked containers, taken, shared and released.
+//! P19: tests how containers that are parked (kept for child steps) are taken, shared and released.
 
 use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::control::Control;
@@ -56,7 +56,7 @@ async fn a_chain_of_short_steps_needs_one_container_and_no_commit() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let mut last = fleet.run_job(&live(fleet.job("0", "echo 0 > /f"))).await;
-    // Few enough steps that their real time stays below what a commit is worth.
+    // Use so few steps that their real duration stays below the threshold for a commit.
     for n in 1..20 {
         let job = live(fleet.child(&n.to_string(), &format!("work 0.01; echo {n} >> /f"), &last));
         last = fleet.run_job(&job).await;

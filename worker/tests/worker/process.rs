@@ -1,4 +1,4 @@
-//! A worker process that can crash.
+//! Runs a worker in its own runtime, so that a test can simulate a crash of the worker's process.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ pub(crate) struct Process {
     hurry: CancellationToken,
     kill: CancellationToken,
     ended: JoinHandle<Result<(), WorkerError>>,
-    // Last, and shut down before it is dropped: a runtime must not end inside another.
+    // This field comes last, and is shut down before it is dropped, because a Tokio runtime must not be dropped inside
+    // another.
     runtime: Option<Runtime>,
 }
 

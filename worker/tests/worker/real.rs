@@ -1,4 +1,4 @@
-//! The same worker with RabbitMQ and Docker, for what the fakes cannot show.
+//! Tests a worker with a real RabbitMQ and Docker Engine, for behaviour that the fakes cannot show.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -147,7 +147,7 @@ async fn a_worker_on_rabbitmq_and_docker_runs_commits_and_cancels() {
 async fn p15_a_step_beyond_its_output_limit_delays_no_other() {
     let mut real = Real::start(2, 1).await;
     let wrote = 20_000_000;
-    // Both streams at once, and more than the pipes and the Engine can buffer.
+    // Write to both streams at once, and more than the pipes and the Engine can buffer.
     let loud = real.job("loud", &format!("head -c {wrote} /dev/zero & head -c {wrote} /dev/zero >&2; wait"));
     let kept = Job { handover: Handover::Snapshot, ..real.job("kept", "echo x > /f") };
     real.send(&loud).await;

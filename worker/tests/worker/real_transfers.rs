@@ -102,7 +102,7 @@ async fn p23_snapshots_move_between_engines_and_docker_pulls_them() {
     let child = one.commit(Some(&parent), CHANGE).await;
     let files = one.output(&child, SHOW).await;
 
-    // The base image first, then one layer at a time.
+    // Transfer the base image first, then one layer at a time.
     let hash = parent.result.image.unwrap();
     let engine = services.engine(2).await;
     one.order_push(SnapshotId::of_image(hash), true).await;
@@ -112,7 +112,7 @@ async fn p23_snapshots_move_between_engines_and_docker_pulls_them() {
     assert_eq!(arrives(&one.push(&child).await, &mut other).await / 1_000_000, 3);
     assert_eq!(other.output(&child, SHOW).await, files);
 
-    // And back, on top of layers that were loaded.
+    // Transfer a snapshot back to the first Engine. It is built on layers that were loaded.
     let grandchild = other.commit(Some(&child), "head -c 1000000 /dev/urandom > /more").await;
     assert_eq!(arrives(&other.push(&grandchild).await, &mut one).await / 1_000_000, 1);
     one.order_push(SnapshotId(format!("{}0", snapshot(&child))), false).await;

@@ -29,7 +29,7 @@ async fn p23_a_registry_gets_whole_images_and_loses_the_manifest_when_no_run_nee
         other.fleet.engine.log_in(login.clone());
         let parent = one.commit(None, "echo hello > /file").await;
         let pushed = one.push(&parent).await;
-        // Removed by hand: the registry has the only copy.
+        // Remove the snapshot directly from the Engine, so that the registry has the only copy.
         one.fleet.engine.remove_snapshot(&snapshot(&parent)).await.unwrap();
         one.fleet.heartbeat_where(|hb| hb.snapshots.is_empty()).await;
         one.fleet.wait_for_heartbeats(3).await;
@@ -129,7 +129,7 @@ async fn sources_travel_once_and_the_least_recently_used_goes_first() {
         for _ in 0..3 {
             assert!(host.fleet.finished().await.result.outcome.is_passed());
         }
-        // Uses are told apart by the millisecond.
+        // Let some time pass, because the time of a source's last use has a resolution of one millisecond.
         host.fleet.wait_for_heartbeats(2).await;
         server.content.borrow().downloads
     };

@@ -146,7 +146,7 @@ async fn p11_finished_does_not_wait_for_the_log() {
 async fn p14_output_is_resent_from_any_offset() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    // More than one read of the spool, and more than one message.
+    // Print enough to need more than one read of the spool, and more than one message.
     let job = fleet.job("a", "seq 200000; echo oh >&2");
     let finished = fleet.run_job(&job).await;
     let whole = (1..=200_000).map(|n| n.to_string()).collect::<Vec<_>>().join("\n") + "\n";
@@ -212,7 +212,7 @@ async fn p15_no_more_than_the_window_is_sent_until_something_is_stored() {
             }
         }
         assert!(end.total() <= stored.total() + WINDOW_BYTES + 1024 * 1024, "{end:?} of {stored:?}");
-        // In steps, so that only the answer can cause more output.
+        // Acknowledge the output in parts, so that only an acknowledgement can cause more output.
         stored.stdout = end.stdout.min(stored.stdout + 5_000_000);
         stored.stderr = end.stderr;
         fleet.control(&worker, Control::Stored { claim: claim(&job), stored }).await;
@@ -238,7 +238,7 @@ async fn p15_beside_other_steps_the_window_is_smaller_and_the_rate_is_limited() 
             end = fleet.output().await.runs.last().unwrap().end();
         }
         if stored == 0 {
-            // The rate limit alone would allow three MiB more.
+            // Wait long enough that the rate limit alone would allow three MiB more.
             fleet.wait_for_heartbeats(20).await;
             while let Some(more) = fleet.try_output().await {
                 end = more.runs.last().unwrap().end();
@@ -266,7 +266,7 @@ async fn p15_output_without_an_answer_is_resent() {
     while sent < WINDOW_BYTES {
         sent = fleet.output().await.runs.last().unwrap().end();
     }
-    // Not at once: the coordinator has a lease's time to answer.
+    // The output is not resent at once: the coordinator has a lease's time to answer.
     let again = loop {
         let runs = fleet.output().await.runs;
         if runs[0].offset < sent {
@@ -370,7 +370,7 @@ async fn p15_a_step_that_prints_too_fast_waits_and_loses_no_output() {
             assert_eq!(run.offset, end.of(run.stream), "P14: contiguous");
             *end.of_mut(run.stream) = run.end();
         }
-        // Blocks, not length: a freed part has none.
+        // Measure the spool's allocated blocks rather than its length, because a freed part has no blocks.
         let held = std::fs::metadata(&spool).unwrap().blocks() * 512;
         assert!(held < 27 << 20, "{held} bytes are held");
         fleet.control(&worker, Control::Stored { claim: claim(&job), stored: end }).await;
@@ -401,7 +401,7 @@ async fn p15_a_restarted_worker_continues_behind_freed_output() {
     fleet.engine.raise("end");
     let finished = fleet.finished().await;
     assert_eq!((finished.result.outcome, finished.result.output.stdout), (Outcome::Passed, 30_000_004));
-    // Only what is still on the disk, which is less than half.
+    // The restarted worker resends only the output that is still on its disk, which is less than half.
     let first = loop {
         let message = fleet.output().await;
         if message.incarnation == worker.incarnation {
@@ -446,7 +446,7 @@ async fn p15_steps_share_the_disk_and_only_a_step_without_space_waits() {
     assert!((11 * MIB..=12 * MIB).contains(&held), "its own space and the shared space: {held}");
     let quiet = fleet.job("b", "echo quiet");
     assert_eq!(fleet.run_job(&quiet).await.result.outcome, Outcome::Passed);
-    // It continues as its output is stored, and nothing is missing.
+    // The waiting step continues as its output is stored, and nothing is missing.
     let mut stored = Offsets::default();
     while stored.stdout < 30_000_000 {
         let message = fleet.output().await;

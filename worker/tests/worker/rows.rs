@@ -1,4 +1,4 @@
-//! The row of a job: its file, its variables, and `unscored`.
+//! Tests how a command gets its data row as a file and variables, and how it declares the row `unscored`.
 
 use longshore_protocol::event::Phase;
 use longshore_protocol::job::{Handover, Job};

@@ -1,4 +1,4 @@
-//! P29: how a step gets its secrets, and that they stay nowhere.
+//! P29: tests how a step gets its secrets, and that no copy of them is left behind.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -53,7 +53,7 @@ impl Server {
             server.content.send_modify(|content| answer = Some(content.answer(&server.host, &request, &body)));
             answer.unwrap()
         };
-        // As a coordinator that gives no passes.
+        // Respond like a coordinator that does not issue passes to workers.
         let app = axum::Router::new().route("/v1/workers/{worker}/pass", axum::routing::post(StatusCode::NOT_FOUND));
         let app = app.fallback(handle).layer(DefaultBodyLimit::disable()).with_state(server.clone());
         tokio::spawn(async move { axum::serve(listener, app).await });
@@ -117,7 +117,7 @@ impl Content {
             let token = format!(r#"{{"token": "secret{}"}}"#, if only_pulls { " to pull" } else { "" });
             return Some(known.then_some(token).ok_or(StatusCode::UNAUTHORIZED).into_response());
         }
-        // As Quay: a challenge names what this request needs, and a token that is too weak gets no new one.
+        // Behave like Quay: a challenge names what this request needs, and a token that is too weak gets no new one.
         let reads = request.method.is_safe();
         if sent("Bearer secret to pull") && request.method != Method::DELETE {
             return (!reads).then(|| StatusCode::UNAUTHORIZED.into_response());
@@ -134,7 +134,7 @@ fn spoil(mut blob: Vec<u8>, fault: Fault) -> Body {
     match fault {
         Fault::Cut => {
             let pieces = stream::iter([Ok(blob[..half].to_vec()), Err(std::io::Error::other("cut"))]);
-            // The yield lets the first half leave.
+            // Yield between the pieces, so that the first half of the body is really sent.
             return Body::from_stream(pieces.then(async |piece| {
                 tokio::task::yield_now().await;
                 piece

@@ -1,4 +1,4 @@
-//! The containers beside a step.
+//! Tests how a worker manages the service containers of a step.
 
 use longshore_engine::EngineError;
 use longshore_engine::prelude::*;

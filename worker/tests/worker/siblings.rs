@@ -1,4 +1,4 @@
-//! The children of one parent use one container after each other.
+//! Tests that the children of one parent step reuse one container in turn.
 
 use std::time::Duration;
 

@@ -254,7 +254,7 @@ async fn sources_are_injected_and_checked_against_their_hash() {
     let (finished, log) = ends(&mut fleet, &job).await;
     assert_eq!((finished.result.outcome, log.text(Stream::Stdout).as_str()), (Outcome::Passed, "words"));
 
-    // The same length and a valid tar, but other bytes than the hash names.
+    // Replace the blob with a valid tar of the same length that does not match the hash.
     let mut other = bytes;
     *other.last_mut().unwrap() = 1;
     std::fs::write(path.join(blob.as_str()), &other).unwrap();

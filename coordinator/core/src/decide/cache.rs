@@ -1,6 +1,7 @@
 //! Cached results (P25): a step whose key has a cache record gets its result without a worker.
 //!
-//! Records are not in memory. The core names the keys that it wants, and the driver answers from the store.
+//! Cache records are not kept in memory. The core names the cache keys that it needs, and the driver looks them up in
+//! the store.
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::RunId;
@@ -66,8 +67,9 @@ impl Core {
         let planned = run.planned(index);
         let has_children = run.steps[index].children > 0;
         let has_failed = !record.shared.result.outcome.is_passed();
-        // Cache records never hold the files of a failed step. If only the passing rows were cache hits, only failures
-        // would run again, and each run would raise the score.
+        // Treat the record as a miss if a row must pass on its files even when it fails. Cache records never hold the
+        // files of a failed step. If only the passing rows were cache hits, only failures would run again, and each run
+        // would raise the score.
         let needs_failed_files = is_of_row(index) && run.hands_over_failed_files(index);
         if needs_failed_files || (has_failed && run.retries_failure(index)) {
             return false;
@@ -106,7 +108,8 @@ impl Core {
         let attempt = self.state.attempt(key);
         let passed = attempt.result().is_some_and(|result| result.outcome.is_passed());
         let is_result = passed || self.is_final_failure_of_row(key);
-        // The user may have retried the step meanwhile, and other inputs give it another key.
+        // Check whether this attempt is outdated. The user may have retried the step meanwhile, and other inputs give
+        // it another key.
         let step = &run.steps[key.step];
         let is_outdated =
             run.pipeline.is_extended && (step.last() != key.attempt || matches!(step.stage, Stage::Waiting { .. }));

@@ -42,7 +42,7 @@ impl Core {
         let cancels = run.pipeline.group.as_ref().is_some_and(|group| group.cancel);
         let Some(name) = run_group(run).filter(|_| cancels) else { return };
         let kind_of = |run: &RunId| self.state.runs.get(run)?.pipeline.group.as_ref()?.kind.as_ref();
-        // The runs of an earlier release have no kind.
+        // A run without a kind, as earlier releases stored it, matches every kind.
         let is_alike = |other: &RunId| kind_of(other).is_none() || kind_of(other) == kind_of(&id);
         for older in self.run_groups.runs(&name).filter(|other| *other != id && is_alike(other)).collect::<Vec<_>>() {
             self.cancel(older, &CancelledBy::NewerRun, now, out);

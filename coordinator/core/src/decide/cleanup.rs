@@ -53,7 +53,8 @@ impl Core {
             return;
         }
         let unreported = self.being_committed(heartbeat);
-        // A worker of another fleet may share the Engine.
+        // Evict a worker's snapshot only if this fleet knows that worker, because a worker of another fleet may share
+        // the Engine.
         let is_ours = |snapshot: &SnapshotId| snapshot.owner().is_none() || self.committer(snapshot).is_some();
         let may_go = |snapshot: &&SnapshotId| {
             is_ours(snapshot)

@@ -32,7 +32,7 @@ impl Run {
         if step.blockers > 0 || step.rebuild_of.is_some() || self.lacks_approval(index) {
             return None;
         }
-        // Time in which the step's parent's files are rebuilt does not count.
+        // The step has no queue deadline while its parent's files are being rebuilt.
         let parent = self.parent(index);
         if parent.is_some_and(|parent| self.open_rebuild(parent).is_some()) {
             return None;

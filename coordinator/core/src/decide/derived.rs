@@ -409,7 +409,8 @@ impl Core {
         }
         self.changed.extend(unneeded_rebuild(run, step).map(|step| (id, step)));
         let unblocked = if let Some(of) = run.steps[step].rebuild_of {
-            // P20: either the files are back, or they cannot be rebuilt.
+            // P20: wake the steps that were waiting for this rebuild. Either the files are back, or they cannot be
+            // rebuilt.
             self.changed.extend(waiting_for_files(run, of).map(|step| (id, step)));
             if passed { run.unblocked_by(of) } else { Vec::new() }
         } else {

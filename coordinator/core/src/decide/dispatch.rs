@@ -26,8 +26,8 @@ impl Core {
         now: Millis,
         out: &mut Decision,
     ) {
-        // P24: a registry may have begun to refuse pulls, or the first worker may have joined, since the step became
-        // ready.
+        // P24: check the step's images again. A registry may have begun to refuse pulls, or the first worker may have
+        // joined, since the step became ready.
         let waits_for_images = self.waits_for_images(id, index, out);
         let run = &self.state.runs[&id];
         let placed = match self.place(run, index) {
@@ -126,7 +126,8 @@ fn handover_of(run: &Run, index: usize) -> Handover {
         (None, SnapshotRule::Always) => Handover::Always,
         (None, SnapshotRule::Auto) => match run.steps[of].children {
             0 => Handover::Nothing,
-            // P18: files in a parked container can be lost, and nothing would rebuild them.
+            // P18: always commit the files of a step that must run only once. Files in a parked container can be lost,
+            // and nothing would rebuild them.
             _ if planned.runs_once() => Handover::Snapshot,
             1 if only_child_can_continue(run, of) => Handover::Live,
             _ => Handover::Snapshot,

@@ -93,8 +93,8 @@ impl Core {
         let hello = Hello { records: Vec::new(), ..hello.clone() };
         self.append(Entry::Joined { worker: worker.clone(), incarnation, hello }, now, out);
         self.append_heard(sender, now, out);
-        // P28: the worker may have restarted with an older version. Its claim of a job that it can no longer run is
-        // then stale.
+        // P28: give up the queued jobs that the worker can no longer run, in case it has restarted with an older
+        // version. Its claim of such a job is then stale.
         for key in self.fleet.queues.of_worker(worker) {
             if !self.can_run(worker, self.needs(&self.state.runs[&key.run], key.step).at_least()) {
                 self.job_gone(key, "its worker was replaced by one that cannot run it", now, out);
@@ -178,7 +178,8 @@ impl Core {
         }
         let AttemptId { run, execution, attempt } = self.state.attempt_id(key);
         let worker = sender.worker.clone();
-        // A heartbeat has no number. It was sent after all processed events and before the next one.
+        // A claim from a heartbeat has no event number, so use the next one. The heartbeat was sent after all processed
+        // events and before the next event.
         let number = if sender.number == 0 { self.state.workers[&worker].number + 1 } else { sender.number };
         self.append(Entry::Accepted { run, execution, attempt, worker, number }, now, out);
         true
@@ -248,7 +249,7 @@ impl Core {
             // The cancel was sent before, but a restarted worker has forgotten it.
             Self::reply(sender, self.cancel_message(key, by), out);
         } else if record.phase == Phase::Preparing {
-            // P18: an exclusive attempt might still be waiting for its permission to start.
+            // P18: send the permission to start (`go`), because an exclusive attempt might still be waiting for it.
             if sender.number == 0 {
                 self.repeat_go(sender, key, now, out);
             } else {

@@ -78,8 +78,8 @@ impl Core {
             dispatched = true;
             self.dispatch(step.run, step.step, sized.as_ref(), now, out);
         }
-        // This is done last, so that a lane fills all available room in its turn before it moves to the end of the
-        // line.
+        // Release the lane's reserved room last, so that a lane fills all available room in its turn before it moves to
+        // the end of the line.
         if dispatched {
             self.release_room(&lane);
         }
@@ -151,7 +151,8 @@ impl Core {
         if !self.goes_before(pool, &first, step) && !first.precedes(step) {
             return false;
         }
-        // A slot is of no use to a step that waits for memory.
+        // Check that the other lane's step fits before leaving the slot to it. A slot is of no use to a step that waits
+        // for memory.
         let Some(sized) = self.sized(first.run, first.step) else { return true };
         if is_ahead {
             self.reservations.worker_of(able).is_none_or(|worker| self.fits(worker, Some(&sized)))
@@ -298,7 +299,8 @@ impl Core {
             self.place_again(&Lane::Engine(pool, engine, Size::NONE));
         }
         if let Some(WorkerSlots { pool, .. }) = before.filter(|_| closes) {
-            // Steps that fitted only on this worker now go to smaller hosts.
+            // Check the pool's waiting steps again, because steps that fitted only on this worker now go to smaller
+            // hosts.
             self.ready.mark_pool_changed(&pool);
         }
         self.look_at_lanes_of(id);

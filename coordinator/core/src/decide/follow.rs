@@ -90,7 +90,8 @@ impl Core {
         let result = attempt.result()?;
         let worker = attempt.owner.clone()?;
         let run = &self.state.runs[&key.run];
-        // A worker of 0.1.0 takes whatever its Engine has under the image's name.
+        // Share the result only if the attempt ran on the run's image. A worker of 0.1.0 takes whatever its Engine has
+        // under the image's name.
         let on_image = run.build(key.step).is_some() || result.image == Some(run.resolved_image(key.step)?.image);
         (on_image && run.had_other_images(key.step, result)).then(|| SharedResult {
             result: AttemptResult {

@@ -1,4 +1,5 @@
-//! Heartbeats (P7), leases (P8), and jobs that no worker claims (P6).
+//! Handles workers' heartbeats (P7), expires the leases of silent workers (P8), and detects jobs that no worker claims
+//! (P6).
 
 use longshore_protocol::capacity::Size;
 use longshore_protocol::event::Phase;
@@ -97,7 +98,8 @@ impl Core {
             for key in self.fleet.queues.of_worker(worker) {
                 self.job_gone(key, &reason, now, out);
             }
-            // Another host may now have room to rebuild the files that are in this worker's parked containers.
+            // Place the steps that wait for this worker again. Another host may now have room to rebuild the files that
+            // are in this worker's parked containers.
             self.place_again(&Lane::Worker(heartbeat.pool.clone(), worker.clone(), Size::NONE));
         }
     }

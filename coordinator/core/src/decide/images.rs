@@ -91,7 +91,8 @@ impl Core {
             None => self.is_rate_limited(&name.reference) || self.must_pin(run, index, name),
         };
         let mut open: BTreeSet<_> = run.pulled_images(index).map(|name| (id, name)).filter(is_open).collect();
-        // The run's state may also ask for a built image, or for a service's image that a row names too.
+        // Also resolve the step's images that the run's state marks as unresolved, such as a built image, or a
+        // service's image that a row names too.
         let own = run.parent(index).is_none() && run.image(index).is_some_and(|image| !image.resolved);
         let others = run.other_images(index).filter(|name| run.images.get(name).is_some_and(|image| !image.resolved));
         open.extend(own.then(|| run.image_name(index)).into_iter().chain(others).map(|name| (id, name)));
@@ -124,7 +125,8 @@ impl Core {
             self.stranded.insert((question.0, index));
             return true;
         }
-        // P28: an older worker would answer with whatever copy it has.
+        // P28: if the run has a pull policy, ask only workers that support it, because an older worker would answer
+        // with whatever copy it has.
         let needs_policy = is_known && rules.policy.is_some();
         let workers = || self.slots.transferring(pool).filter(|(_, slots)| !needs_policy || knows_policy(slots));
         let mut open = workers().filter(|(_, slots)| slots.slots > 0);
@@ -137,7 +139,8 @@ impl Core {
         };
         let finder = self.to_resolve_again.remove(question).flatten();
         let finder = finder.and_then(|finder| workers().find(|(worker, _)| **worker == finder));
-        // Workers of 0.1.0 cannot answer. They look for cached files on their own Engines.
+        // Do not wait if no worker can resolve the image. Workers of 0.1.0 cannot, and look for cached files on their
+        // own Engines.
         let Some((first, _)) = finder.or(open).or_else(|| workers().next()) else { return false };
         let rules = if is_known { rules } else { ImageRules::default() };
         let pulling = if self.is_rate_limited(&question.1.reference) { Pulling::Held } else { Pulling::Allowed };

@@ -97,7 +97,7 @@ impl Core {
             if stalled {
                 self.ask_resend(key, out);
             }
-            // Does nothing if the log was closed just now.
+            // Schedule the log's next check. This does nothing if the log was closed just now.
             let next = if stalled { tick } else { self.fleet.logs.grew(key) } + patience;
             self.fleet.logs.expect_rest(key, next);
         }

@@ -1,4 +1,5 @@
-//! An input comes in; journal entries and effects come out.
+//! The core's decision logic. It turns each input, such as a worker's event, into journal entries to save and messages
+//! to publish.
 //!
 //! [`Core::apply`] hands each input to one file: `events` and `heartbeats` handle workers' messages, `cancel` and
 //! `deadlines` end steps, and `retry` reopens a run for the user. They append entries. `derived` says what each entry
@@ -251,7 +252,8 @@ impl Core {
         match input {
             Input::Lead { epoch } => self.lead(*epoch, now),
             Input::Submit { run, tenant, pipeline } => {
-                // A client may submit a run again. Invalid pipelines were refused earlier.
+                // Ignore a run that is already known, because a client can submit it twice. Invalid pipelines were
+                // refused earlier.
                 if !self.state.runs.contains_key(run) && Graph::of(pipeline).is_ok() {
                     let pipeline = pipeline.clone();
                     self.append(Entry::Submitted { run: *run, tenant: tenant.clone(), pipeline }, now, &mut out);

@@ -1,4 +1,4 @@
-//! Decides about every step that changed, until nothing is left to decide.
+//! Decides the next action for each step whose state has changed, and repeats until no changed step is left.
 
 use longshore_protocol::RunId;
 use longshore_protocol::outcome::Outcome;

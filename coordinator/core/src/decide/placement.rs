@@ -197,7 +197,8 @@ impl Core {
         base: Base,
     ) -> Option<Placement> {
         let mut workers = self.workers_beside(pool, self.engines_with(start));
-        // Running alone on a host that is too small is better than not running at all.
+        // Lower the step's needs if no host that meets them can get the snapshot. Running alone on a host that is too
+        // small is better than not running at all.
         if needs != needs.at_least()
             && !workers.iter().any(|worker| self.can_run(worker, needs))
             && !self.can_transfer(pool, needs, start)
@@ -299,7 +300,8 @@ impl Core {
         if rebuilders.is_disjoint(&takers)
             && !(are_gone && transfers(pool) && transfers(&run.planned(parent).spec.pool))
         {
-            // Wherever the files are rebuilt, they cannot get to a worker of the child's pool.
+            // Do not rebuild the parent's files. Wherever the files are rebuilt, they cannot get to a worker of the
+            // child's pool.
             return Placement::Impossible(InfraCause::SnapshotLost.with(reason));
         }
         Placement::FilesLost(Some(reason))
@@ -307,7 +309,7 @@ impl Core {
 
     /// The worker with the most spare slots. Ties go to the lowest id.
     fn freest<'a>(&self, workers: impl Iterator<Item = &'a WorkerId>) -> Option<WorkerId> {
-        // The journal knows of slots that became free after the last heartbeat.
+        // Break ties by the journal's slot count, which includes slots that became free after the last heartbeat.
         let is_busy = |worker| self.slots.of_worker(worker).is_none_or(|slots| slots.spare() == 0);
         workers.min_by_key(|worker| (Reverse(self.spare(worker)), is_busy(*worker), *worker)).cloned()
     }
@@ -316,7 +318,8 @@ impl Core {
     fn spare(&self, id: &WorkerId) -> i64 {
         let Some(slots) = self.slots.of_worker(id) else { return i64::MIN };
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-        // The journal may have claims that are newer than the last heartbeat, and the heartbeat may report a full disk.
+        // Use the lower of two counts of free slots. The journal may have claims that are newer than the last
+        // heartbeat, and the heartbeat may report a full disk.
         let unowned = count(slots.slots) - count(slots.owned);
         let reported = self.fleet.slots_free(id).map_or(unowned, i64::from);
         unowned.min(reported) - count(slots.queued)

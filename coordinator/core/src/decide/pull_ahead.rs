@@ -27,7 +27,7 @@ impl Core {
     pub(super) fn note_image_of_row(&mut self, id: RunId, index: usize, lane: &Lane) {
         let run = &self.state.runs[&id];
         if matches!(lane, Lane::Able(..)) && run.has_image_of_row(index) && run.steps[index].attempts.is_empty() {
-            // P24: the host that resolved the image has it.
+            // P24: prefer a worker on the host that resolved the image, because that host already has the image.
             let mut beside = run.resolved_image(index).into_iter().flat_map(|found| self.slots.beside(&found.engine));
             let worker = beside.find(|worker| self.could_get(worker, run, index)).cloned();
             self.pulls.put(id, index, worker);

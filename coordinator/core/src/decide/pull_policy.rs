@@ -57,9 +57,11 @@ impl Core {
         if own.or_else(|| self.default_policy(&name.pool)).is_none() {
             return false;
         }
-        // P20: a rebuild of the step's files may run on another host, or after the tag has moved.
+        // P20: pin the image of a step with children, because a rebuild of the step's files may run on another host, or
+        // after the tag has moved.
         let may_be_rebuilt = run.steps[step].children > 0;
-        // A service or a build whose image is missing ends as an `error`, and no other host would be tried after that.
+        // Pin the images of services and builds if the pool has several workers. A service or a build whose image is
+        // missing ends as an `error`, and no other host would be tried after that.
         let may_be_elsewhere =
             self.slots.of_pool(&name.pool).workers > 1 && run.other_images(step).any(|it| it == *name);
         may_be_rebuilt

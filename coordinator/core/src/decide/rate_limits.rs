@@ -114,7 +114,8 @@ impl Core {
 
     fn probe(&mut self, question: &Question, out: &mut Decision) {
         let Some(resolving) = self.resolving.get_mut(question) else { return };
-        // A pending answer to a local lookup would be mistaken for the answer to the probe.
+        // Do not send the trial pull while this worker still owes the answer to a local lookup, which would be mistaken
+        // for the result of the pull.
         if resolving.silent.contains(&resolving.first) {
             return;
         }

@@ -1,4 +1,4 @@
-//! Builds the value by which a ready step is sorted in its lane.
+//! Builds the sort key that gives a ready step its position among the steps that wait for the same workers.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The files of steps: lost, rebuilt (P20), and removed when no step needs them any more.
+//! Rebuilds a step's files when they are lost (P20), and removes them when no step needs them any more.
 //!
 //! A step's files may exist in a parked container only, which one child takes for good (P19), or on an Engine whose
 //! workers are gone. A child that needs them then waits for a *rebuild*: a hidden step that runs the same command
@@ -116,7 +116,8 @@ impl Core {
         let step = &run.steps[index];
         let committed = run.available_files(index).is_some_and(|files| files.snapshot.is_some());
         if step.rebuild_of.is_none() && step.files_needed_by > 0 && !committed {
-            // The step is in the middle of a chain, so its files and its parent's files are still needed.
+            // Release no files. The step is in the middle of a chain, so its files and its parent's files are still
+            // needed.
             return self.append(entry, now, out);
         }
         // The step may release its parent's files, which may release the grandparent's files, and so on.
@@ -184,7 +185,8 @@ impl Core {
         let Some(key) = self.state.key(claim) else { return false };
         let attempt = self.state.attempt(key);
         if attempt.end.is_none() {
-            // The attempt's `finished` is still on its way, unless another worker owns it.
+            // Keep the container unless another worker owns the attempt. The attempt's `finished` event is still on its
+            // way.
             return attempt.owner.as_ref().is_none_or(|owner| owner == sender.worker);
         }
         let run = &self.state.runs[&key.run];

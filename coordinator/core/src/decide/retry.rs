@@ -1,4 +1,4 @@
-//! The user retries a settled run.
+//! Handles a user's request to retry a finished run, and selects the steps that run again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,7 +81,8 @@ impl Core {
         out: &mut Decision,
     ) {
         if let Ok(steps) = self.retryable(run, only, named) {
-            // In the journal, an empty list covers failed rows too.
+            // If the run has failed rows, list the outcomes to retry explicitly, because in the journal an empty list
+            // covers failed rows too.
             let has_failed_rows = heads_with_failed_rows(&self.state.runs[&run]).next().is_some();
             let only = if has_failed_rows { for_rows(only) } else { only };
             self.append(Entry::RetryAsked { run, only: only.to_vec(), steps }, now, out);
@@ -174,7 +175,7 @@ fn is_wanted(run: &Run, step: usize, only: &[NotPassed]) -> bool {
     };
     match run.rows.sets.get(&step) {
         Some(set) => {
-            // A missed `min_passed` changes only if failed rows run again.
+            // A step that missed its `min_passed` can get another outcome only if its failed rows run again.
             let has_low_score = |member: usize| {
                 set.is_exhausted() && run.steps[member].outcome.as_ref().is_some_and(Outcome::is_users_failure)
             };

@@ -60,8 +60,8 @@ impl Core {
         if size.gpus > slots.capacity.gpus.into() {
             false
         } else if slots.capacity.is_unknown() {
-            // An older worker does not check its capacity and could start too many steps. In a pool with only such
-            // workers, only slots count.
+            // Give an older worker only one step with a memory limit at a time, because it does not check its own
+            // capacity. In a pool with only such workers, only slots count.
             size.memory_bytes == 0 || taken.memory_bytes == 0 || self.slots.of_pool(&slots.pool).measured == 0
         } else {
             slots.capacity.admits(taken, size)

@@ -95,7 +95,8 @@ impl Core {
         let taken = run.rows.open_in.get(&run.planned(head).spec.pool).copied().unwrap_or(0);
         let shared = Some((busy + OPEN_BESIDE_SLOTS).saturating_sub(taken)).filter(|room| *room >= worth).unwrap_or(0);
         let mut allowed = set.for_each.parallel.map_or(usize::MAX, |parallel| parallel as usize);
-        // P24: a cache key needs the row's image, so each row that opens causes an image pull.
+        // P24: open fewer rows at a time if cached rows name their own images. A cache key needs the row's image, so
+        // each row that opens causes an image pull.
         if !set.for_each.image_fields.is_empty() && set.members.iter().any(|it| run.planned(*it).cached.is_some()) {
             allowed = allowed.min(busy.max(OPEN_MIN));
         }

@@ -77,7 +77,7 @@ pub(super) fn retry_cause(step: &Step, attempt: &AttemptState) -> Option<RetryCa
         _ if attempt.missed_its_files() => Some(RetryCause::Lineage),
         Some(InfraCause::HandedBack) => Some(RetryCause::HandedBack),
         Some(InfraCause::RateLimited) => Some(RetryCause::RateLimited),
-        // P24: another host may have the image.
+        // P24: retry a sandbox whose image is missing, because another host may have the image.
         Some(InfraCause::ImageMissing) if step.charged.infra == 0 => Some(RetryCause::Infra),
         Some(InfraCause::ImageDiffers) if step.charged.infra <= 1 => Some(RetryCause::Infra),
         _ => None,

@@ -23,7 +23,8 @@ impl Core {
             };
             placed = match narrowed {
                 Some(narrowed) => narrowed,
-                // The pool has no live workers, and the first worker to return may have the image.
+                // Keep the step waiting. The pool has no live workers, and the first worker to return may have the
+                // image.
                 None if self.slots.of_pool(pool).workers == 0 => Placement::Stranded,
                 None if run.may_give_up(index, &name) => Placement::ImageLost(name),
                 None => self.place_on_untried_host(run, index, &placed, &image).unwrap_or(placed),

@@ -1,4 +1,5 @@
-//! An attempt ended: its step is retried or settled, and others are skipped or cancelled because of it.
+//! Handles the end of an attempt: retries its step or records the step's final outcome, and skips or cancels the other
+//! steps that are affected.
 
 use std::collections::BTreeSet;
 
@@ -30,8 +31,8 @@ impl Core {
         let AttemptId { run, execution, attempt } = self.state.attempt_id(key);
         self.append(Entry::Ended { run, execution, attempt, end }, now, out);
         if self.state.attempt(key).missed_its_files() {
-            // Do this at once, even if the step is cancelled, because other steps may be about to start from the same
-            // files.
+            // Record the loss of the parent's files at once, even if the step is cancelled, because other steps may be
+            // about to start from the same files.
             self.files_not_found(key, now, out);
         } else if self.state.runs[&key.run].lacked_own_image(key.step, self.state.attempt(key)) {
             self.copy_not_found(key);
@@ -103,7 +104,7 @@ impl Core {
                 let again = charged.infra < self.config.infra_retries && charged.lost < self.config.lost_max;
                 again.then_some(RetryCause::Infra)
             }
-            // P25: a cached failure was already retried before it was cached.
+            // P25: do not retry a cached failure, because it was already retried before it was cached.
             _ if attempt.result().is_some_and(|result| result.cached) => None,
             _ => {
                 let rule = self.state.runs[&id].users_rule(index);

@@ -1,4 +1,4 @@
-//! Whether a cache record that was made with other sources is a hit (P36).
+//! Decides whether a cached result that was made from different source files counts as a cache hit (P36).
 //!
 //! Manifests are blobs, so the core asks the driver to compare them. The answers are not journalled: after a restart a
 //! step that still waits asks again.
@@ -72,7 +72,8 @@ impl Core {
         if unable.any(|hello| run.pipeline.steps.iter().any(|step| step.spec.pool == hello.pool)) {
             return Err("a worker is too old to update them");
         }
-        // A rebuild would run on the new sources, and its failure would count as an infrastructure failure.
+        // A cache record whose snapshot is gone is a miss. A rebuild would run on the new sources, and its failure
+        // would count as an infrastructure failure.
         if record.pushed.is_none() && !self.has_snapshot(record) {
             return Err("no worker has its snapshot");
         }

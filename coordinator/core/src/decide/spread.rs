@@ -129,7 +129,7 @@ impl Core {
         let run = &self.state.runs[&id];
         let Some(start) = run.needed_snapshots(index).find(|needed| needed.id == *snapshot) else { return };
         let Some(copies) = self.fleet.transfers.get(snapshot) else { return };
-        // Rows that have not opened yet will start from the same files.
+        // Count the rows that have not opened yet too, because they will start from the same files.
         let is_first_of_row = is_of_row(index) && run.rows.row_index(index) == index;
         let unopened = run.rows.set_of(index).filter(|_| is_first_of_row).map_or(0, RowSet::unopened);
         let receivers = self.receivers(key, &start, &self.bytes_held(run, index), hosts, unopened, now);

@@ -37,7 +37,8 @@ impl Core {
         match fault {
             TransferFault::NotHere => drop(copies.lost.insert(engine.clone())),
             TransferFault::BaseMissing | TransferFault::BlobLost => {
-                // Another host may have reported the same failure before.
+                // Forget the pushed copy only if it is the one that this fetch used. Another host may have reported the
+                // same failure before.
                 let was_current =
                     copies.pushed.take_if(|pushed| matches!(order, Control::Fetch(fetch) if fetch.from == *pushed));
                 let needs_base = fault == TransferFault::BaseMissing && !std::mem::replace(&mut copies.whole, true);

@@ -1,4 +1,4 @@
-//! How much of each open log is stored, and when to ask for the rest (P14).
+//! Tracks how much of each unfinished log is stored, and when to ask the worker for the missing output (P14).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -90,8 +90,8 @@ impl Queues {
             }
             return;
         }
-        // This stays cheap, because each job becomes suspect only once, and earlier suspects are at the front of the
-        // queue.
+        // Find the jobs that the claimed job has overtaken, which might be lost. The search is cheap, because each job
+        // becomes suspect only once, and earlier suspects are at the front of the queue.
         let before = queue.jobs.range(..number).rev();
         let overtaken: Vec<u64> =
             before.take_while(|(_, job)| job.suspect.is_none()).map(|(number, _)| *number).collect();
@@ -105,14 +105,16 @@ impl Queues {
     pub(crate) fn length_reported(&mut self, name: &JobQueue, messages: u32, tick: u64) {
         let Some(queue) = self.by_name.get_mut(name) else { return };
         if messages == 0 {
-            // A job dispatched in this very tick may have arrived after the broker measured the queue.
+            // Suspect only jobs from earlier ticks of being lost. A job dispatched in this very tick may have arrived
+            // after the broker measured the queue.
             let before: Vec<u64> =
                 queue.jobs.iter().filter(|(_, job)| job.since < tick).map(|(number, _)| *number).collect();
             for number in before {
                 queue.suspect(number, tick);
             }
         } else if messages as usize >= queue.jobs.len() {
-            // All jobs may still be in the queue, because they were returned to the queue, or published late.
+            // No longer suspect any job of being lost. All jobs may still be in the queue, because they were returned
+            // to the queue, or published late.
             queue.suspects.clear();
             for job in queue.jobs.values_mut() {
                 job.suspect = None;

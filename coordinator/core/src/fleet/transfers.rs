@@ -65,7 +65,8 @@ impl Copies {
     }
 
     pub(crate) fn arrived(&mut self, engine: &EngineId) {
-        // A host that loses each copy again must not keep steps waiting for ever.
+        // Reset the failure count only if this host has not lost a copy before. A host that loses each copy again must
+        // not keep steps waiting for ever.
         if !self.lost.remove(engine) {
             self.failures = 0;
         }

@@ -1,4 +1,5 @@
-//! The messages to publish. They are delivered at least once and are idempotent (P3).
+//! Effects: the messages that the core asks the driver to publish. They are delivered at least once and are idempotent
+//! (P3).
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::AttemptId;

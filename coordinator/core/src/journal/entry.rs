@@ -1,4 +1,5 @@
-//! What is journalled: facts and decisions, in the order in which they became true.
+//! The types of journal entries. The journal records facts and the core's decisions in the order in which they
+//! happened.
 
 use longshore_pipeline::{Pipeline, RowData};
 use longshore_protocol::event::{AttemptId, Hello};

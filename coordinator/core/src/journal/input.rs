@@ -1,4 +1,4 @@
-//! The inputs of the core.
+//! The inputs that the core reacts to, such as users' requests, workers' messages and clock ticks.
 
 use std::collections::BTreeSet;
 

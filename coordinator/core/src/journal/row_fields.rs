@@ -17,7 +17,8 @@ pub fn short_fields(json: &str) -> BTreeMap<String, Value> {
 }
 
 fn short_value(json: &str) -> Option<Value> {
-    // A JSON escape takes up to six bytes per byte of text.
+    // Skip arrays, objects, and values that are too long even after unescaping. A JSON escape takes up to six bytes per
+    // byte of text.
     if json.starts_with(['[', '{']) || json.len() > 6 * FIELD_BYTES_MAX + 2 {
         return None;
     }

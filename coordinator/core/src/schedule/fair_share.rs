@@ -112,8 +112,8 @@ impl Account {
     }
 
     fn closed(&mut self, bill: &Bill) {
-        // The account can be newer than this attempt's charge, if the run's account was deleted and the run was then
-        // retried.
+        // Subtract without going below zero. The account can be newer than this attempt's charge, if the run's account
+        // was deleted and the run was then retried.
         self.open = self.open.saturating_sub(1);
         self.paid_ms = self.paid_ms.saturating_sub(bill.paid_ms);
         if let Some(at) = bill.accepted_at {

@@ -1,4 +1,4 @@
-//! Changes the state by one entry, or rejects the entry.
+//! Applies one journal entry to the core's state, or rejects an entry that is invalid in that state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Whether a person has let a step run.
+//! Tracks whether a person has approved a step that requires `approval`.
 
 use longshore_protocol::{ExecutionId, RunId};
 

@@ -1,4 +1,4 @@
-//! What the journal says of one attempt.
+//! The state of one attempt of a step, as built from journal entries.
 
 use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::outcome::InfraCause;

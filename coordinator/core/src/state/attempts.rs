@@ -1,4 +1,4 @@
-//! The life of an attempt: dispatched, accepted, started, ended, retried.
+//! Applies the journal entries that record an attempt's dispatch, acceptance, start, end and retry.
 
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::outcome::InfraCause;
@@ -166,7 +166,8 @@ impl JournalState {
             RetryCause::Infra => (Some(&mut charged.infra), outcome.is_some_and(|outcome| outcome.is_infra())),
             RetryCause::User => (Some(&mut charged.user), outcome.is_some_and(|outcome| outcome.is_users_failure())),
             RetryCause::Gone => (Some(&mut charged.gone), matches!(last.end, Some(End::Gone { .. }))),
-            // P20: this counts against no retry limit; the number of rebuilds is limited instead.
+            // P20: a retry after the parent's files were lost counts against no retry limit; the number of rebuilds is
+            // limited instead.
             RetryCause::Lineage => (None, last.missed_its_files()),
             RetryCause::HandedBack => (None, cause == Some(InfraCause::HandedBack)),
             RetryCause::RateLimited => (Some(&mut charged.gone), cause == Some(InfraCause::RateLimited)),

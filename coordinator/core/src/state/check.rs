@@ -1,4 +1,4 @@
-//! How an entry is rejected.
+//! Helpers for rejecting a journal entry that contradicts the current state.
 
 /// The error for an entry that is inconsistent with the entries before it. It means that this code did not write the
 /// journal.

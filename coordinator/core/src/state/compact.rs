@@ -105,7 +105,8 @@ impl CompactPipeline {
         let mut steps: Vec<CompactStep> = Vec::with_capacity(pipeline.steps.len());
         for (step, CacheIdentity { recipe: cached, seen_sources }) in pipeline.steps.iter().zip(cached) {
             let (text, common) = split(tenant, step, seen_sources);
-            // The instances of a matrix are adjacent, or alternate with the instances of one other matrix.
+            // Look for identical settings only in the previous two steps. The instances of a matrix are adjacent, or
+            // alternate with the instances of one other matrix.
             let before = steps.iter().rev().take(2).find(|before| *before.common == common);
             let common = before.map_or_else(|| Arc::new(common), |before| Arc::clone(&before.common));
             steps.push(CompactStep { name: step.name.clone(), cached, text, common });

@@ -1,4 +1,5 @@
-//! Steps that were evaluated, and the instances that a computed matrix appends to a run.
+//! Records the values that steps got from their dependencies' results, and the instances that a computed matrix appends
+//! to a run.
 
 use std::sync::Arc;
 

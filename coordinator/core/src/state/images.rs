@@ -194,7 +194,8 @@ impl Run {
     /// it.
     fn may_have_used(&self, name: &ImageName) -> bool {
         let names_it = |step| self.pulled_images(step).any(|image| image == *name);
-        // P32: the attempts of closed rows are forgotten.
+        // P32: assume that a step with closed rows has used its images, because the attempts of closed rows are
+        // forgotten.
         let with_closed_rows =
             self.rows.sets.values().filter(|set| set.checkpoint.cursor.begun > set.open || self.retries > 0);
         let begun = self.steps.iter().filter(|(_, step)| !step.attempts.iter().all(AttemptState::ended_before_start));

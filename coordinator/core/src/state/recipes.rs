@@ -41,7 +41,7 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
     let mut all: Vec<Option<Inherited>> = Vec::with_capacity(steps.len());
     let mut identities = Vec::with_capacity(steps.len());
     for (index, step) in steps.iter().enumerate() {
-        // A parent is listed before its children.
+        // The parent's recipe is already computed, because a parent is listed before its children.
         let parent = graph.parent[index].and_then(|parent| all[parent].as_ref());
         let has_children = graph.children[index] > 0;
         let own = wanted[index].then(|| inherit(tenant, step, parent, has_children));

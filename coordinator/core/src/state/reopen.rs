@@ -39,7 +39,7 @@ impl JournalState {
         run.stopped_by = None;
         run.cleanup_cancelled = false;
         run.failed_first = None;
-        // An image that no host had may exist by now.
+        // Resolve the images that no host had again, because they might exist by now.
         run.images.values_mut().for_each(|image| image.resolved = image.found.is_some());
         for step in &mut run.steps.listed {
             step.rebuild_failed = false;
@@ -50,7 +50,7 @@ impl JournalState {
             run.reopen(index, at);
             if let Some(set) = run.rows.sets.get_mut(&index) {
                 set.retries_failures = only.contains(&NotPassed::Failed);
-                // All rows of this step depend on a step that runs again.
+                // Run all rows again if the step depends on another step that runs again.
                 set.reopen(if behind.contains(&index) {
                     Verdict::VARIANTS.to_vec()
                 } else {

@@ -1,4 +1,4 @@
-//! What the end of a step means to the steps that wait for it.
+//! Determines how a step's outcome affects the steps that depend on it.
 
 use longshore_pipeline::RowId;
 use longshore_protocol::features::Outputs;

@@ -1,4 +1,5 @@
-//! How a step with rows ends, and which of its rows the user's retry covers.
+//! Computes the outcome of a step from the results of its data rows, and selects the rows that run again when the user
+//! retries.
 
 use longshore_pipeline::RowId;
 use longshore_protocol::outcome::CancelledBy;

@@ -277,7 +277,7 @@ impl OpenRow {
             file: row.file.clone(),
             offset: row.offset,
             fields: short_fields(&row.json),
-            // Identical samples count as independent draws, like repeats.
+            // Include a sample's key in its hash, so that identical samples count as independent draws, like repeats.
             hash: if for_each.layout.samples {
                 hash_of(&(content, repeat, &row.key))
             } else {

@@ -1,4 +1,4 @@
-//! The run of a sandbox (P34).
+//! The parts of a run's state that are specific to a run that hosts a sandbox (P34).
 
 use longshore_protocol::features::{KeptFiles, Sandbox};
 

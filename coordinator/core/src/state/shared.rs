@@ -43,7 +43,8 @@ impl Run {
             recipe = recipe.with(sources);
         }
         if is_of_row(cached) {
-            // The execution id of a row's step cannot be derived from the step's name.
+            // Identify the result by its run, step and time. The execution id of a row's step cannot be derived from
+            // the step's name.
             let Origin { run, step, at_ms } = self.origin(self.id, cached, last);
             return Some(CacheKey::new(&recipe.with(&hash_of(&(run, step, at_ms))), image));
         }

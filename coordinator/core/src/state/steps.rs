@@ -1,4 +1,4 @@
-//! The steps of a run by their indices.
+//! Stores the steps of a run, and looks them up by index.
 //!
 //! The steps of the pipeline, of computed matrices and of their rebuilds are *listed*, and count from 0. The steps of
 //! rows come and go. Their index encodes their row and their pipeline step (the *member*). So an index is never used

@@ -1,4 +1,4 @@
-//! What is missing in a log, as clients and `why` are told.
+//! Describes the output that is missing from a log, for API clients and `longshore why`.
 
 use longshore_protocol::output::Offsets;
 use schemars::JsonSchema;

@@ -1,4 +1,5 @@
-//! What people are shown: the API answers with these types, and the store's read tables hold them as JSON.
+//! The *views*: runs, steps and workers as users see them. The API responds with these types, and the store's read
+//! tables hold them as JSON.
 
 mod backlog;
 mod live;

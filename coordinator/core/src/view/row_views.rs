@@ -1,4 +1,4 @@
-//! Makes the views of rows.
+//! Builds the views of data rows that the API returns, from the core's state.
 
 use longshore_protocol::RunId;
 

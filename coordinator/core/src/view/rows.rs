@@ -1,4 +1,4 @@
-//! What people see of rows.
+//! The types with which the API shows the rows of a data set and their results.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Makes the views of runs, steps and workers.
+//! Builds the views of runs, steps and workers that the API returns, from the core's state.
 
 use std::collections::BTreeSet;
 

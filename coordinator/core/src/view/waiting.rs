@@ -1,4 +1,4 @@
-//! What a step waits for.
+//! The reasons for which a step can be waiting, as they are shown to users.
 
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::capacity::Size;

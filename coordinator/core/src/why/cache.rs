@@ -1,4 +1,4 @@
-//! Why a step ran although it has a cache key.
+//! Explains a cache miss for `longshore why`: why a step ran although it has a cache key.
 
 use longshore_pipeline::{PlannedStep, duration_text};
 use longshore_protocol::{PoolName, WorkerId};

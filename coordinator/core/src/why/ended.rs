@@ -1,4 +1,4 @@
-//! How an attempt ended, and which retry limit that counts against.
+//! Explains for `longshore why` how an attempt ended, and which retry limit the attempt counts against.
 
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::outcome::InfraCause;

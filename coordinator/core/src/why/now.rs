@@ -1,4 +1,4 @@
-//! What a step waits for now.
+//! Explains for `longshore why` what a step is currently waiting for.
 
 use super::progress::Progress;
 use super::timeline::Timeline;

@@ -1,4 +1,4 @@
-//! How far the steps and rebuilds of a run are, as far as they concern one step.
+//! Tracks the progress of a run's steps and rebuilds, where it matters to the step that `longshore why` is explaining.
 
 use std::collections::{BTreeMap, BTreeSet};
 

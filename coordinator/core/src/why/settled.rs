@@ -1,4 +1,4 @@
-//! How the steps of the run settled: the step itself, the steps it waits for, and rebuilds.
+//! Explains final outcomes for `longshore why`: those of the step itself, of its dependencies, and of rebuilds.
 
 use longshore_pipeline::When;
 use longshore_protocol::outcome::{CancelledBy, InfraCause};

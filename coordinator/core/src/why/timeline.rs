@@ -438,7 +438,7 @@ impl<'a> Timeline<'a> {
 /// Whether a step or one of its ancestors has `for_each`.
 fn has_rows(pipeline: &Pipeline, step: &PlannedStep) -> bool {
     let mut wanted = &step.name;
-    // A parent is listed before its children.
+    // One backward pass finds all ancestors, because a parent is listed before its children.
     for step in pipeline.steps.iter().rev() {
         match &step.parent {
             _ if step.name != *wanted => {}

@@ -1,4 +1,4 @@
-//! What happened when files moved between hosts (P23).
+//! Describes transfers of snapshots between hosts (P23) for `longshore why`.
 
 use longshore_protocol::WorkerId;
 use longshore_protocol::transfer::{Transfer, TransferEnd, TransferFault};

@@ -1,4 +1,5 @@
-//! The cleanup of a fleet. It reads the store by itself, and asks the writer for every change.
+//! Deletes a fleet's old runs and its unused snapshots and blobs. It reads the store by itself, and asks the writer for
+//! every change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

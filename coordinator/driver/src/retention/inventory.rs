@@ -138,7 +138,7 @@ impl Inventory {
         if let Some(run) = self.remembered(&summary) {
             return Ok(run);
         }
-        // Logs may still grow after a run has settled.
+        // Remember a run's data only once the run is done, because its logs can still grow after its outcome is known.
         let is_done = store.summary(summary.run).await?.is_some_and(|(_, done)| done);
         let run = KeptRun::read(store, summary, engines, &mut self.references).await?;
         self.done.extend(is_done.then(|| (run.summary.run, run.clone())));

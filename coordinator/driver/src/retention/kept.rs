@@ -1,4 +1,4 @@
-//! What one run keeps on disks.
+//! Describes the stored data that one run keeps from being deleted, for the cleanup.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Decides what is deleted.
+//! Decides which runs, snapshots and blobs a cleanup deletes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -111,7 +111,8 @@ impl References {
             naming!(),
             ") AS place, bytes FROM listed l) WHERE place IS NOT NULL GROUP BY place"
         );
-        // The ephemeral snapshots of a killed run were removed without an entry in its journal.
+        // For an unsettled run, count only its cached snapshots. The ephemeral snapshots of a killed run were removed
+        // without an entry in its journal.
         const OF_SNAPSHOTS: &str = "SELECT place, SUM(bytes) FROM (SELECT MIN(place) AS place, bytes FROM snapshots \
             CROSS JOIN chosen USING (reading) WHERE is_settled OR is_cached GROUP BY id) GROUP BY place";
         self.choose(runs.iter().copied(), &BTreeSet::new()).await?;

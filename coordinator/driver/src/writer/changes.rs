@@ -1,4 +1,5 @@
-//! What one batch changes: the rows to save, and what to do once they are saved.
+//! Collects the changes from one batch of inputs: the database rows to save, and the actions to take once they are
+//! saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Handles the requests of the service layer.
+//! Handles the API's requests to the writer, such as cancelling, retrying or deleting a run.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ const REOPEN_MAX: Duration = Duration::from_secs(1);
 impl Writer {
     pub(super) async fn command(&mut self, command: Request, changes: &mut Changes) -> Result<(), StoreError> {
         if command.is_abandoned() {
-            // The request may have waited since an earlier term of leadership, and its sender was told that it failed.
+            // Drop a request whose sender has stopped waiting. It might date from an earlier period as leader, and its
+            // sender was told that it failed.
             return Ok(());
         }
         let (command, mut audit) = match command {
@@ -84,7 +85,8 @@ impl Writer {
             Request::Drain { reply, .. } => {
                 reply.send(false).ok();
             }
-            // If the transaction fails, no worker attaches, and the session ends by itself.
+            // Reply without waiting for the transaction. If the transaction fails, no worker attaches, and the session
+            // ends by itself.
             Request::Debug { workers, session, reply } => {
                 let chosen = workers.into_iter().find(|worker| self.core.takes_requests(worker));
                 if let Some(worker) = chosen.clone() {
@@ -120,8 +122,8 @@ impl Writer {
     ) -> Result<(), NotRetried> {
         let forgotten = self.core.run_summary(run).is_none();
         if forgotten && let Err(reason) = self.recall(run).await {
-            // A damaged run, or readers that keep the store busy, must not end the leader's term for all other runs
-            // (P21).
+            // Fail only this retry request. A damaged run, or readers that keep the store busy, must not make the
+            // coordinator stop leading, which would affect all other runs (P21).
             tracing::error!(reason, %run, "cannot reopen a run");
             return Err(NotRetried::Unknown);
         }

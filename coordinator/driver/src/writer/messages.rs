@@ -1,4 +1,4 @@
-//! Messages of workers, and the ticks of the lease clock.
+//! Decodes workers' messages and the ticks that measure their leases, and passes them to the core.
 
 use longshore_core::journal::Input;
 use longshore_protocol::Epoch;
@@ -104,7 +104,8 @@ impl Writer {
     fn look_at_job_queues(&self) {
         let queues = self.core.queues_to_watch().into_iter();
         let length_requests = queues.filter_map(|queue| self.outbox.jobs.look(queue)).collect();
-        // While an earlier request is still running, this one is dropped. The next comes some ticks later.
+        // Drop this request for the queues' lengths if an earlier one is still running. The next request comes some
+        // ticks later.
         drop(self.tasks.length_requests.try_send(length_requests));
     }
 }

@@ -143,7 +143,8 @@ impl Writer {
                 Arrival::TaskResult(report) => self.report(report, &mut changes),
                 Arrival::Delivery(source, delivery) => self.delivery(source, delivery, &mut changes),
                 Arrival::Timer => self.apply(&Input::WakeUp, &mut changes),
-                // No ticks arrive while the broker is unreachable, but the gauges must still show the waiting steps.
+                // Update the gauges at each renewal too. No ticks arrive while the broker is unreachable, but the
+                // gauges must still show the waiting steps.
                 Arrival::Renew => (renew, changes.workers_changed) = (true, true),
             }
         }
@@ -151,7 +152,8 @@ impl Writer {
         self.send_secrets(&mut changes).await?;
         self.logs.write(&mut self.counters.change, &mut changes.batch);
         if changes.is_empty() && !renew {
-            // For example a heartbeat without news, a repeated event or a confirm: there is nothing to save.
+            // Skip the transaction, because there is nothing to save. The batch had, for example, only an unchanged
+            // heartbeat, a repeated event or a publisher confirm.
             self.after_save(changes).await;
             return Ok(());
         }

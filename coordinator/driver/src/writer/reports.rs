@@ -21,7 +21,8 @@ impl Writer {
                 }
             }
             TaskResult::QueueLength { queue, dispatched, messages } => {
-                // P6: an empty queue says nothing about a job that was dispatched after the length was requested.
+                // P6: ignore an outdated queue length. An empty queue says nothing about a job that was dispatched
+                // after the length was requested.
                 if self.outbox.jobs.is_current(&queue, dispatched) {
                     self.apply(&Input::QueueLength { queue, messages }, changes);
                 }

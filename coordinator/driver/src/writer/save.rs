@@ -1,4 +1,5 @@
-//! The end of a batch: one transaction, then everything that is visible outside (P3).
+//! Saves a batch's changes in one transaction, and only then publishes messages, replies to requests and acknowledges
+//! deliveries (P3).
 
 use std::collections::BTreeSet;
 
@@ -136,8 +137,8 @@ impl Writer {
     fn forget(&mut self, run: RunId) {
         self.core.forget(run);
         self.logs.forget_run(run);
-        // Without this, attempts that no worker claimed would fill the set. Output that arrives before its claim would
-        // then no longer be requested again at once.
+        // Remove the run's attempts from the set of those with early output. Otherwise attempts that no worker claimed
+        // would fill the set. Output that arrives before its claim would then no longer be requested again at once.
         self.early.retain(|(early, ..)| *early != run);
         self.open_steps.forget(run);
         self.usage.forget(run);
@@ -154,8 +155,8 @@ impl Writer {
             self.tasks.tracker.spawn(async move {
                 let sealing = async {
                     let chunks = files.seal(&*store, &order).await;
-                    // If the leader's term is over, nobody receives this: the log stays open, and the next term seals
-                    // it.
+                    // Ignore a send error, which means that this coordinator has stopped leading. The log stays open,
+                    // and the next leader moves its lines into chunk files.
                     drop(reports.send(TaskResult::Sealed { claim: order.claim, chunks }).await);
                 };
                 stop.run_until_cancelled(sealing).await;
@@ -167,7 +168,8 @@ impl Writer {
 /// Acknowledges all messages concurrently. Done in sequence, each would cost a round trip to the connection's task.
 async fn ack(deliveries: Vec<Delivery>) {
     for acked in join_all(deliveries.into_iter().map(Delivery::ack)).await {
-        // After an error the connection is gone, and the broker delivers the message again, as a repeat.
+        // Only log a failed acknowledgement. The connection is gone, so the broker redelivers the message, which is
+        // then treated as a duplicate.
         if let Err(error) = acked {
             tracing::debug!(%error, "cannot ack a message");
         }

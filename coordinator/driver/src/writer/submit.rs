@@ -22,7 +22,7 @@ impl Writer {
             None => None,
         };
         for run in of_key.into_iter().chain([run]) {
-            // The core forgets runs that are done: only the store knows those.
+            // Look for a duplicate in the store too, because the core forgets runs that are done.
             if self.core.run_summary(run).is_some() || self.shared.store.is_known(run).await? {
                 return Ok(SubmitReply::Known(run));
             }
@@ -44,7 +44,8 @@ impl Writer {
             return Ok(in_batch.as_ref().and_then(|document| serde_json::from_str(&document.json).ok()));
         }
         match self.shared.store.get_for_writer::<SubmitKeys>(key).await {
-            // A damaged document must not end the leader's term, so its key counts as unused.
+            // If the stored record of this idempotency key is unreadable, treat the key as unused. Returning the error
+            // would make this coordinator stop leading.
             Err(StoreError::Unreadable { .. }) => Ok(None),
             found => found,
         }

@@ -37,7 +37,7 @@ pub(super) async fn save(from: &Place, to: &Path) -> io::Result<(Copied, BTreeSe
     let dir = from.dir.join(BLOB_DIR);
     for (name, bytes) in list(&dir)? {
         let is_new = !is_there(&name, bytes);
-        // A cleanup may have deleted the file since it was listed.
+        // Skip a missing file, because a cleanup may have deleted the file since it was listed.
         if !is_new || unless_missing(copy(&dir, to, &name))?.is_some() {
             copied.count(&name, bytes, is_new);
             names.insert(name);
@@ -112,7 +112,8 @@ fn copy(from: &Path, to: &Path, name: &Path) -> io::Result<()> {
         fs::copy(from.join(name), &draft).map_err(at(&place))?;
     }
     fs::rename(&draft, &place).map_err(at(&place))?;
-    // A rename leaves the temporary file in place if both names were already hard links to one file.
+    // Delete the temporary file if it still exists. A rename leaves the temporary file in place if both names were
+    // already hard links to one file.
     unless_missing(fs::remove_file(draft)).map(drop)
 }
 

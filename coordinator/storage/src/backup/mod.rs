@@ -101,7 +101,8 @@ pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
         ));
     }
     let source = Source::of(from).await?;
-    // A coordinator with a bucket also has a blob directory, but without the file `owner`, which names the database.
+    // Check that the blobs really are in this directory. A coordinator with a bucket also has a blob directory, but
+    // without the file `owner`, which names the database.
     let blobs = from.dir.join(BLOB_DIR);
     if from.bucket.is_none() && !(if source.id.is_some() { blobs.join(blobs::OWNER) } else { blobs }).exists() {
         return Err(refused(
@@ -152,8 +153,8 @@ fn begin(dir: &Path, state: &Path, source: &Source) -> Result<fs::File, BackupEr
     }
     let locked = lock(dir, fs::File::try_lock)?;
     if let Some(Manifest { database, source: earlier, .. }) = Manifest::read(dir)? {
-        // This happens after a lost disk: the coordinator has a new database, and this backup is the only copy of the
-        // old one.
+        // Refuse to overwrite the backup of another database. This happens after a lost disk: the coordinator has a new
+        // database, and this backup is the only copy of the old one.
         if database.is_some() && earlier.id.is_some() && earlier != *source {
             let reason = format!("{} has the backup of another database or bucket", dir.display());
             return Err(refused(reason, "restore it, or name a new directory"));

@@ -73,7 +73,8 @@ pub(super) fn place(dir: &Path, hash: &BlobHash, mut file: File) -> io::Result<(
 /// Marks a blob as uploaded now, and returns its size.
 pub(super) fn renew(dir: &Path, hash: &BlobHash, now_ms: u64) -> io::Result<Option<u64>> {
     let Some(file) = open(dir, hash)? else { return Ok(None) };
-    // Only a file's owner may set its time, and coordinators that share a directory may be different users.
+    // A failure to update the blob's time is only logged. Only a file's owner may set its time, and coordinators that
+    // share a directory may be different users.
     if let Err(error) = file.set_modified(UNIX_EPOCH + Duration::from_millis(now_ms)) {
         tracing::warn!(blob = %hash, %error, "cannot renew a blob");
     }

@@ -1,4 +1,4 @@
-//! Files that are being written.
+//! Temporary files for data that is still being written to the blob directory, and the removal of abandoned ones.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -36,7 +36,7 @@ impl Incoming {
         tokio::fs::create_dir_all(parent).await?;
         tokio::fs::rename(&self.0, place).await?;
         File::open(parent).await?.sync_all().await?;
-        // The parent directory may be new too.
+        // Sync the grandparent directory too, because the parent directory might be new.
         File::open(parent.parent().unwrap_or(parent)).await?.sync_all().await
     }
 }
@@ -55,7 +55,7 @@ pub(super) fn remove_abandoned(blob_dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(incoming)?;
     for entry in std::fs::read_dir(incoming)? {
         let entry = entry?;
-        // Another process may remove the file at the same time.
+        // Ignore a file whose metadata cannot be read, because another process might be removing it.
         let modified = entry.metadata().and_then(|metadata| metadata.modified());
         let age = modified.ok().and_then(|at| SystemTime::now().duration_since(at).ok());
         if age.is_some_and(|age| age > ABANDONED) {

@@ -101,7 +101,8 @@ impl History {
                 }
                 Err(StoreError::Missing(_)) => {}
                 Err(error) => {
-                    // A process that is still starting may not have created its tables yet.
+                    // Warn about an unreadable store only if no process is working on its run. A process that is still
+                    // starting may not have created its tables yet.
                     if !self.is_attended(run) {
                         index.warn(self.run_store(run), &error);
                     }

@@ -1,4 +1,4 @@
-//! Changes the store of `longshore up` while no coordinator has it.
+//! Changes the store of `longshore up` while no coordinator has the store open.
 
 use std::path::Path;
 use std::{fs, io};

@@ -206,7 +206,8 @@ impl ChunkFiles {
         let read = move || {
             let packed = match downloaded.unwrap_or_else(|| std::fs::read(dir.join(name))) {
                 Ok(packed) => packed,
-                // If the whole directory is missing, a network share is probably not mounted.
+                // A missing chunk counts as lost only if there is a bucket or the log directory exists. If the whole
+                // directory is missing, a network share is probably not mounted.
                 Err(error) if error.kind() == ErrorKind::NotFound && (has_bucket || dir.join(LOGS).is_dir()) => {
                     return Err(ChunkError::Lost { file, why: error.to_string() });
                 }

@@ -1,4 +1,4 @@
-//! The logs that may still grow, as the writer knows them.
+//! The writer's in-memory state of the logs that can still receive output.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -164,7 +164,8 @@ impl OpenLogs {
         let Some(mut end) = self.open.remove(&key(claim)) else { return };
         self.unwritten.remove(&key(claim));
         if gap == LogGap::EndUnknown {
-            // The rest of these lines will never come. People have seen their beginning, so it is stored.
+            // Store the unfinished lines as they are. The rest of them will never come, and users have already seen
+            // their beginning.
             for partial in std::mem::take(&mut end.partial) {
                 end.add(Segment { ending: Ending::Eof, ..partial });
             }

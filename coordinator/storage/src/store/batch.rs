@@ -1,4 +1,5 @@
-//! The only way to write: everything that follows from a batch of inputs, in one transaction (P3).
+//! A batch holds all database changes that result from a group of inputs, and is saved in one transaction (P3). It is
+//! the only way to write to the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! What a restore looks at in a database: in the backup, and in the one that it replaces.
+//! A summary of a database's contents. A restore reads it from the backup and from the database that the backup
+//! replaces.
 
 use longshore_core::view::RunSummary;
 

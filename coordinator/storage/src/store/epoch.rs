@@ -1,4 +1,4 @@
-//! How long a leader keeps the epoch (P21).
+//! The timing of leader election: how long a coordinator's claim to lead (its epoch) lasts without a renewal (P21).
 
 use std::time::Duration;
 

@@ -45,7 +45,7 @@ macro_rules! now_ms {
     };
 }
 
-// Declared here, because a macro like `now_ms!` only exists below its definition.
+// The module `sql` is declared this far down, because a macro like `now_ms!` only exists below its definition.
 #[path = "sql/mod.rs"]
 #[allow(clippy::duplicate_mod)] // intended: the same SQL is compiled for each database
 mod sql;
@@ -120,9 +120,10 @@ impl FromStr for PostgresAddress {
             return Err("it does not begin with postgres://".to_owned());
         }
         let options: PgConnectOptions = text.parse().map_err(|_| "it is not a valid Postgres address".to_owned())?;
-        // PgBouncer rejects connections that set this, and the store has no floating-point numbers.
+        // Leave `extra_float_digits` unset. PgBouncer rejects connections that set it, and the store has no
+        // floating-point numbers.
         let options = options.application_name("longshore coordinator").extra_float_digits(None);
-        // Otherwise sqlx would log a warning for every slow statement.
+        // Turn off statement logging. Otherwise sqlx would log a warning for every slow statement.
         Ok(Self(Box::new(options.disable_statement_logging())))
     }
 }
@@ -216,6 +217,7 @@ fn pool(address: &PostgresAddress, connections: u32, session: &'static str) -> P
             Ok(true)
         })
     });
-    // The ping above has checked the connection. Another ping before each use would cost a round trip.
+    // Do not ping a connection before each use, which would cost a round trip. The ping on release has already checked
+    // it.
     options.test_before_acquire(false).connect_lazy_with((*address.0).clone())
 }

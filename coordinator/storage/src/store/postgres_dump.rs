@@ -61,7 +61,8 @@ pub(crate) async fn restore(
         rows.finish().await?;
     }
     migrator(POSTGRES).run(&mut *database).await?;
-    // The state directory may have moved. The first coordinator that starts registers its directory again.
+    // Forget the registered state directory, because it might have moved. The first coordinator that starts registers
+    // its directory again.
     sqlx::query("DELETE FROM directory").execute(&mut *database).await?;
     let contents = PostgresStore::adjust(&mut database, decide).await?;
     database.commit().await?;

@@ -1,4 +1,4 @@
-//! SQLite: one file, without any setup.
+//! The store's SQLite backend, which keeps the database in one file and needs no setup.
 
 use std::path::Path;
 use std::time::Duration;
@@ -37,7 +37,7 @@ macro_rules! now_ms {
     };
 }
 
-// Declared here, because a macro like `now_ms!` only exists below its definition.
+// The module `sql` is declared this far down, because a macro like `now_ms!` only exists below its definition.
 #[path = "sql/mod.rs"]
 #[allow(clippy::duplicate_mod)] // intended: the same SQL is compiled for each database
 mod sql;
@@ -65,7 +65,8 @@ const MIGRATE_TRIES: u32 = 5;
 impl SqliteStore {
     /// Opens a file, or creates it with its directory, and migrates its tables.
     pub async fn open(file: &Path) -> Result<Self, StoreError> {
-        // SQLite calls most failures on a full disk "disk I/O error" or "unable to open database file".
+        // Check whether a full disk caused the error. SQLite calls most failures on a full disk "disk I/O error" or
+        // "unable to open database file".
         Self::connect(file).await.map_err(|error| match error {
             StoreError::Failed(_)
             | StoreError::Migrate(MigrateError::Execute(_) | MigrateError::ExecuteMigration(..))

@@ -12,11 +12,12 @@ pub(crate) fn from_client(address: &str, operation: &'static str, error: ClientE
         ClientError::DockerResponseServerError { status_code, message } => refused(operation, status_code, message),
         // This error arrives in the middle of a response that began with status 200, so the real status is unknown.
         ClientError::DockerStreamError { error } => refused(operation, 500, error),
-        // This is not Docker's response: another program listens there, or a proxy is in between.
+        // Report unparsable JSON as status 502. Such a response is not Docker's: another program listens at the
+        // address, or a proxy is in between.
         ClientError::JsonDataError { .. } | ClientError::JsonSerdeError { .. } => {
             refused(operation, 502, error.to_string())
         }
-        // The client's wrapper would hide the error's kind.
+        // Pass on the inner I/O error, because the client's wrapper would hide the error's kind.
         ClientError::IOError { err } => unreachable(address, &err),
         error => unreachable(address, &error),
     }

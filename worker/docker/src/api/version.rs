@@ -1,4 +1,4 @@
-//! The version of the API: both sides agree on one, and every request names it.
+//! Negotiates the Docker API version with the Engine, and puts that version into the path of every request.
 //!
 //! bollard 0.21.1 agrees on a version and then leaves it out of the path, so that an Engine answers in its newest one.
 
@@ -56,7 +56,7 @@ impl Deref for Client {
 fn versioned(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
     let prefix = format!("/v{version}");
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-    // A later bollard may name the version itself.
+    // Leave a path that already has the API version unchanged, in case a later bollard adds the version itself.
     if path.strip_prefix(&prefix).is_some_and(|rest| rest.starts_with('/')) {
         return request;
     }

@@ -38,7 +38,8 @@ impl Context {
             return Ok(Self { tar, build, dockerfile: None, is_as_packed: true, bases: Vec::new() });
         };
         let packed = Dockerfile::decode(&saved);
-        // `BuildKit` reads neither UTF-16 nor lines that end with CR alone.
+        // Check whether `BuildKit` can read the Dockerfile as it was saved. `BuildKit` reads neither UTF-16 nor lines
+        // that end with CR alone.
         let is_readable = !saved.contains(&0) && (saved.contains(&b'\n') || !saved.contains(&b'\r'));
         let renamed = packed.with_images(&build.args, parents);
         let bases = renamed.images(&build.args);

@@ -76,7 +76,8 @@ impl Builds {
         for base in &context.bases {
             if let Err(error) = self.images.ensure(&dockerfile::on_this_platform(base)).await {
                 let _ = progress.send(error.to_string()).await; // the receiver may be gone
-                // `BuildKit` would pull a damaged base again by itself, and reuse the damaged layers.
+                // Fail the build now if images are being verified after a power cut. `BuildKit` would pull a damaged
+                // base again by itself, and reuse the damaged layers.
                 if self.images.verification.is_on() && error.class() != ErrorClass::Request {
                     return Err(error);
                 }
@@ -88,7 +89,7 @@ impl Builds {
             None => None,
         };
         let (tar, file) = blocking(move || context.finish(trust.as_ref())).await.map_err(|error| disk(&error))?;
-        // `BuildKit` keeps the proxies' variables out of the image.
+        // Pass the proxy variables as build arguments, which `BuildKit` keeps out of the image.
         let args = self.proxies.below(&build.args.clone().into_iter().collect::<Vec<_>>()).into_iter().collect();
         match request::send(&self.api, request::path(reference, build, &file, &args), tar, progress).await {
             Ok(()) => {

@@ -28,7 +28,8 @@ impl Progress {
     /// The lines for one report.
     pub(super) fn take(&mut self, report: &[u8]) -> Vec<String> {
         let mut lines = Vec::new();
-        // An instruction's start, its output and its end may come in one report.
+        // Process the instructions' starts, then their output, then their ends, because one report can contain all
+        // three.
         let vertexes = || fields(report).filter(|(number, _)| *number == 1).map(|(_, vertex)| vertex);
         vertexes().for_each(|vertex| self.begin(vertex, &mut lines));
         fields(report).filter(|(number, _)| *number == 3).for_each(|(_, log)| self.output(log, &mut lines));

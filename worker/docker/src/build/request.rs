@@ -1,4 +1,4 @@
-//! One call of `/build`.
+//! Sends one `/build` request to the Docker Engine, and reads the streamed response.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -75,8 +75,8 @@ pub(crate) fn create_error(error: EngineError, spec: &ContainerSpec) -> EngineEr
         EngineError::Refused { operation: "create", status, reason } => match status {
             409 if reason.contains("is already in use") => EngineError::Exists { name: spec.name.to_string() },
             404 => EngineError::NoImage { reference: spec.image.clone(), reason },
-            // The Engine checks the working directory when it creates a container, and everything else when it starts
-            // it.
+            // Report a bad working directory as a command that cannot start. The Engine checks the working directory
+            // when it creates a container, and everything else when it starts it.
             _ if reason.contains("is not a directory") => EngineError::CannotStart { reason, exit: None },
             _ => EngineError::Refused { operation: "create", status, reason },
         },
@@ -154,8 +154,9 @@ fn bare_body(spec: &ContainerSpec, image: Option<&ImageConfig>) -> ContainerCrea
 /// Gives a new container its own network, in which its name resolves. `::1` exists there, as `/etc/hosts` says.
 pub(crate) fn own_network(mut body: ContainerCreateBody, network: Network, has_ipv6: bool) -> ContainerCreateBody {
     let host = body.host_config.get_or_insert_default();
-    // On a bridge network, the Engine resolves the host name to the container's bridge address. A service that binds to
-    // the host name must listen on the address to which the service's own name resolves.
+    // Map the host name to `127.0.0.1` if the container has no network, or has services. On a bridge network, the
+    // Engine resolves the host name to the container's bridge address. A service that binds to the host name must
+    // listen on the address to which the service's own name resolves.
     if network == Network::None || host.extra_hosts.is_some() {
         // The entry in `/etc/hosts` needs the host name in advance, so we choose a name in the Engine's format: twelve
         // hex digits. The first is a letter, because a number would be taken for an address.
@@ -188,7 +189,7 @@ pub(crate) fn host_config(resources: &Resources) -> HostConfig {
         cpu_quota: resources.cpus.map(cpu_quota),
         pids_limit: Some(resources.pids.map_or(NO_PIDS_LIMIT, i64::from)),
         init: Some(false),
-        // The worker keeps the output: no second copy on the Engine's disk.
+        // Turn off Docker's logging. The worker keeps the output, so the Engine's disk needs no second copy.
         log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
         restart_policy: Some(RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None }),
         auto_remove: Some(false), // the container may be committed before its removal

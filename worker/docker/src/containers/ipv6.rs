@@ -54,7 +54,8 @@ impl Ipv6 {
             return Ok(());
         }
         let name = format!("longshore.{worker}.ipv6");
-        // An earlier process of this worker may have been killed during this test, and left the container behind.
+        // Remove any old test container first. An earlier process of this worker may have been killed during this test,
+        // and left the container behind.
         stop::remove(api, &name).await?;
         ensure_empty_image(api).await?;
         let body = ContainerCreateBody {

@@ -17,7 +17,7 @@ pub(crate) fn layer_of(inspected: &ContainerInspectResponse) -> Option<PathBuf> 
 /// Whether this process can see what a container of this Engine has written, and so reset it for a sibling (another
 /// step with the same parent). A process that is not root can use a viewer container for that. Does blocking I/O.
 pub fn sees_layers(engine: &EngineInfo) -> bool {
-    // The attributes of a rootless Engine need no capability.
+    // The worker needs no capability to read the overlay attributes of a rootless Engine.
     let is_rootless = || fs::metadata(&engine.data_root).is_ok_and(|dir| dir.uid() != 0);
     let by_itself =
         || fs::read_dir(&engine.data_root).is_ok() && (is_rootless() || sees_trusted_attributes().unwrap_or(false));

@@ -1,4 +1,4 @@
-//! Containers: what they are given, and how they are created, started, ended and removed.
+//! Configures, creates, starts, stops and removes Docker containers.
 
 mod create;
 mod devices;

@@ -23,11 +23,12 @@ pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostC
         typ: Some(MountType::VOLUME),
         source: Some(HostCache::volume(tenant, &cache.key).name().to_owned()),
         target: Some(cache.path.clone()),
-        // Otherwise a cache would begin with the files of whichever image came first.
+        // Keep Docker from copying the image's files into a new volume. Otherwise a cache would begin with the files of
+        // whichever image came first.
         volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
         ..Default::default()
     });
-    // The Engine's default is `noexec`, but builds run what they write.
+    // Mount each tmpfs with `exec`. The Engine's default is `noexec`, but builds run what they write.
     let tmpfs = shape.tmpfs.iter().map(|(path, bytes)| (path.clone(), format!("exec,mode=1777,size={bytes}")));
     let ulimits = shape.ulimits.iter().map(|(name, limit)| ResourcesUlimits {
         name: Some(name.clone()),

@@ -1,4 +1,4 @@
-//! [`Commands`] without a supervisor.
+//! Implements [`Commands`] for containers without a supervisor, in which the step's command is the first process.
 
 use std::time::Duration;
 

@@ -50,10 +50,11 @@ fn user_of_directories(spec: &ContainerSpec, image: Option<&ImageConfig>) -> Opt
 
 /// Gives the directories that the Engine made in a new container to this user.
 async fn give_new_directories(api: &Api, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
-    // This also makes the Engine create the directories above the caches.
+    // Give the cache directories to the step's user. This also makes the Engine create their parent directories.
     let caches = spec.shape.caches.iter().map(|cache| PathBuf::from(cache.path.trim_start_matches('/')));
     give(api, &spec.name, &caches.collect::<Vec<_>>(), user).await?;
-    // Nothing else has changed yet, so these are the working directory and missing parents.
+    // Give all added paths to the step's user. Nothing else has changed yet, so they are the working directory and its
+    // missing parents.
     give(api, &spec.name, &containers::added_paths(api, &spec.name).await?, user).await
 }
 
@@ -63,7 +64,7 @@ async fn give(api: &Api, container: &ContainerName, directories: &[PathBuf], use
     }
     let owner = match owner::find(api, container, user).await {
         Ok(owner) => owner,
-        // The container's start will fail too, and report this error.
+        // Ignore the error here, because the container's start will fail too and report it.
         Err(EngineError::CannotStart { .. }) => return Ok(()),
         Err(error) => return Err(error),
     };

@@ -68,7 +68,8 @@ impl Source {
         let mut hard_links = Vec::new();
         for entry in self.download(&base).entries()? {
             let mut entry = entry?;
-            // The entry names in the Engine's tar start with the name of the requested directory.
+            // Drop the first component of each name, because the entry names in the Engine's tar start with the name of
+            // the requested directory.
             let path = entry.path()?;
             let names = path.components().filter(|part| matches!(part, Component::Normal(_)));
             let below: PathBuf = names.skip(usize::from(base.file_name().is_some())).collect();
@@ -100,12 +101,13 @@ impl Source {
         let options = ContainerArchiveInfoOptionsBuilder::new().path(&path.to_string_lossy()).build();
         let call = self.api.client().get_container_archive_info(self.container.as_str(), Some(options));
         match self.runtime.block_on(self.api.limited("extract", QUESTION, call)) {
-            // The Engine follows a whole chain of links.
+            // Continue at the link's target. The Engine reports the final target of a whole chain of links.
             Ok(found) if !found.link_target.is_empty() && Path::new(&found.link_target) != path => {
                 self.follow(Path::new(&found.link_target))
             }
             Ok(_) => Ok(Some(path.to_owned())),
-            // The Engine also responds with 500, without a reason, if a parent of the path is a file.
+            // Treat the path as missing, provided that the container still exists. The Engine also responds with 500,
+            // without a reason, if a parent of the path is a file.
             Err(EngineError::Refused { status: 404 | 500, .. }) => {
                 self.runtime.block_on(self.api.inspect(self.container.as_str())).map_err(io::Error::other)?;
                 Ok(None)

@@ -58,10 +58,10 @@ pub(crate) async fn inject(
         done.unwrap_or_else(|error| (Err(InjectError::Container(io::Error::other(error))), Ok(())));
     match (rewritten, uploaded) {
         (Ok(()), uploaded) => uploaded,
-        // The Engine's own error says more than the broken upload.
+        // Return the Engine's error, which is more informative than the error of the broken upload.
         (Err(InjectError::Container(_)), Err(error)) => Err(error),
-        // This is an error even if the Engine reported success before everything was sent, because it did not unpack
-        // everything.
+        // A failed rewrite of the tar is an error even if the Engine reported success before everything was sent,
+        // because it did not unpack everything.
         (Err(error), _) => Err(error.into()),
     }
 }

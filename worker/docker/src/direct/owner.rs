@@ -82,7 +82,7 @@ fn first_file(tar: &[u8]) -> String {
     let first = archive.entries().ok().and_then(|mut entries| entries.next()?.ok());
     let mut bytes = Vec::new();
     if let Some(mut entry) = first {
-        // A table that was cut is read as far as it goes.
+        // Ignore a read error, and use what there is of a truncated user or group table.
         let _ = entry.read_to_end(&mut bytes);
     }
     String::from_utf8_lossy(&bytes).into_owned()

@@ -31,7 +31,7 @@ const LATE_OOM: Duration = Duration::from_millis(2500);
 
 pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provided) -> Result<Running, EngineError> {
     provided.check_direct()?;
-    // The Engine would restart a container that has already ended.
+    // Start only a container that has never run, because the Engine would restart a container that has already ended.
     let status = api.inspect(container.as_str()).await?.state.and_then(|state| state.status);
     if status.is_some_and(|status| status.to_string() != "created") {
         let reason = format!("{container} was started before");
@@ -44,7 +44,8 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
     if let Some(row) = &provided.row {
         Box::pin(add_file(api, container, Provided::row_path(false), 0o444, row)).await?;
     }
-    // The Engine connects the streams before it answers, so no output is lost from here on.
+    // Attach before starting the container. The Engine connects the streams before it answers, so no output is lost
+    // from here on.
     let attach = || async {
         let options = AttachContainerOptionsBuilder::new().stream(true).stdout(true).stderr(true).logs(false).build();
         let call = api.client().attach_container(container.as_str(), Some(options));
@@ -91,7 +92,8 @@ async fn follow(
                 () = exit.closed() => return, // nobody waits for it any more
                 code = &mut waited => break code,
                 end = copy.run(&output), if output_end.is_none() => {
-                    // If the connection stayed open without being read, it would eventually block the command.
+                    // Close the output connection. If the connection stayed open without being read, it would
+                    // eventually block the command.
                     copy.detach();
                     if let Err(error) = check_output_end(&api, &container, &end).await {
                         break Err(error);
@@ -118,7 +120,7 @@ async fn follow(
         Ok((_, OutputEnd::Broken(reason))) => Err(api.lost(reason)),
         Ok((code, OutputEnd::Complete | OutputEnd::Unwanted)) => exit_of(&api, &container, code, ran).await,
     };
-    // An error means that the caller is gone.
+    // Ignore a send error, which means that the caller no longer waits for the exit status.
     let _ = exit.send(answer);
 }
 
@@ -133,7 +135,8 @@ async fn check_output_end(api: &Api, container: &ContainerName, end: &OutputEnd)
 }
 
 async fn exit_of(api: &Api, container: &ContainerName, code: u8, ran: Duration) -> Result<Exit, EngineError> {
-    // This also proves that the Engine still lives, and did not lose the end of the output.
+    // Ask whether the command ran out of memory. A response also proves that the Engine is still running, and did not
+    // lose the end of the output.
     let oom_killed = oom_killed(api, container, code).await?;
     Ok(Exit {
         status: ExitStatus::Code(code),
@@ -183,7 +186,8 @@ async fn oom_killed(api: &Api, container: &ContainerName, code: u8) -> Result<bo
     let inspected = api.inspect(container.as_str()).await?;
     let oom_killed = inspected.state.and_then(|state| state.oom_killed).unwrap_or(false);
     let limited = inspected.host_config.and_then(|config| config.memory).is_some_and(|bytes| bytes > 0);
-    // An OOM notice can only be missing if the command ended by SIGKILL, under a memory limit.
+    // Look for a late OOM event only if the command ended by SIGKILL under a memory limit. In no other case can the
+    // Engine's OOM flag be missing.
     match inspected.id {
         Some(id) if !oom_killed && code == 128 + 9 && limited => has_oom_event(api, &id).await,
         _ => Ok(oom_killed),

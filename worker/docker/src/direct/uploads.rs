@@ -67,7 +67,7 @@ impl Uploads {
     /// Breaks off an upload in progress, and returns the Engine's first error.
     pub(super) fn close(mut self) -> Result<(), EngineError> {
         if let Some(Upload { body, answer }) = self.upload.take() {
-            // If the body simply ended, the Engine would take it for a complete tar.
+            // Abort the upload with an error. If the body simply ended, the Engine would take it for a complete tar.
             let _ = body.blocking_send(Err(io::Error::other("the tar broke off")));
             drop(body);
             // The upload is expected to fail, because it was aborted.

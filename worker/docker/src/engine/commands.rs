@@ -1,5 +1,5 @@
-//! [`Commands`] of a Docker Engine. Each call goes to the direct or the supervised implementation, depending on how the
-//! container was created.
+//! Implements the trait [`Commands`] for a Docker Engine. Each call goes to the direct or the supervised
+//! implementation, depending on how the container was created.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! [`Containers`], [`Reuse`] and [`Services`] of a Docker Engine.
+//! Implements the traits [`Containers`], [`Reuse`] and [`Services`] for a Docker Engine.
 
 use longshore_engine::{
     Adopted, Cleaned, ContainerName, ContainerSpec, Containers, Created, EngineError, Probed, Reset, Reuse,

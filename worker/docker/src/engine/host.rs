@@ -1,4 +1,4 @@
-//! [`Host`] of a Docker Engine.
+//! Implements the trait [`Host`] for a Docker Engine.
 
 use longshore_engine::layers::DiskUsage;
 use longshore_engine::{EngineError, EngineInfo, ExecMode, Host, WorkerSetup};
@@ -52,8 +52,8 @@ impl Host for DockerEngine {
 
     async fn end(&self) {
         self.parts.ipv6.end().await;
-        // Do not run this concurrently with the removal of the namespaces: some Engines may deadlock when containers
-        // end at once.
+        // Do not stop the viewer's container concurrently with the removal of the namespaces: some Engines may deadlock
+        // when containers end at once.
         self.parts.supervisors.end_resets().await;
         let settle = Box::pin(recovery::settle(&self.parts, |worker| worker.as_str() == self.parts.api.worker()));
         if let ((), (), Err(error)) = tokio::join!(self.parts.namespaces.end(), self.parts.snapshots.end(), settle) {

@@ -1,4 +1,4 @@
-//! [`Images`] and [`HostCaches`] of a Docker Engine.
+//! Implements the traits [`Images`] and [`HostCaches`] for a Docker Engine.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ impl Images for DockerEngine {
     }
 
     async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
-        // An image that lost a layer can be neither pushed nor run.
+        // Report an image that has lost a layer as missing, because it can be neither pushed nor run.
         match self.parts.images.find(reference).await {
             Err(error) if lacks_layer(&error) => Ok(None),
             Ok(Some(image)) => Ok(self.parts.storage.lost(&image.layers).await?.is_none().then_some(image)),

@@ -1,4 +1,4 @@
-//! [`Sandboxes`] of a Docker Engine.
+//! Implements the trait [`Sandboxes`] for a Docker Engine.
 
 use longshore_engine::{Calls, Committed, ContainerName, EngineError, Sandboxes};
 use longshore_protocol::SnapshotId;

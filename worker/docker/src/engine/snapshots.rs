@@ -1,4 +1,4 @@
-//! [`Snapshots`] and [`Layers`] of a Docker Engine.
+//! Implements the traits [`Snapshots`] and [`Layers`] for a Docker Engine.
 
 use std::path::Path;
 

@@ -146,7 +146,7 @@ fn from_file(config: &Config, key: &str) -> Option<Credentials> {
     let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
     let pair = decoded.as_deref().and_then(|pair| pair.split_once(':'));
     let username = pair.map(|(user, _)| user.to_owned()).or_else(|| auth.username.clone()).unwrap_or_default();
-    // Docker pads with NUL.
+    // Strip the NUL bytes with which Docker pads the password.
     let password = pair.map(|(_, password)| password.trim_end_matches('\0').to_owned());
     let password = password.or_else(|| auth.password.clone()).unwrap_or_default();
     let identitytoken = auth.identitytoken.clone().unwrap_or_default();
@@ -185,7 +185,8 @@ async fn ask_program(program: &Path, key: &str) -> Result<Option<Credentials>, S
         .map_err(|error| error.to_string())?;
     let mut stdin = child.stdin.take().expect("INVARIANT: piped above");
     let answer = async move {
-        // A helper that does not read its input may have ended already. Only its output counts.
+        // Ignore a write error, because a credential helper that does not read its input might have exited already.
+        // Only its output counts.
         let _ = stdin.write_all(key.as_bytes()).await;
         drop(stdin);
         child.wait_with_output().await
@@ -279,7 +280,8 @@ mod tests {
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
         loop {
             match ask_program(&path, "r.example").await {
-                // Another test forked while the file was open for writing: its child closes it in a moment.
+                // Retry. Another test forked while the script was open for writing, and its child closes the file in a
+                // moment.
                 Err(reason) if reason.contains("Text file busy") => tokio::task::yield_now().await,
                 answer => return answer,
             }

@@ -15,7 +15,8 @@ pub(crate) const EMPTY_IMAGE: &str = "longshore-holder:1";
 const EMPTY_TAR: [u8; 1024] = [0; 1024];
 
 pub(crate) async fn ensure_empty_image(api: &Api) -> Result<(), EngineError> {
-    // If two imports ran at once, the second would take the name and leave the first image dangling.
+    // Import the image under a lock. If two imports ran at once, the second would take the name and leave the first
+    // image dangling.
     static IMPORTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let _importing = IMPORTING.lock().await;
     if api.inspect_image(EMPTY_IMAGE).await?.is_some() {

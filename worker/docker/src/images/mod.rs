@@ -1,4 +1,5 @@
-//! Images: pulled once however many steps ask, and described so that every Engine gives the same hash.
+//! Pulls and inspects images. Steps that need the same image share one pull, and an image gets the same content hash on
+//! every Docker Engine.
 
 mod authorities;
 mod credentials;

@@ -160,7 +160,7 @@ impl Images {
 
     async fn pull_if_needed(&self, reference: &Reference, if_present: IfPresent) -> Result<Image, EngineError> {
         let _permit = self.limit.acquire().await;
-        // An earlier pull may have ended since the caller looked.
+        // Look for the image again, because an earlier pull may have ended since the caller looked.
         let before = match self.look_up(reference).await? {
             Some(image) if if_present == IfPresent::Keep => return Ok(image),
             before => before,
@@ -240,7 +240,8 @@ impl Images {
         let Some(credentials) = credentials::find(&self.config_dir, &reference.registry).await else {
             return (client, false);
         };
-        // For some passwords the client's own header has the wrong base64 alphabet.
+        // Set the authentication header here, because bollard's own header has the wrong base64 alphabet for some
+        // passwords.
         let client = client.with_request_modifier(move |mut request| {
             if let Ok(value) = credentials.header().parse() {
                 request.headers_mut().insert("X-Registry-Auth", value);

@@ -42,7 +42,8 @@ async fn sync(api: &Api, directory: Option<File>) -> Result<(), EngineError> {
 async fn open_file_system(api: &Api, image: &str) -> Result<Option<File>, EngineError> {
     let top_layer = api.inspect_image(image).await?.and_then(|image| image.graph_driver?.data.remove("UpperDir"));
     if let Some(top_layer) = top_layer {
-        // The layer's name is random, so it cannot be mistaken for a directory of another Engine.
+        // Try the directory of the image's top layer first. The layer's name is random, so it cannot be mistaken for a
+        // directory of another Engine.
         match blocking(move || File::open(top_layer)).await {
             Ok(directory) => return Ok(Some(directory)),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {}

@@ -42,7 +42,8 @@ where
         ..ContainerCreateBody::default()
     };
     let api = api.clone();
-    // This runs in its own task, so that the container is removed even if the caller is cancelled.
+    // The container is created and used in its own task, so that the container is removed even if the caller is
+    // cancelled.
     let task = tokio::spawn(async move {
         let options = CreateContainerOptionsBuilder::new().name(&name).build();
         let answer = match api.limited("sync", SYNC, api.client().create_container(Some(options), body)).await {

@@ -58,7 +58,7 @@ async fn are_orphans_gone(api: &Api) -> Result<bool, EngineError> {
         if !is_expired || !uses_containerd_store(&api.limited("info", QUESTION, api.client().info()).await?) {
             return Ok(false);
         }
-        // The removal of a container makes containerd collect its garbage.
+        // Sync through a temporary container, because removing a container makes containerd collect its garbage.
         sync_by_engine(api).await?;
         note.close(api).await;
     }

@@ -35,7 +35,8 @@ pub(crate) async fn load(
     let mut note = None;
     let written = async {
         write_layers(&mut archive, load, copied, pieces).await?;
-        // The Engine unpacks no layer before the archive has ended.
+        // Record the load for power-cut recovery only now, because the Engine unpacks no layer before the archive has
+        // ended.
         note = Some(Note::open(api, Topic::Load).await?);
         finish(archive, draft.name(), load.config.clone(), load.layers.len()).await;
         Ok(())
@@ -47,7 +48,8 @@ pub(crate) async fn load(
         loaded = Box::pin(verify(api, draft.name(), &scratch)).await;
     }
     if let Err(error) = loaded {
-        // The containerd store names an image before it unpacks it, and keeps the unusable image if unpacking fails.
+        // Remove the image of the failed load. The containerd store names an image before it unpacks it, and keeps the
+        // unusable image if unpacking fails.
         draft.remove().await;
         if let Some(note) = note {
             note.close_after(api, &error).await;

@@ -30,7 +30,8 @@ impl Overlay {
 
     /// The directory of one of these layers, if it was deleted and the Engine still has its record.
     pub(super) fn lost(&self, chain: &[Digest]) -> Option<PathBuf> {
-        // A worker in a container may see the records and no layer at all.
+        // Report no lost layer if the directory of layers is not visible. A worker in a container might see only the
+        // layers' records.
         fs::metadata(self.0.join("overlay2")).ok()?;
         chain.iter().filter_map(|id| self.files(id).ok()).find(|files| matches!(files.try_exists(), Ok(false)))
     }

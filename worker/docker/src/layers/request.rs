@@ -47,7 +47,7 @@ async fn send(api: &Api, body: mpsc::Receiver<Bytes>) -> Result<(), EngineError>
         Ok(said)
     };
     let said = api.limited("load", LOAD, loading).await?;
-    // Newer Engines report this failure in a progress message.
+    // Newer Engines report a failure to unpack a layer in a progress message, so search the messages for one.
     let failed = said.lines().find(|line| line.starts_with("Error unpacking"));
     failed.map_or(Ok(()), |line| Err(errors::refused("load", 500, line.to_owned())))
 }
@@ -85,7 +85,7 @@ impl Archive {
     }
 
     pub(super) async fn put(&self, bytes: Bytes) {
-        // If the Engine has stopped reading, its answer says why.
+        // Ignore a send error. If the Engine has stopped reading the archive, its response says why.
         let _ = self.out.send(bytes).await;
     }
 }

@@ -1,4 +1,5 @@
-//! How an Engine stores its images, and which shortcuts that allows.
+//! Detects how a Docker Engine stores its images, and chooses the fastest way to read and load layers that the store
+//! allows.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -70,14 +71,15 @@ impl Storage {
         route: Route,
     ) -> Result<Present, EngineError> {
         if let Some(files) = self.lost(layers).await? {
-            // A load would succeed, because the Engine still has the lost layer's record, and would produce a broken
-            // image.
+            // Fail instead of loading on top of a lost layer. A load would succeed, because the Engine still has the
+            // lost layer's record, and would produce a broken image.
             return Err(EngineError::LayerLost { layer: files.display().to_string() });
         }
         let Layout { overlay, needs_whole, .. } = self.layout(route).await?;
         if let Some(overlay) = overlay {
             let chain = Digest::chain(layers);
-            // If no layer is found, the directory may be unreadable, or may belong to another Engine.
+            // Trust the overlay2 directory only if it has at least one of the layers. If no layer is found, the
+            // directory may be unreadable, or may belong to another Engine.
             if let count @ 1.. = blocking(move || chain.iter().take_while(|id| overlay.has(id)).count()).await {
                 return Ok(Present { count, ..Present::default() });
             }
@@ -122,7 +124,8 @@ impl Storage {
     /// Takes the layout from an `info` response that another module received. Asking again would delay a worker's start
     /// by some 25 ms.
     pub(crate) fn note(&self, info: &SystemInfo) {
-        // Whoever has the lock knows the layout, or is asking for it.
+        // Skip the update if the lock is taken, because its holder already knows the storage layout or is asking the
+        // Engine for it.
         if let Ok(mut known) = self.layout.try_lock() {
             *known = Some((Instant::now(), self.layout_of(info)));
         }

@@ -1,4 +1,5 @@
-//! Holders: containers of an empty image, in which a supervisor waits and nothing ever runs. Each holds one namespace.
+//! Manages *holders*: containers that each keep one pooled network namespace alive. A holder has an empty image, and
+//! runs only an idle supervisor.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -99,7 +100,7 @@ impl Holders {
         let body = ContainerCreateBody {
             image: Some(EMPTY_IMAGE.to_owned()),
             host_config: Some(HostConfig {
-                // A server's TIME_WAIT would make the next step's bind fail.
+                // Disable `TIME_WAIT`, because a server's socket in that state would make the next step's `bind` fail.
                 sysctls: Some(HashMap::from([("net.ipv4.tcp_max_tw_buckets".to_owned(), "0".to_owned())])),
                 cap_add: None, // a holder only waits
                 ..containers::host_config(&limits)

@@ -1,4 +1,4 @@
-//! Gives pooled namespaces to containers, and takes them back.
+//! Gives pooled network namespaces to containers, and takes them back.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -15,7 +15,7 @@ fn path(dir: &Path, number: u32) -> PathBuf {
 /// Records that the namespace of this container is empty. Does blocking I/O.
 pub(super) fn write(dir: &Path, number: u32, id: &str, tenant: Option<&str>) -> io::Result<()> {
     fs::create_dir_all(dir)?;
-    // The file gets its name only when it is complete.
+    // Write to a temporary file and rename it, so that a record is never incomplete.
     let meanwhile = dir.join(format!("{number}.new"));
     let mut file = fs::File::create(&meanwhile)?;
     let tenant = tenant.map_or("nobody".to_owned(), |tenant| format!("tenant {tenant}"));

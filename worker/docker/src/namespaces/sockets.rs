@@ -85,7 +85,7 @@ impl Process {
     /// Engine's, or they cannot be read. Does blocking I/O.
     fn sockets(self) -> io::Result<Sockets> {
         let sockets = sockets(&directory(self.pid).join("net"))?;
-        // If the process is still alive afterwards, everything that was read belonged to it.
+        // Check that the process is still alive, which proves that the socket tables just read were its own.
         if self.lives() { Ok(sockets) } else { Err(io::ErrorKind::NotFound.into()) }
     }
 }
@@ -111,7 +111,7 @@ fn sockets(net: &Path) -> io::Result<Sockets> {
     // The slow TCP tables are read only if the cheap tables do not account for every counted socket.
     let counts = Counts::read(net)?;
     let unix = fs::read_to_string(net.join("unix"))?;
-    // A leftover abstract unix socket would keep its name occupied for the namespace's next user.
+    // Refuse a namespace with a leftover abstract Unix socket, whose name would stay occupied for the next container.
     if unix.lines().skip(1).any(|line| line.split_ascii_whitespace().nth(7).is_some_and(|path| path.starts_with('@'))) {
         return Err(io::Error::other("there is an abstract local socket"));
     }

@@ -1,4 +1,5 @@
-//! Keeps as many namespaces ready as the worker asked for. Works in the background, on one at a time.
+//! Keeps the pool of network namespaces at the size that the worker asked for. It works in the background, on one
+//! namespace at a time.
 
 use std::time::{Duration, Instant};
 
@@ -202,7 +203,8 @@ impl Namespaces {
         self.state().holders.clear();
         self.count();
         if let Err(error) = self.remove_all(duty).await {
-            // P17: without a worker the holders end by themselves.
+            // P17: only log the failure, because the containers that hold the namespaces exit by themselves without a
+            // worker.
             tracing::warn!(%error, "pooled network namespaces could not be removed");
         }
         let records = duty.dir.join("net");

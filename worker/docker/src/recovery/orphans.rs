@@ -45,11 +45,12 @@ pub(super) async fn remove(parts: &Parts, info: &SystemInfo, since_ms: u64, scra
     let listing = api.client().list_images(Some(ListImagesOptionsBuilder::new().build()));
     for listed in api.limited("list images", QUESTION, listing).await? {
         let is_suspect = match parts.images.find(&listed.id).await {
-            // The Engine may fail to inspect a damaged image.
+            // An image that the Engine refuses to inspect is suspect, because damage can cause that refusal.
             Err(EngineError::Refused { .. }) => true,
             found => found?.and_then(|it| Digest::chain(&it.layers).pop()).is_some_and(|top| tops.remove(top.hex())),
         };
-        // The power cut may have happened after the last layer was registered, but before the image was tagged.
+        // Verify suspect images that have no tag, because the power cut may have happened after the last layer was
+        // registered, but before the image was tagged.
         if is_suspect && listed.repo_tags.iter().all(|name| name == "<none>:<none>") {
             // A failed verification does not prove damage, so an image that somebody pulled by its digest stays.
             let is_dangling = listed.repo_digests.iter().all(|name| name == "<none>@<none>");

@@ -17,7 +17,8 @@ pub(crate) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineE
     let mut notes = Note::list(api).await?;
     let own: Vec<_> = notes.iter().filter(|note| note.is_of_this_boot() && note.is_own(api)).collect();
     for note in own.iter().filter(|note| is_transfer(note)) {
-        // An Engine on another host may have lost power while the worker's host kept running.
+        // Remove the image of an interrupted transfer even if this host has not rebooted. An Engine on another host may
+        // have lost power while the worker's host kept running.
         remove_image_of(parts, note).await?;
     }
     // A failure is only logged. The sync needs disk space, and a worker must be able to start on a full disk in order
@@ -95,7 +96,8 @@ async fn remove_image_of(parts: &Parts, note: &Note) -> Result<(), EngineError> 
 
 async fn has_moved(api: &Api, reference: &str, id_before: Option<&str>) -> Result<bool, EngineError> {
     match api.inspect_image(reference).await {
-        // The Engine may fail to inspect a damaged image.
+        // If the Engine refuses to inspect the image, assume that the pull replaced it, because damage can cause that
+        // refusal.
         Err(EngineError::Refused { .. }) => Ok(true),
         found => Ok(found?.is_some_and(|image| image.id.as_deref() != id_before)),
     }

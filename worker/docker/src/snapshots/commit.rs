@@ -60,7 +60,7 @@ impl Snapshots {
 
         draft.publish(snapshot).await?;
         let size = self.api.inspect_image(&made).await.ok().flatten().and_then(|image| image.size);
-        // A flat snapshot shares nothing with its parent.
+        // Count the whole size of a flattened snapshot, because it shares no layer with its parent.
         let shared = if is_flat { Some(0) } else { parent.size };
         let bytes = size.zip(shared).map(|(size, shared)| u64::try_from(size - shared).unwrap_or(0));
         let bytes = if inspected.driver.as_deref() == Some(COMPRESSING_DRIVER) { bytes.max(files) } else { bytes };

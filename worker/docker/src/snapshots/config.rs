@@ -45,7 +45,8 @@ fn restored(image: ImageConfig, container: &ContainerConfig) -> ContainerConfig 
         user: own(image.user, container.user.as_ref(), "0"),
         working_dir: own(image.working_dir, container.working_dir.as_ref(), "/"),
         env: Some(environment(image.env.unwrap_or_default(), container.env.as_deref().unwrap_or_default())),
-        // An empty list stays empty. A missing one would become the container's, which is the step's command.
+        // Always send an entrypoint, even an empty one. A missing entrypoint would become the container's, which is the
+        // step's command.
         entrypoint: Some(image.entrypoint.unwrap_or_default()),
         cmd: image.cmd,
         healthcheck: image.healthcheck,
@@ -66,7 +67,7 @@ fn environment(image: Vec<String>, container: &[String]) -> Vec<String> {
     let name_of = |entry: &str| entry.split('=').next().unwrap_or_default().to_owned();
     let known: HashSet<String> = image.iter().map(|entry| name_of(entry)).collect();
     let added = container.iter().map(|entry| name_of(entry)).filter(|name| !known.contains(name));
-    // Without a PATH the next step would not get the Engine's default either.
+    // Set `PATH` to the default instead of unsetting it, because the next step would otherwise have no `PATH` at all.
     let added = added.map(|name| if name == "PATH" { DEFAULT_PATH.to_owned() } else { name });
     let added: Vec<String> = added.collect();
     image.into_iter().chain(added).collect()

@@ -55,7 +55,7 @@ impl Snapshots {
     ) -> Result<(String, Option<u64>), EngineError> {
         let names = Names::of(container);
         tracing::info!(%container, "flattening");
-        // An earlier try may have left something.
+        // First remove anything that an earlier try to flatten has left under these names.
         self.remove_names(&names).await?;
         let made = async {
             let Tree { bytes, created } = check_room(&self.api, container, free).await?;
@@ -134,7 +134,7 @@ fn prefix(worker: &WorkerId) -> String {
 }
 
 fn repository(worker: &WorkerId) -> String {
-    // Repository names are lower case; worker ids need not be.
+    // Convert the worker's id, because a repository name must be in lower case.
     format!("longshore-flat/{}", worker.as_str().to_ascii_lowercase())
 }
 
@@ -149,7 +149,7 @@ struct Tree {
 async fn check_room(api: &Api, container: &ContainerName, free: Option<u64>) -> Result<Tree, EngineError> {
     let options = InspectContainerOptionsBuilder::new().size(true).build();
     let call = api.client().inspect_container(container.as_str(), Some(options));
-    // The Engine counts every file, which takes more than milliseconds.
+    // Use a long timeout, because the Engine visits every file to compute the container's size.
     let inspected = api.limited("size", time_limit::AT_LEAST, call).await;
     let inspected = inspected.map_err(|error| errors::gone(error, container.as_str()))?;
     let bytes = inspected.size_root_fs.and_then(|size| u64::try_from(size).ok());
@@ -251,7 +251,7 @@ impl<F: FnMut(Entry<'_>) -> bool> Export<F> {
                 return Ok(Some(kept.freeze()));
             }
         }
-        // An Engine that fails in the middle ends its answer as if it were complete.
+        // Check that the tar is complete. An Engine that fails in the middle ends its answer as if it were complete.
         self.sieve.finish().map_err(bad_tar).map(|()| None)
     }
 }

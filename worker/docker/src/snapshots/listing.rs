@@ -177,7 +177,7 @@ fn is_snapshot(tag: &str) -> bool {
     };
     let is_hex = |text: &str, len| text.len() == len && text.bytes().all(|b| b.is_ascii_hexdigit());
     let ephemeral = version.split_once('-').is_some_and(|(id, n)| is_hex(id, 32) && n.parse::<u32>().is_ok());
-    // Older versions wrote names without the image.
+    // The image hash is optional, because older versions of Longshore named cached snapshots without it.
     let (recipe, image) = version.split_once('-').map_or((version, None), |(recipe, image)| (recipe, Some(image)));
     let cached = repository == "cache" && is_hex(recipe, 40) && image.is_none_or(|image| is_hex(image, 32));
     !repository.contains('/') && (ephemeral || cached || repository == "image" && is_hex(version, 32))

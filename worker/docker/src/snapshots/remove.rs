@@ -101,7 +101,8 @@ impl Snapshots {
                 Err(error) => return Err(error),
             }
             let Some(id) = self.image_id(snapshot).await? else { return Ok(()) };
-            // If an image has two names, the Engine removes one of them without checking whether the image is in use.
+            // Give the image a second name first. If an image has two names, the Engine removes one of them without
+            // checking whether the image is in use.
             self.name_removed(&id).await?;
         }
         self.remove_image(snapshot.as_str()).await?;
@@ -110,7 +111,8 @@ impl Snapshots {
 
     pub(super) async fn image_id(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
         match self.api.inspect_image(snapshot.as_str()).await {
-            // A listing is slower, but does not look at the layers.
+            // Find an image that has lost a layer by listing images. That is slower than inspecting it, but does not
+            // read the layers.
             Err(error) if errors::lacks_layer(&error) => {
                 Ok(listing::images(&self.api, snapshot.as_str()).await?.pop().map(|image| image.id))
             }
@@ -126,7 +128,7 @@ impl Snapshots {
                 self.removed().names.insert(name);
                 Ok(())
             }
-            // The container has ended since, and the image is gone.
+            // A missing image is not an error: its last container has ended meanwhile, and the image was removed.
             Err(EngineError::Refused { status: 404, .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -138,7 +140,8 @@ impl Snapshots {
     pub(crate) async fn remove_unused(&self) -> Result<(), EngineError> {
         let is_listing_due = self.removed().is_listing_due();
         if is_listing_due {
-            // The Engine finishes a commit even if its caller has died, so a draft can appear at any time.
+            // Look for abandoned drafts (unfinished snapshots) too. One can appear at any time, because the Engine
+            // finishes a commit even if its caller has died.
             let drafts = self.abandoned_drafts(|worker| worker.as_str() == self.api.worker());
             let (found, drafts) = tokio::try_join!(listing::images(&self.api, REMOVED), Box::pin(drafts))?;
             self.removed().names.extend(drafts);

@@ -219,7 +219,7 @@ fn decimal(digits: &[u8]) -> Result<u64, SieveError> {
 fn number(field: &[u8]) -> Result<u64, SieveError> {
     if field[0] & 0x80 != 0 {
         let fits = field[0] == 0x80 && field[1..field.len().saturating_sub(8).max(1)].iter().all(|byte| *byte == 0);
-        // Only a time before 1970 is negative, and nobody needs it.
+        // Read a negative number as zero. Only a time before 1970 is negative, and such times are not needed.
         let negative = field[0] == 0xff;
         let bytes = &field[field.len().saturating_sub(8).max(1)..];
         return match (fits, negative) {

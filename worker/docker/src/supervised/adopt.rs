@@ -1,4 +1,4 @@
-//! P10: takes over containers of an earlier incarnation of the worker.
+//! P10: after a worker restarts, reconnects to the supervisors in the containers that its previous process created.
 
 use std::sync::Arc;
 
@@ -21,8 +21,9 @@ use crate::containers::OOM_SCORE_OF_STEPS;
 impl Supervisors {
     /// Takes over a step's container. `have` is how much of its command's output is on the worker's disk.
     pub(crate) async fn adopt(&self, container: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
-        // Until the execution mode is known, the worker is still removing the unfinished snapshots of its previous
-        // process. A commit of this container could be mistaken for one of them.
+        // Wait until the Engine's setup has finished. Until the execution mode is known, the worker is still removing
+        // the unfinished snapshots of its previous process. A commit of this container could be mistaken for one of
+        // them.
         self.exec_mode().await;
         let begun = self.begun()?;
         let name = container.as_str();
@@ -41,8 +42,8 @@ impl Supervisors {
             if host.runtime.as_deref() != Some(runtime) {
                 return Err(broken(name, &format!("it does not run under {runtime}")));
             }
-            // The worker's previous process may have died before it had checked the supervisor's probe files and
-            // deleted the key file.
+            // Refuse a container whose key file still exists. The worker's previous process may have died before it had
+            // checked the supervisor's probe files and deleted the key file.
             if begun.files.dir(name).join(KEY_FILE).exists() {
                 return Err(broken(name, "it was not created to the end"));
             }

@@ -61,7 +61,8 @@ impl Supervisors {
         let begun = self.begun()?;
         let files = Arc::clone(&begun.files);
         let of_name = name.to_owned();
-        // The Engine refuses to create a container if the source of a mount is missing.
+        // Create the supervisor's directory first. The Engine refuses to create a container if the source of a mount is
+        // missing.
         blocking(move || files.make_dir(&of_name)).await.map_err(|error| disk(name, &error))?;
         let dir = begun.files.dir(name).display().to_string();
         add_supervisor(&mut body, &image, self.lowers_oom_score(), dir, begun.duty.orphan);
@@ -92,7 +93,8 @@ impl Supervisors {
     async fn start_supervisor(&self, begun: &Begun, name: &str, probes: &[&str]) -> Result<Supervised, EngineError> {
         let listener = begun.listen(name, Files::install).await?;
         containers::start(&self.api, name).await.map_err(|error| match error {
-            // The step's command has no part in this start, so a refusal is not the step's fault.
+            // Report a refusal as a server error. The step's command has no part in this start, so a refusal is not the
+            // step's fault.
             EngineError::Refused { operation, status, reason } => {
                 EngineError::Refused { operation, status: status.max(500), reason }
             }
@@ -122,7 +124,8 @@ impl Supervisors {
         let inspected = self.api.inspect(name).await?;
         let layer = layer_of(&inspected);
         let state = inspected.state.unwrap_or_default();
-        // Read after the start: as long as the container's first process runs, no other process has this number.
+        // Read the supervisor's pid after the start: as long as the container's first process runs, no other process
+        // has this number.
         let pid = state.pid.and_then(|pid| i32::try_from(pid).ok()).filter(|pid| *pid > 0);
         let Some(pid) = pid.filter(|_| state.running == Some(true)) else {
             let code = state.exit_code.unwrap_or_default();

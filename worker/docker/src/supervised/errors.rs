@@ -1,4 +1,5 @@
-//! Failures of supervisors and of what they need. They are never the step's fault.
+//! Builds the errors for a failure of a supervisor or of its files on the worker's disk. Such failures are never the
+//! step's fault.
 
 use longshore_engine::EngineError;
 

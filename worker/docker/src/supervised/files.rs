@@ -154,10 +154,10 @@ impl Files {
     pub(super) fn install(&self, container: &str) -> io::Result<UnixListener> {
         let dir = self.dir(container);
         let binary = dir.join("supervisor");
-        // After a crash, a binary of another version may be here.
+        // Delete any existing binary first, because a crash might have left one of another version.
         remove_if_there(&binary)?;
         if fs::hard_link(&self.binary, &binary).is_err() {
-            // The file system has no hard links, or this file has too many.
+            // Write a copy instead, because the file system has no hard links, or the binary has too many.
             write_binary(BINARY, &binary, &dir.join("supervisor.new"))?;
         }
         for name in self.ca_bundles {
@@ -273,7 +273,7 @@ fn remove_other_versions(dir: &Path, kept: &str) {
     for entry in entries.flatten() {
         let name = entry.file_name();
         if name.to_str().is_some_and(|name| name.starts_with("supervisor-") && name != kept) {
-            // A failure costs a megabyte of disk, and nothing more.
+            // Ignore a failure to delete an old binary, which only wastes about a megabyte of disk space.
             let _ = fs::remove_file(entry.path());
         }
     }
@@ -305,7 +305,8 @@ mod tests {
         // The binary adds about 1.8 MB to every worker, and nothing to any image.
         assert!(BINARY.len() <= 1_900_000, "{} bytes", BINARY.len());
         assert_eq!(&BINARY[..4], b"\x7fELF");
-        // PT_INTERP, an entry of type 3 in the table of segments, would name a loader that no image need have.
+        // The binary must have no `PT_INTERP` segment (type 3), which would name a dynamic loader that an image might
+        // lack.
         let word = |at: usize, len: usize| {
             BINARY[at..at + len].iter().rev().fold(0_usize, |sum, byte| sum << 8 | usize::from(*byte))
         };
@@ -322,7 +323,7 @@ mod tests {
         fs::create_dir(&deep).unwrap();
         let files = Files::unpack(&deep).unwrap();
         let name = "longshore.w.0123456789abcdef0123456789abcdef.1";
-        // Twice, as after a crash.
+        // Install and bind twice, as a worker does when it restarts after a crash.
         for _ in 0..2 {
             files.make_dir(name).unwrap();
             drop(files.install(name).unwrap());

@@ -30,7 +30,8 @@ impl Supervisors {
             return Ok(());
         }
         if self.runtime().is_some() {
-            // gVisor has no `update`. The step gets a new container.
+            // Refuse to change the limits, because gVisor does not support `update`. The step gets a new container
+            // instead.
             let reason = "a container under another runtime keeps its limits".to_owned();
             return Err(EngineError::Refused { operation: "update", status: 410, reason });
         }

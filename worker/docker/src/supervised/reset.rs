@@ -179,7 +179,7 @@ async fn clean(supervised: &Supervised, undo: Undo) -> Result<Option<FileTime>, 
 /// container on a bridge network does not.
 fn check_ports(pid: i32) -> Result<(), Failure> {
     let mut counters = fs::read_to_string(format!("/proc/{pid}/net/sockstat"))?;
-    // Missing if the kernel has no IPv6.
+    // Treat a missing `sockstat6` as empty, because a kernel without IPv6 has no such file.
     counters += &fs::read_to_string(format!("/proc/{pid}/net/sockstat6")).unwrap_or_default();
     // A line looks like `TCP: inuse 0 orphan 0 tw 0 alloc 9 mem 1`. Only `inuse` and `tw` describe the container. The
     // other counters are host-wide.

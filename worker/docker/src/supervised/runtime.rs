@@ -23,7 +23,8 @@ const OWN_PIDS: u32 = 1024;
 /// the supervisor writes and the Engine must be able to see.
 pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes: &[String]) -> &'static [&'static str] {
     host.runtime = Some(runtime.to_owned());
-    // Under this runtime the OOM score applies to the whole sandbox, not just to the supervisor.
+    // Give the container the OOM score of steps. Under this runtime the OOM score applies to the whole sandbox, not
+    // just to the supervisor.
     host.oom_score_adj = Some(crate::containers::OOM_SCORE_OF_STEPS);
     let mounts = host.mounts.get_or_insert_default();
     let mut covered =

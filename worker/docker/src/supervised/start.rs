@@ -1,4 +1,5 @@
-//! What the start of a supervisor and that of the viewer both need.
+//! Helpers for starting a container with one of Longshore's own programs: the supervisor, or the viewer that reads the
+//! Engine's layers.
 
 use std::sync::Arc;
 

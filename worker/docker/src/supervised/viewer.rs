@@ -84,7 +84,7 @@ impl Viewer {
         match &*state {
             ViewerState::Running(running) => match running.claim().await {
                 Ok(viewed) => return Ok(viewed),
-                // The viewer has ended, for example because the Engine restarted.
+                // The viewer has ended, for example because the Engine restarted, so start a new one below.
                 Err(error) => tracing::debug!(%error, "the viewer of the layers has ended"),
             },
             ViewerState::Unstarted => {}
@@ -170,7 +170,8 @@ fn body(own: &Path, layers: &Path) -> ContainerCreateBody {
         source: Some(source.display().to_string()),
         target: Some(target.display().to_string()),
         read_only: Some(true),
-        // The roots of running containers are mounted below the layers. The viewer must not keep them busy.
+        // Mount the layers without their submounts. The roots of running containers are mounted below the layers. The
+        // viewer must not keep them busy.
         bind_options: Some(MountBindOptions { non_recursive: Some(true), ..Default::default() }),
         ..Default::default()
     };

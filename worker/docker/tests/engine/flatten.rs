@@ -102,7 +102,7 @@ impl Bench {
 
     async fn config(&self, image: &str) -> ImageConfig {
         let mut config = self.client.inspect_image(image).await.unwrap().config.unwrap();
-        // The Engine keeps these as sets and returns them in any order.
+        // Sort the volumes and ports, because the Engine returns them in any order.
         for set in [&mut config.volumes, &mut config.exposed_ports] {
             set.as_mut().unwrap().sort_unstable();
         }
@@ -131,7 +131,7 @@ impl Bench {
             // The Engine puts these files into every container that it creates.
             let engines = ["dev/", "etc/", ".dockerenv"].contains(&path.as_str())
                 || ["dev/", "etc/mtab", "etc/host", "etc/resolv"].iter().any(|prefix| path.starts_with(prefix));
-            // Files that the scripts write are as old as the test.
+            // Ignore recent modification times, because they depend on when the test's scripts ran.
             let mtime = header.mtime().unwrap();
             let mtime = if engines || mtime > 1_700_000_000 { "recent".to_owned() } else { mtime.to_string() };
             let link = entry.link_name().unwrap().map(|link| link.display().to_string());
@@ -199,7 +199,8 @@ fn packaged() -> Vec<u8> {
     let capability = [1, 0, 0, 2, 0, 0x20, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     tar.append_pax_extensions([("SCHILY.xattr.security.capability", &capability[..])]).unwrap();
     tar.append_data(&mut header(tar::EntryType::Regular, 4), "usr/bin/ping", &b"ping"[..]).unwrap();
-    // No link to that file: the Engine sets the owner of links too, and a change of owner removes the capability.
+    // Link to a file without a capability: the Engine sets the owner of links too, and a change of owner removes the
+    // capability.
     tar.append_data(&mut header(tar::EntryType::Regular, 4), "usr/bin/pang", &b"pang"[..]).unwrap();
     tar.append_link(&mut header(tar::EntryType::Link, 0), "usr/bin/pong", "usr/bin/pang").unwrap();
     tar.into_inner().unwrap()

@@ -57,7 +57,7 @@ impl Rig {
         let namespaces = self.namespaces;
         let duty = WorkerSetup { namespaces, ..WorkerSetup::new(worker, dir, Duration::from_mins(10)) };
         self.engine.begin(duty).await.unwrap();
-        // The first holder finds this out.
+        // Starting the first namespace's container detects that supervisors work.
         assert_eq!(self.engine.exec_mode().await.unwrap(), ExecMode::Supervised);
     }
 
@@ -184,7 +184,7 @@ async fn one_container_at_a_time_has_a_namespace_and_the_next_finds_it_clean() {
     let beside = rig.create("a").await;
     assert_eq!(rig.joined(&beside).await, None, "it is in use");
 
-    // It was not cleaned: its removal must do that.
+    // The first container was not cleaned, so its removal must clean the namespace.
     rig.engine.destroy(&first).await.unwrap();
     let second = rig.create("a").await;
     assert_eq!(rig.joined(&second).await.as_ref(), Some(&holder), "given out again");
@@ -202,12 +202,12 @@ async fn a_steps_own_name_resolves_and_ipv6_has_a_loopback_in_a_kept_namespace()
     let mut rig = Rig::new().await;
     let (container, _) = rig.until_joined("a").await;
     assert_eq!(rig.run(&container, LOOK).await, "127.0.0.1\n");
-    // Parked, and adopted by the next process of its worker.
+    // Check again after the container was parked, and adopted by the restarted worker.
     rig.engine.clean(&container).await.unwrap();
     rig.restart().await;
     rig.engine.adopt(&container, Offsets::default()).await.unwrap();
     assert_eq!(rig.run(&container, LOOK).await, "127.0.0.1\n");
-    // Restored from a snapshot.
+    // Check again in a container that is restored from a snapshot.
     rig.engine.clean(&container).await.unwrap();
     let fence = Fence {
         execution: ExecutionId::of_step(RunId::new(), &"step".into()),
@@ -258,7 +258,7 @@ async fn a_dead_holder_is_replaced() {
     let (container, holder) = rig.until_joined("a").await;
     rig.engine.destroy(&container).await.unwrap();
     rig.docker.kill_container(&holder, None::<KillContainerOptions>).await.unwrap();
-    // No container fails because of it: the next one has its own network or joins a new holder.
+    // No container fails because of the dead holder: the next one has its own network or joins a new holder.
     let (next, new_holder) = rig.until_joined("a").await;
     assert_ne!(new_holder, holder);
     assert_eq!(rig.run(&next, "echo works").await, "works\n");

@@ -256,7 +256,7 @@ async fn the_supervisor_leaves_no_files_in_the_container() {
 async fn p10_a_container_with_a_read_only_root_is_adopted_and_works() {
     let rig = Rig::new().await;
     let name = rig.name();
-    // As a worker creates it, except for the root.
+    // Create the container as a worker would, but with a read-only root file system.
     let own = rig.own_dir(&name);
     fs::create_dir_all(&own).unwrap();
     let binaries = fs::read_dir(rig.dir.path()).unwrap().map(|entry| entry.unwrap().path());
@@ -321,7 +321,7 @@ async fn no_other_process_can_pretend_to_be_the_supervisor() {
 async fn p10_p16_another_process_continues_where_the_first_stopped() {
     let mut rig = Rig::new().await;
     let name = rig.create(BUSYBOX).await;
-    // Several times as much as a supervisor and the pipes hold.
+    // Print several times as much output as the supervisor and the pipes can buffer.
     let count = sh("i=0; while [ $i -lt 1000000 ]; do echo $i; i=$((i+1)); done; exit 3");
     let mut running = rig.engine.start(&name, &count).await.unwrap();
     let first = read_lines(&mut running, 1000).await;
@@ -342,7 +342,7 @@ async fn p10_p16_another_process_continues_where_the_first_stopped() {
     let expected = (0..1_000_000).map(|n| n.to_string() + "\n").collect::<String>();
     assert!(all == expected.as_bytes(), "{} bytes, {} expected", all.len(), expected.len());
 
-    // Each new process hears of its end until the container is cleaned.
+    // Each restarted worker is told of the command's exit, until the container is cleaned.
     rig.restart().await;
     let have = Offsets { stdout: all.len() as u64, stderr: 0 };
     let Adopted::Command { running, .. } = rig.engine.adopt(&name, have).await.unwrap() else { panic!("it has run") };
@@ -429,7 +429,7 @@ async fn p16_a_gigabyte_of_output_takes_no_memory() {
         }
     }
     assert_eq!((seen, running.exit.await.unwrap().unwrap().status), (BYTES, ExitStatus::Code(0)));
-    // Other tests of this process use memory at the same time. A twentieth would prove as much.
+    // The bound is generous, because other tests in this process use memory at the same time.
     assert!(peak.saturating_sub(before) < BYTES / 10, "{before} bytes before, {peak} at the worst");
     rig.clean().await;
 }
@@ -441,7 +441,7 @@ async fn without_a_reader_a_command_blocks_and_can_be_stopped() {
     let mut running = rig.engine.start(&name, &sh("echo up; exec cat /dev/zero")).await.unwrap();
     let up = running.output.recv().await.unwrap();
     assert!(up.bytes.starts_with(b"up\n"));
-    // Nothing is acknowledged or read any more. TERM ends it all the same.
+    // No more output is read or acknowledged, but TERM still ends the command.
     rig.engine.stop(&name, Duration::from_secs(20)).await.unwrap();
     let ran = read(running).await;
     assert_eq!(ran.status(), ExitStatus::Signal(15));
@@ -453,7 +453,7 @@ async fn without_a_reader_a_command_blocks_and_can_be_stopped() {
 async fn without_a_usable_directory_commands_run_directly() {
     let dir = tempfile::tempdir().unwrap();
     let engine = DockerEngine::connect(Some(&address().await)).await.unwrap();
-    // This is no directory, so nothing can be unpacked below it.
+    // Use a regular file in place of the directory, so that the supervisor cannot be unpacked there.
     let file = dir.path().join("file");
     fs::write(&file, "").unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();

@@ -38,7 +38,8 @@ impl Address {
                 "a repository has lower-case letters and digits, joined by '.', '_', '-' or '/', and no tag",
             ));
         }
-        // Docker treats any other first component as a user name on its default registry.
+        // Require the first component to look like a host name. Docker treats any other first component as a user name
+        // on its default registry.
         let is_host = host == "localhost" || host.contains(['.', ':']);
         if !is_host || !host.bytes().all(|b| b.is_ascii_alphanumeric() || b".-:[]".contains(&b)) {
             return Err(wrong("the host must be `localhost`, or a name with a dot or a port"));

@@ -64,7 +64,8 @@ async fn token(
         }
     };
     let body = match http::download(http::send(request, form.as_ref()).await?) {
-        // A "not found" from the token service does not mean that the caller's blob is missing.
+        // Report a "not found" from the token service as a refusal, because it does not mean that the caller's blob is
+        // missing.
         Err(RemoteError::Missing(reason)) => return Err(refused(&format!("at {reason}"))),
         body => collect(body?).await?,
     };

@@ -31,7 +31,8 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
         };
         task.note(last.insert(text)).await;
     }
-    // The command may have ended by itself, or been stopped, just before the supervisor killed it.
+    // Keep the outcome unless the supervisor's signal ended the command. The command may have ended by itself, or been
+    // stopped, just before the supervisor killed it.
     if !hit.killed || !matches!(end.outcome, Outcome::Signaled { .. }) {
         return end;
     }

@@ -59,7 +59,8 @@ pub(super) fn gives_only_files(job: &Job) -> bool {
 pub(super) fn command_of(task: &Task) -> CommandSpec {
     let Job { run, step, attempt, spec, .. } = &task.job;
     let is_supervised = task.workspace.is_supervised();
-    // Without a supervisor the values file costs two calls to the Engine, and stays in the snapshot.
+    // Request the files for values and the summary only when they are needed. Without a supervisor the values file
+    // costs two calls to the Engine, and stays in the snapshot.
     let values = spec.features.values;
     let summary = is_supervised || spec.features.summary;
     let paths = Paths {

@@ -1,4 +1,4 @@
-//! A step's proxy, and what its log says about its network.
+//! Sets up the proxy for a step's outgoing connections, and writes notes about network access to the step's log.
 
 use std::sync::Arc;
 
@@ -93,7 +93,7 @@ pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     {
         command.env.extend([name.to_owned(), name.to_uppercase()].map(|name| (name, value.clone())));
     }
-    // Node's built-in `fetch` ignores the proxy variables unless this is set.
+    // Node's built-in `fetch` ignores the proxy variables unless `NODE_USE_ENV_PROXY` is set.
     command.env.push(("NODE_USE_ENV_PROXY".to_owned(), "1".to_owned()));
     command.provided.proxy = true;
     command

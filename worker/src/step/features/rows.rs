@@ -25,7 +25,7 @@ pub(crate) fn give(mut command: CommandSpec, spec: &StepSpec, is_supervised: boo
     ];
     let variables = variables.into_iter().filter(|(name, _)| !spec.env.contains_key(*name));
     command.env.extend(variables.map(|(name, value)| (name.to_owned(), value)));
-    // A shell's `read` fails on a line without a trailing newline.
+    // End the row with a newline, because a shell's `read` fails on a line without a trailing newline.
     command.provided.row = Some(format!("{}\n", row.json));
     command
 }

@@ -12,7 +12,7 @@ use crate::step::task::{End, Task, in_time, unless_stopped};
 /// P29: waits for the secrets from the coordinator, unless the task already has them. Heartbeats keep asking in the
 /// meantime, so a lost response is sent again.
 pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), End> {
-    // All of a step's secrets arrive together.
+    // Having any secret means having all of them, because a step's secrets arrive together.
     let needs_none = task.job.spec.features.secrets.is_empty();
     let has_them = !task.secrets.is_empty();
     if needs_none || has_them {

@@ -212,7 +212,7 @@ async fn read_log<E: Engine>(context: &Context<E>, task: &Task, name: &str) -> R
 async fn note_unread(task: &mut Task, name: &str, log: Result<Log, EngineError>) -> Option<Log> {
     match log {
         Ok(log) => Some(log),
-        // The service was never started.
+        // A missing container needs no note in the log: the service was never started.
         Err(EngineError::Gone { .. }) => None,
         Err(error) => {
             task.note(&format!("the log of the service `{name}` cannot be read: {error}")).await;

@@ -49,7 +49,7 @@ async fn store<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<Bl
     if file.contains(&0) {
         return Err("it has NUL bytes; write it as UTF-8, not UTF-16".to_owned());
     }
-    // Each program that appends to the file may begin with a byte order mark.
+    // Remove all byte order marks, because each program that appends to the file may begin with a byte order mark.
     let text = task.mask_text(&String::from_utf8_lossy(&file).replace('\u{feff}', ""));
     if text.trim().is_empty() {
         return Ok(None);

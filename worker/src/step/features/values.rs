@@ -71,7 +71,7 @@ fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let mut values = BTreeMap::new();
     let mut lines = (1..).zip(text.lines());
     while let Some((number, line)) = lines.next() {
-        // Some programs write a byte order mark each time that they append.
+        // Strip a byte order mark from every line, because some programs write one each time that they append.
         let line = line.trim_start_matches('\u{feff}');
         if line.trim().is_empty() {
             continue;

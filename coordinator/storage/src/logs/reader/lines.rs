@@ -21,7 +21,7 @@ impl LogReader {
         let rows = self.store.log_rows(&self.selection, self.position.change, PAGE_ROWS).await?;
         let mut page = Vec::new();
         for row in rows {
-            // The rest comes with the next page.
+            // Stop when the page is full. The remaining lines go into the next page.
             if page.len() >= PAGE_LINES {
                 break;
             }

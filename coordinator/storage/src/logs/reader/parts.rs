@@ -23,7 +23,7 @@ impl LogReader {
                 continue;
             }
             if let Some(part) = self.whole_chunk(&row, skip).await? {
-                // The chunk holds the following rows too, perhaps thousands.
+                // End the page after a chunk, because the chunk holds the following rows too, perhaps thousands.
                 page.push(part);
                 break;
             }
@@ -76,7 +76,8 @@ impl LogReader {
         {
             return Ok(Some(lines));
         }
-        // The cached index belongs to another log, or is older than this chunk.
+        // Load the log's chunk index again, because the cached index belongs to another log, or is older than this
+        // chunk.
         let index = ChunkIndex { log, chunks: self.store.chunks(execution, attempt).await? };
         let lines = index.lines(first);
         self.index = Some(index);

@@ -1,4 +1,4 @@
-//! The epoch's row (P21).
+//! The SQL for leader election: takes and renews the epoch, a database row that names the current leader (P21).
 
 use longshore_protocol::Epoch;
 
@@ -27,7 +27,7 @@ impl SqlStore {
         let taken = sqlx::query(TAKE).bind(seen).bind(holder).bind(sql(LAPSE_MS)).execute(&self.writer).await;
         match taken {
             Ok(taken) => Ok((taken.rows_affected() == 1).then(|| Epoch(count(seen) + 1))),
-            // The leader holds the lock in a long transaction.
+            // A locked row means that the leader is in a long transaction, so this coordinator does not take over.
             Err(error) if is_locked(&error) => Ok(None),
             Err(error) => Err(error.into()),
         }

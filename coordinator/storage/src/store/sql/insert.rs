@@ -1,4 +1,4 @@
-//! Statements with many rows.
+//! Builds SQL statements that write many rows at once.
 
 use sqlx::QueryBuilder;
 use sqlx::query_builder::Separated;

@@ -16,7 +16,7 @@ use longshore_wire::logs::packed::unpack;
 
 impl SqlStore {
     pub(super) async fn entries_to_replay(&self) -> Result<Vec<JournalRow>, StoreError> {
-        // A UNION, whose parts each use an index. With OR, Postgres would scan the whole journal.
+        // Use a UNION, whose parts each use an index. With OR, Postgres would scan the whole journal.
         let rows: Vec<(i64, i64, String)> = sqlx::query_as(
             "SELECT seq, at_ms, entry FROM \
              (SELECT seq, at_ms, entry FROM journal j WHERE run IS NULL AND (worker IS NULL OR NOT EXISTS \

@@ -1,4 +1,4 @@
-//! Pins, sizes and the deletion of runs (P27).
+//! The SQL that pins runs against cleanup, measures their size, and deletes them (P27).
 
 use longshore_protocol::RunId;
 

@@ -18,8 +18,8 @@ impl SqlStore {
         let mut connection = self.writer.acquire().await?;
         let written = transaction(batch, epoch, &mut connection).await;
         if written.is_err() {
-            // On a full disk SQLite rolls back by itself, but sqlx still considers the transaction open. So this
-            // connection would reject every later transaction.
+            // Close the connection instead of reusing it. On a full disk SQLite rolls back by itself, but sqlx still
+            // considers the transaction open. So this connection would reject every later transaction.
             connection.close_on_drop();
         }
         written
@@ -96,7 +96,8 @@ async fn write_views(batch: &Batch, to: &mut Connection) -> Result<(), StoreErro
             values.push_bind(summary.run.to_string()).push_bind(sql(summary.submitted_at_ms));
             values.push_bind(summary.tenant.clone()).push_bind(row.pipeline_hash.clone());
             values.push_bind(row.done).push_bind(sql(row.change)).push_bind(to_json(summary));
-            // No valid name has a NUL, and Postgres would reject the batch.
+            // Remove NUL characters from the run's name, because Postgres would reject the batch. No valid name has
+            // one.
             values.push_bind(summary.name.replace('\0', "")).push_bind(RunPhase::of(summary).word());
         },
     )

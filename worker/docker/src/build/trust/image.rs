@@ -26,7 +26,8 @@ pub(super) const SUDOERS: &str = "sudoers";
 
 /// Imports the image unless it is there, and returns its reference.
 pub(super) async fn ensure(api: &Api, wrapper: TrustWrapper) -> Result<String, EngineError> {
-    // If two imports ran at once, the second would take the name and leave the first image dangling.
+    // Import the image under a lock. If two imports ran at once, the second would take the name and leave the first
+    // image dangling.
     static IMPORTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let packed = blocking(move || pack(&wrapper).map(|tar| (blake3::hash(&tar).to_hex(), tar))).await;
     let (hash, tar) = packed.map_err(|error| errors::refused("build", 500, format!("the CA certificates: {error}")))?;

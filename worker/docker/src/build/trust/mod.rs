@@ -32,7 +32,8 @@ impl Trust {
         let mut bases = BTreeMap::new();
         for name in names {
             let found = match api.inspect_image(&on_this_platform(name)).await {
-                // If the build needs this image, the build itself reports what is wrong with the name.
+                // Ignore a refused image name. If the build needs this image, the build itself reports what is wrong
+                // with the name.
                 Err(EngineError::Refused { .. }) => None,
                 found => found?,
             };

@@ -111,7 +111,7 @@ impl Trust {
         let image = &self.image;
         let mut mounts = vec![format!("--mount=from={image},target={MOUNTED_AT}")];
         if with_sudo {
-            // Writable for `chmod 440 /etc/sudoers.d/*`. `BuildKit` discards the changes.
+            // Mount the rule writable, so that `chmod 440 /etc/sudoers.d/*` succeeds. `BuildKit` discards the changes.
             mounts.push(format!("--mount=from={image},source={SUDOERS},target=/etc/sudoers.d/longshore-ca,rw"));
         }
         mounts.push(last_mount());

@@ -58,7 +58,7 @@ pub(super) async fn check_container(identity: &Identity, away_since: Instant) ->
         Ok(Err(bollard::errors::Error::DockerResponseServerError { status_code: 404, .. })) => {
             Some(EngineError::Gone { name: identity.container.clone() })
         }
-        // The Engine does not answer. With `live-restore` its containers go on meanwhile.
+        // If the Engine does not respond, assume that the container is still running, as it is with `live-restore`.
         Ok(Err(_)) | Err(_) => None,
     }
 }

@@ -296,7 +296,7 @@ mod tests {
         running.spooled.send_replace(much);
         command.spooled().await;
         assert_eq!(command.ack(false), Some(much));
-        // A little more is not worth a message.
+        // One more stored byte does not trigger another acknowledgement.
         running.spooled.send_replace(Offsets { stdout: 100_001, stderr: 0 });
         assert_eq!(command.ack(false), None);
         command.forget_acks();

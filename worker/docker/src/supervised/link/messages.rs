@@ -69,7 +69,7 @@ impl Task {
     }
 
     fn exited(&mut self, id: &str, exit: wire::Exit) {
-        // A very short command may have ended before its start was reported.
+        // Mark the command as started first, because a very short command may have ended before its start was reported.
         self.started(id);
         if let Some(command) = self.command_of(id)
             && let Err(missing) = command.end(exit)

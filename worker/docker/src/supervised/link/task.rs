@@ -177,7 +177,8 @@ impl Task {
             let acked = wire::Acked { id: command.id.to_string(), upto };
             self.send(&ToSupervisor::Acked(acked));
         }
-        // None of the command's processes is running any more, although its output may still be being read.
+        // Answer the pending stop requests once all of the command's processes have ended, even if its output is still
+        // being read.
         if self.command.as_ref().is_none_or(Command::has_ended) {
             self.stops.drain(..).for_each(|stop| drop(stop.answer.send(Ok(()))));
         }
@@ -201,8 +202,8 @@ impl Task {
             }
             Request::Start(mut run, answer) => {
                 if run.summary && !self.provides {
-                    // The container was parked before an upgrade, and its older supervisor does not create the summary
-                    // file.
+                    // Discard the step's summary. The container was parked before an upgrade, and its older supervisor
+                    // does not create the summary file.
                     run.env.push((SUMMARY_VARIABLE.to_owned(), "/dev/null".to_owned()));
                 }
                 let (mut command, running) = Command::new(&run.id, Offsets::default());
@@ -239,7 +240,8 @@ impl Task {
     }
 
     fn clean(&mut self, clean: wire::Clean, answer: Answer<wire::Cleaned>) {
-        // Somebody may still wait for the last command, but its output and exit are now gone.
+        // Report an error to any caller that is still waiting for the last command, because cleaning discards that
+        // command's output and exit status.
         if self.command.is_some() {
             self.output_lost("the container was cleaned before the command's exit was read");
         }
@@ -290,8 +292,8 @@ impl Task {
     pub(super) fn send(&mut self, message: &ToSupervisor) {
         let Some(connection) = self.connection.as_mut().filter(|connection| connection.greeted) else { return };
         if let Err(error) = connection.send(message) {
-            // Only a command can be too long, and then the kernel would not take it either: that is the request's
-            // fault.
+            // Report an oversized message as a command that cannot start. Only a command can be too long to encode, and
+            // the kernel would refuse it too.
             let reason = error.to_string();
             if let Some(Starting { answer, .. }) = self.command.take().and_then(|command| command.starting) {
                 let _ = answer.send(Err(EngineError::CannotStart { reason, exit: Some(126) }));
@@ -321,7 +323,7 @@ impl Task {
         let pid = match accepted.map_err(|error| self.broken(&format!("its socket failed: {error}")))? {
             Visitor::Process(pid) => pid,
             Visitor::Supervisor(stream) => {
-                // The supervisor has closed its first connection, and this side may not have noticed.
+                // Drop the old connection. The supervisor has closed it, but the worker might not have noticed yet.
                 if self.connection.is_some() {
                     self.disconnected(&std::io::Error::other("it connected again"))?;
                 }
@@ -363,7 +365,7 @@ impl Task {
             return Err(EngineError::Gone { name: self.identity.container.clone() });
         }
         if let Some(answer) = self.injecting.take() {
-            // The tar cannot be sent again from its beginning.
+            // Fail the injection that is in progress, because the tar cannot be sent again from its beginning.
             let _ = answer.send(Err(self.broken("the connection to its supervisor was lost")));
         }
         Ok(())

@@ -223,7 +223,7 @@ async fn a_stop_does_not_wait_for_the_reader() {
     supervisor.start().await;
     let running = running.await.unwrap().unwrap();
     let stopped = rig.stop(Duration::ZERO).await;
-    // Far more pieces than can wait for a reader.
+    // Write far more pieces of output than the reader's channel can buffer.
     for offset in 0..100 {
         supervisor.write(offset, "x").await;
     }

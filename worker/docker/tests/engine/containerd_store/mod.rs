@@ -38,7 +38,7 @@ async fn snapshots_are_listed_once_and_followed_by_events() {
     store.commit(snapshot(1).as_str());
     let mut watch = engine.watch_snapshots().await.unwrap();
     assert_eq!(watch.here, [snapshot(1)]);
-    // Changes by somebody else.
+    // Another client of the Engine commits and removes images.
     store.commit(snapshot(2).as_str());
     store.commit("somebody/else:1");
     store.remove(snapshot(1).as_str());

@@ -108,8 +108,8 @@ impl Images {
             self.tell("untag", &id, &name);
             told.push(json!({ "Untagged": name }));
         }
-        // It is reported as deleted in any case. Removed by name, an image that another one was made from stays,
-        // without a name.
+        // The image is always reported as deleted. But if it is removed by name and another image was made from it, it
+        // stays without a name.
         if reference != id && at + 1 < self.here.len() {
             self.here[at].1 = None;
         } else {
@@ -124,7 +124,7 @@ impl Images {
         let actor = json!({ "ID": id, "Attributes": { "name": name } });
         let event = json!({ "Type": "image", "Action": action, "Actor": actor, "scope": "local" });
         self.told.push(event.clone());
-        // Nobody may listen.
+        // Ignore a send error, which means that nobody is subscribed to events.
         let _ = self.events.send(event);
     }
 
@@ -158,7 +158,7 @@ async fn answer(
     uri: Uri,
     Query(query): Query<HashMap<String, String>>,
 ) -> Response {
-    // The path may begin with the version.
+    // Strip the API version from the path, if it has one.
     let path = uri.path();
     let path = path.find("/v1.").map_or(path, |_| path[1..].find('/').map_or("", |at| &path[at + 1..]));
     let mut images = store.lock();

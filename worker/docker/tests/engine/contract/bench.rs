@@ -1,4 +1,5 @@
-//! An Engine with a worker of the test's own. What a test makes is removed at its end.
+//! The test fixture: an Engine that is set up for a worker of the test's own. Everything that a test creates is removed
+//! at its end.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! One command in one container.
+//! Tests running one command in one container: its output, its exit status, and stopping it.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,7 +15,7 @@ pub async fn output_is_complete_and_separated<E: Engine>(bench: Bench<E>) {
     let supervised = !bench.duty.direct;
     let exit = ran.exit.unwrap();
     assert_eq!((exit.status, exit.oom_killed), (ExitStatus::Code(0), false));
-    // A supervisor reports all of it.
+    // With a supervisor, the exit includes the command's duration and resource usage.
     assert!(exit.ran.is_some() || !supervised, "{exit:?}");
     assert_eq!(exit.usage.is_some(), supervised, "{exit:?}");
     bench.clean().await;
@@ -36,7 +36,7 @@ pub async fn exit_codes_are_reported<E: Engine>(bench: Bench<E>) {
         assert_eq!(ran.stdout, b"", "{script}");
         assert!(!ran.exit.unwrap().oom_killed);
     }
-    // Without a shell as well.
+    // A command that runs without a shell works too.
     let mut spec = bench.spec("");
     spec.command.argv = ["echo", "an", "argv"].map(str::to_owned).to_vec();
     assert_eq!(bench.run(&spec).await.text(), "an argv\n");
@@ -139,7 +139,7 @@ pub async fn destroy_ends_a_running_command<E: Engine>(bench: Bench<E>) {
     read_until(&mut running, "up\n").await;
     bench.engine.destroy(&spec.name).await.unwrap();
     assert_eq!(bench.containers().await, []);
-    // How it ended may be lost with the container, but not that it has.
+    // The exit status might be lost with the container, but the caller must still learn that the command has ended.
     let exit = read(running).await.exit;
     match exit {
         Ok(exit) => assert_eq!(exit.status, bench.killed()),

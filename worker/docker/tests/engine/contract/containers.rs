@@ -80,14 +80,14 @@ pub async fn p16_an_exit_is_found_after_a_restart<E: Engine>(bench: Bench<E>) {
         .before_its_death(|engine| async move {
             create(&engine, &spec).await;
             let running = engine.start(&spec.name, &spec.command).await.unwrap();
-            // Received, but not written to disk: so it does not count.
+            // The output is received but not acknowledged as written to disk, so the supervisor must keep it.
             assert_eq!(running.exit.await.unwrap().unwrap().status, ExitStatus::Code(5));
         })
         .await;
     let (_, running) = bench.adopt_command(&name, &attempt, Offsets::default()).await;
     let ran = read(running).await;
     assert_eq!((ran.stdout.as_slice(), ran.stderr.as_slice(), ran.code()), (&b"one\n"[..], &b"two\n"[..], 5));
-    // The supervisor forgets it only at the next clean or command.
+    // The supervisor forgets the exit status only at the next clean or command.
     assert_eq!(bench.engine.clean(&name).await.unwrap(), Cleaned::Ready);
     assert_eq!(bench.run_in(&name, "echo next").await.text(), "next\n");
     bench.clean().await;
@@ -153,9 +153,9 @@ pub async fn p17_a_command_past_its_limit_ends_without_its_worker<E: Engine>(ben
             drop(engine.start(&spec.name, &spec.command).await.unwrap());
         })
         .await;
-    // No worker is there to hear of its end.
+    // Let the command's time limit pass while no worker is connected.
     tokio::time::sleep(limit).await;
-    // It is found dead or dying. How it ended is not reported as its own exit.
+    // The adoption finds the command dead or dying. Its end must not be reported as an exit of its own.
     match timeout(PATIENCE, bench.adopt(&name, Offsets::default())).await.unwrap() {
         Ok(Adopted::Command { running, .. }) => match timeout(PATIENCE, read(running)).await.unwrap().exit {
             Ok(exit) => assert_eq!(exit.status, ExitStatus::Signal(9)),

@@ -1,4 +1,5 @@
-//! What needs a real Engine. These tests look behind the trait, with their own client.
+//! Tests that need a real Docker Engine. They use their own Docker client to check what the `Engine` trait does not
+//! show.
 
 use std::collections::HashMap;
 use std::io::Cursor;
@@ -91,9 +92,9 @@ async fn a_missing_tag_is_reported_with_the_reason() {
     let error = bench.engine.ensure_image(&reference).await.unwrap_err();
     let EngineError::NoImage { reference: told, reason } = &error else { panic!("{error:?}") };
     assert_eq!(*told, reference);
-    // The containerd store asks with HEAD, which gets no words.
+    // Accept either message. The containerd store sends a `HEAD` request, whose response has no error text.
     assert!(reason.contains("manifest unknown") || reason.ends_with(":v2: not found"), "{reason}");
-    // A registry that does not answer may come back.
+    // An unreachable registry gives a retryable error, because it might come back.
     let error = bench.engine.ensure_image("127.0.0.1:1/nobody:v1").await.unwrap_err();
     assert_eq!(error.class(), ErrorClass::Retry, "{error:?}");
 }
@@ -294,7 +295,8 @@ async fn a_step_that_is_not_root_opens_its_streams_by_name() {
         spec.command.user = Some("tester".to_owned());
         let ran = bench.run(&spec).await;
         assert_eq!((ran.stdout.as_slice(), ran.stderr.as_slice()), (&b"both\nout\n"[..], &b"both\n"[..]), "{ran:?}");
-        // They belong to the step's user. Another user can write to them, but not open them again.
+        // The command's stdout and stderr belong to the step's user. Another user can write to them, but not open them
+        // again.
         let ran =
             bench.run_script("su -s /bin/sh tester -c 'echo heard; echo x 2>/dev/null > /dev/stdout' || echo no").await;
         assert_eq!(ran.text(), "heard\nno\n", "{ran:?}");
@@ -357,7 +359,7 @@ async fn a_removed_snapshot_leaves_no_image_behind() {
         let id = client.inspect_image(snapshot.as_str()).await.unwrap().id.unwrap();
         bench.engine.remove_snapshot(&snapshot).await.unwrap();
         client.inspect_image(&id).await.unwrap();
-        // A snapshot that was committed from it also needs it.
+        // A child snapshot also keeps the removed snapshot's image in use.
         let child = bench.snapshot();
         bench.engine.commit(&spec.name, &child).await.unwrap();
         bench.engine.destroy(&spec.name).await.unwrap();
@@ -373,7 +375,7 @@ async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used
     let user = bench().await;
     let snapshot = remover.committed("echo kept > /file").await;
     let id = behind().await.inspect_image(snapshot.as_str()).await.unwrap().id.unwrap();
-    // Its first removal lists the removed snapshots; the next listing is a minute away.
+    // The worker's first removal of a container lists the removed snapshots; the next listing is a minute away.
     let first = user.spec("true");
     user.create(&first).await;
     user.engine.destroy(&first.name).await.unwrap();

@@ -95,7 +95,8 @@ async fn an_oom_kill_is_known_although_the_containers_state_lacks_it() {
     let Proxied { bench, cut: _cut, _dir } = proxied_with(true, unset).await;
     assert!(run_out_of_memory(&bench).await.exit.unwrap().oom_killed);
 
-    // The same exit code under the same limit, and the other container's event is still there.
+    // This command is not reported as OOM-killed, although it has the same exit code and limit, and the other
+    // container's OOM event still exists.
     let mut spec = bench.spec("exit 137");
     spec.resources.memory_bytes = Some(16 << 20);
     assert!(!bench.run(&spec).await.exit.unwrap().oom_killed);
@@ -223,7 +224,8 @@ async fn no_process_is_left_behind() {
 #[tokio::test]
 async fn p17_containers_that_nobody_adopts_end() {
     let mut bench = bench().await;
-    // This time begins with the supervisor's start, and the worker hears of that only from the Engine's answer.
+    // Allow a few seconds, because the orphan timeout begins at the supervisor's start, which the worker learns of only
+    // from the Engine's response.
     bench.duty.orphan = Duration::from_secs(5);
     let running = bench.spec("trap '' TERM; echo up; sleep 3600");
     let idle = bench.spec("true");
@@ -240,7 +242,8 @@ async fn p17_containers_that_nobody_adopts_end() {
     for spec in [&running, &idle] {
         let client = behind().await;
         let mut ended = client.wait_container(spec.name.as_str(), None::<WaitContainerOptions>);
-        // The call fails for exit codes other than 0. Only the answer matters.
+        // Ignore the result of the wait, which is an error for any exit code but 0. It only matters that the container
+        // has ended.
         timeout(PATIENCE, ended.next()).await.expect("it ends itself").unwrap().ok();
         let error = bench.adopt(&spec.name, Offsets::default()).await.unwrap_err();
         assert!(matches!(error, EngineError::Gone { .. }), "{error:?}");

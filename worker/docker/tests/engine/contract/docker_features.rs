@@ -1,4 +1,5 @@
-//! Outputs, secrets, caches, shapes, services and builds, where only a kernel and a real Engine can show it.
+//! Tests the behaviour of outputs, secrets, caches, container settings, services and builds that only a real kernel and
+//! Docker Engine can show.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -50,7 +51,7 @@ async fn a_container_has_its_shape() {
         spec.shape.ulimits = [("nofile".to_owned(), 777)].into();
         assert_eq!(bench.run(&spec).await.text(), "777\n8388608\n1048576\nruns\n");
 
-        // No kernel allows so many files.
+        // Ask for a limit on open files that no kernel allows.
         let mut spec = bench.spec("true");
         spec.shape.ulimits = [("nofile".to_owned(), 1 << 40)].into();
         let started = async {
@@ -105,7 +106,7 @@ async fn the_engine_knows_no_secret_and_its_user_can_read_it() {
 
     let inspected = behind().await.inspect_container(spec.name.as_str(), None).await.unwrap();
     assert!(!format!("{inspected:?}").contains(VALUE));
-    // The containerd store does not name the container's own layer.
+    // Find the container's own layer in `mountinfo`, because the containerd store does not report it.
     let mounts = std::fs::read_to_string(format!("/proc/{}/mountinfo", inspected.state.unwrap().pid.unwrap())).unwrap();
     let layer = mounts.split([',', '\n']).find_map(|option| option.strip_prefix("upperdir=")).unwrap();
     let search = std::process::Command::new("grep").args(["-r", VALUE, layer]).arg(&bench.duty.dir).status().unwrap();
@@ -147,7 +148,7 @@ async fn a_service_is_found_when_its_steps_container_is_gone() {
 async fn a_build_ends_at_its_target_and_needs_no_image_of_a_later_stage() {
     let bench = supervised().await;
     let registry = tokio::task::spawn_blocking(|| services::env("LONGSHORE_TEST_REGISTRY")).await.unwrap();
-    // Only BuildKit knows `--chmod`.
+    // Use `--chmod` to prove that BuildKit runs the build, because no other builder supports it.
     let dockerfile = format!("FROM {IMAGE} AS first\nCOPY --chmod=700 copied /first\nFROM {registry}/missing:1\n");
     let (failed, progress) = host_caches::build(&bench, &host_caches::description(), &dockerfile).await;
     assert!(matches!(&failed, Err(EngineError::BuildFailed { reason }) if reason.contains("missing:1")), "{failed:?}");
@@ -170,7 +171,7 @@ async fn a_build_pulls_the_image_that_it_begins_with() {
     let dockerfile = format!("FROM {base}\nRUN echo {} > /built\n", bench.duty.worker);
     let image = host_caches::build(&bench, &host_caches::description(), &dockerfile).await.0.unwrap();
     assert_eq!(bench.run(&bench.spec_on(&image.id.0, "cat /built")).await.text().trim(), bench.duty.worker.as_str());
-    // BuildKit's own pull would have left no name.
+    // Removing the base image by name proves that the worker pulled it. BuildKit's own pull would have left no name.
     behind().await.remove_image(&base, None::<RemoveImageOptions>, None).await.unwrap();
     let engine = bench.engine.clone();
     let built = HostCache::Image(host_caches::description().reference(bench.duty.worker.as_str()));
@@ -198,7 +199,7 @@ async fn a_build_that_is_dropped_leaves_no_process() {
         ended = bench.begun().await.build_image(&reference, &description, &parents, context, progress) => panic!("{ended:?}"),
         begun = timeout(4 * PATIENCE, begun) => begun.expect("the build's command starts"),
     }
-    // No event of the Engine tells of it.
+    // Poll, because the Engine sends no event when a build's process ends.
     let ended = poll(Duration::from_millis(50), || async { !is_running() }).await;
     assert!(ended, "the Engine does not end the build's command");
     bench.clean().await;

@@ -1,4 +1,4 @@
-//! What needs the fake: faults on request, and a test that controls time.
+//! Tests that need the fake Engine, because they inject faults or control time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +69,7 @@ async fn a_crash_ends_what_runs_and_gives_no_exit_code() {
         bench.engine.crash();
         let exit = read(running).await.exit;
         assert!(matches!(exit, Err(EngineError::Unreachable { .. })), "{exit:?}");
-        // It answers again, still has the container, and runs others.
+        // After the crash, the Engine responds again, still has the container, and runs new ones.
         assert_eq!(bench.containers().await, [spec.name]);
         assert_eq!(bench.run_script("echo again").await.text(), "again\n");
     }
@@ -91,7 +91,7 @@ async fn a_parked_container_may_die() {
     ] {
         assert!(matches!(error, EngineError::Gone { .. }), "{error:?}");
     }
-    // Its files are still there.
+    // The dead container's files can still be committed.
     let snapshot = bench.snapshot();
     bench.engine.commit(&spec.name, &snapshot).await.unwrap();
     assert_eq!(bench.run(&bench.spec_on(snapshot.as_str(), "cat /f")).await.text(), "kept\n");
@@ -175,7 +175,7 @@ async fn p17_containers_that_nobody_adopts_in_time_end() {
     // The clock is paused: it moves to the next timer only when no task can run.
     tokio::time::sleep(Duration::from_mins(9)).await;
     assert!(bench.engine.is_alive(&parked.name) && bench.engine.is_alive(&running.name));
-    // Adopted in the last minute.
+    // Adopt one container in the last minute before its orphan timeout.
     bench.adopt(&running.name, Offsets::default()).await.unwrap();
     tokio::time::sleep(Duration::from_mins(2)).await;
     assert!(bench.engine.is_alive(&running.name));

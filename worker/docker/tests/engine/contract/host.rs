@@ -1,4 +1,4 @@
-//! The Engine itself, and a worker's place on it.
+//! Tests how an Engine describes itself, and how it is set up for a worker.
 
 use longshore_engine::{Engine, ExecMode};
 

@@ -1,4 +1,4 @@
-//! Caches and built images. Each test has its worker's id as its tenant or key.
+//! Tests cache directories and built images. Each test has its worker's id as its tenant or key.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;

@@ -1,4 +1,4 @@
-//! Images that are found or pulled. [`host_caches`](super::host_caches) builds some.
+//! Tests finding and pulling images. Building images is tested in [`host_caches`](super::host_caches).
 
 use longshore_engine::{Engine, EngineError, ErrorClass};
 

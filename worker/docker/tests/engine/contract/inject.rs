@@ -1,4 +1,4 @@
-//! Injected files.
+//! Tests copying files into a container from a tar.
 
 use std::io::Cursor;
 
@@ -13,7 +13,7 @@ pub async fn injected_files_are_there<E: Engine>(bench: Bench<E>) {
     let spec = bench.spec(&script);
     bench.create(&spec).await;
     bench.engine.inject(&spec.name, None, "/new/place", Cursor::new(tar)).await.unwrap();
-    // Again, into an existing directory, and over an existing file.
+    // Inject again, into an existing directory, and over an existing file.
     let again = tar_of(&[("a", "again\n")]);
     bench.engine.inject(&spec.name, None, "/tmp/", Cursor::new(again.clone())).await.unwrap();
     bench.engine.inject(&spec.name, None, "/new/place", Cursor::new(again)).await.unwrap();

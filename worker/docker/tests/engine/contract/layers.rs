@@ -1,4 +1,4 @@
-//! Layers: snapshots leave an Engine and enter it again.
+//! Tests exporting a snapshot's layers from an Engine, and loading them again.
 
 use std::io::Read as _;
 

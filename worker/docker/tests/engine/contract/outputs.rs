@@ -1,4 +1,4 @@
-//! The files and values that a command hands out.
+//! Tests reading a command's output files and values from its container.
 
 use std::io::Read as _;
 
@@ -99,7 +99,7 @@ pub async fn p10_files_are_extracted_after_a_restart<E: Engine>(bench: Bench<E>)
 pub async fn the_largest_row_is_read_by_any_user<E: Engine>(bench: Bench<E>) {
     let is_supervised = bench.begun().await.exec_mode().await.unwrap() == ExecMode::Supervised;
     let path = Provided::row_path(is_supervised);
-    // Each quote doubles on its way to a supervisor.
+    // Use a row of quotes, because escaping doubles their size in the message to the supervisor.
     let row = "\"".repeat(ROW_BYTES_MAX) + "\n";
     let mut spec = bench.spec(&format!("cat {path}"));
     spec.command.provided.row = Some(row.clone());

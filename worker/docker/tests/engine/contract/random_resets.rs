@@ -1,4 +1,5 @@
-//! After any changes by a row, the next one sees what a new container would show.
+//! Tests resets with random changes: whatever one row does to a container's files, the next row sees the same files as
+//! in a new container.
 //!
 //! `LONGSHORE_SEED` repeats a run, and `LONGSHORE_RESETS` sets the number of rows. The test reads the containers' files,
 //! and sets extended attributes, through `/proc/PID/root`: busybox has no program for those.
@@ -33,7 +34,7 @@ const PARENT: &str =
 const CHANGES: &[&str] = &[
     "[ -p @ ] || echo more >> @",
     "[ -p @ ] || true > @",
-    // Only the content tells.
+    // This change keeps the file's size and modification time, so only the content reveals it.
     "[ -f @ ] && cp -p @ /tmp/was && tr a-y b-z < /tmp/was > @ && touch -r /tmp/was @",
     "[ -p % ] || echo new > %",
     "rm -rf @",
@@ -174,7 +175,8 @@ impl Row {
         let paths: Vec<_> =
             self.first.keys().filter(|path| path.starts_with("w") || path.starts_with("links")).collect();
         let mut done = Vec::new();
-        // Before the command, while these paths lead through no link. Not every kind of file takes every attribute.
+        // Set extended attributes before the command runs, while these paths lead through no link. Not every kind of
+        // file takes every attribute.
         for _ in 0..random.below(3) {
             let path = random.pick(&paths);
             let (name, value) = random.pick(&ATTRIBUTES);

@@ -1,4 +1,4 @@
-//! A container returns to its baseline, or says that it cannot.
+//! Tests that a reset either restores a container's original files, or reports that it cannot.
 
 use std::io::Cursor;
 use std::time::Duration;
@@ -133,7 +133,7 @@ async fn on_docker_a_container_is_given_up_when_earlier_rows_make_each_reset_slo
     let snapshot = bench.committed("mkdir /many; cd /many; seq 900 | xargs touch").await;
     let container = from_snapshot(&bench, snapshot.as_str()).await;
     assert_eq!(bench.run_in(&container, "rm /many/*").await.code(), 0);
-    // Each of these looks at 900 copies in vain.
+    // Each of these resets compares 900 copied files without finding a change.
     let mut resets = 0;
     let reset = loop {
         match bench.engine.reset(&container).await.unwrap() {
@@ -223,7 +223,7 @@ async fn only_a_container_from_the_snapshot_is_reset<E: Engine>(bench: Bench<E>,
         assert_eq!(bench.run_in(&own, change).await.code(), 0, "{change}");
         let reset = bench.engine.reset(&own).await.unwrap();
         assert!(matches!(reset, Reset::Unfit { why: ContainerUse::NoOriginal, .. }), "{change}: {reset:?}");
-        // The second time, it changes what the reset has written.
+        // From the second round on, the command changes files that the reset has written.
         let mut seen = Vec::new();
         for _ in 0..3 {
             let ran = bench.run_in(&restored, &format!("{look}; {change}")).await;

@@ -1,4 +1,4 @@
-//! What needs a supervisor: several commands in one container.
+//! Tests running several commands in one container, which requires a supervisor.
 
 #[path = "resets.rs"]
 mod resets;
@@ -124,7 +124,7 @@ pub async fn files_are_injected_between_two_commands<E: Engine>(bench: Bench<E>)
 }
 
 pub async fn limits_are_changed_in_place<E: Engine>(bench: Bench<E>) {
-    // As cgroup v1 and v2 show it.
+    // This script prints the limits under both cgroup v1 and v2.
     const SHOW: &str = "cat /sys/fs/cgroup/memory/memory.limit_in_bytes 2> /dev/null || cat /sys/fs/cgroup/memory.max
          cat /sys/fs/cgroup/pids/pids.max 2> /dev/null || cat /sys/fs/cgroup/pids.max";
     let mut spec = bench.spec(SHOW);

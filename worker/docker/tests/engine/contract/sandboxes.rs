@@ -1,4 +1,4 @@
-//! P34: containers that take calls. `supervisor/tests` has the calls one by one.
+//! P34: tests that a sandbox's container accepts calls. The individual calls are tested in `supervisor/tests`.
 
 use futures_util::StreamExt as _;
 use longshore_engine::{Calls, ContainerName, Engine, Running, read_frame};

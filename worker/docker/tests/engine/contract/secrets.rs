@@ -1,4 +1,4 @@
-//! The secrets of a command.
+//! Tests that a command gets its secrets, that its output masks them, and that they are not left behind.
 
 use longshore_engine::{Cleaned, Engine, EngineError, Secret};
 
@@ -22,7 +22,7 @@ pub async fn a_secret_is_given_masked_and_left_nowhere<E: Engine>(bench: Bench<E
     let ran = bench.run(&spec).await;
     assert_eq!((ran.text().as_str(), &ran.stderr[..], ran.code()), ("a *** b\n*** corr", &b"***\n"[..], 0));
 
-    // Also before the container is cleaned.
+    // A snapshot has no secret even if it is committed before the container is cleaned.
     let snapshot = bench.snapshot();
     let look = r#"test ! -e /run/secrets/key; echo "[$TOKEN]""#;
     bench.engine.commit(&spec.name, &snapshot).await.unwrap();

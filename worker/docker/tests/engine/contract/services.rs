@@ -1,4 +1,4 @@
-//! The services beside a step.
+//! Tests the service containers that run beside a step.
 
 use longshore_engine::{ContainerName, ContainerSpec, Engine, EngineError, Probed, ServiceExit};
 use longshore_protocol::features::{Probe, Service, Shape};

@@ -1,4 +1,5 @@
-//! Debug sessions. The fake retires containers, but has no shells.
+//! Tests the Engine's support for debug sessions. The fake Engine can keep a stopped container for a session, but
+//! cannot open a shell.
 
 use futures_util::TryStreamExt as _;
 use longshore_engine::Engine;

@@ -1,4 +1,4 @@
-//! Snapshots: containers' files as images.
+//! Tests committing a container's files as a snapshot image, and using and removing snapshots.
 
 use longshore_engine::{ContainerName, Engine, EngineError, ErrorClass, SnapshotChange, SnapshotWatch};
 use tokio::time::timeout;
