@@ -139,8 +139,9 @@ fn a_step_goes_to_the_image_of_its_service_and_only_what_a_host_lacks_travels() 
 #[test]
 fn the_image_of_a_service_travels_to_the_files_of_the_parent() {
     let mut core = fleet(&["a", "b", "c"]);
-    let (run, submitted) = core.submit_file(&format!("steps:\n- {{name: x}}\n- {{name: y, from: x, {DB}}}"));
-    core.pass_first("c", &submitted);
+    let (run, _) = core.submit_file(&format!("steps:\n- {{name: x}}\n- {{name: y, from: x, {DB}}}"));
+    let resolved = core.resolve("a", run, Some(image()));
+    core.pass_first("c", &resolved);
     let job = find(&mut core, "a", run, "db").first_job();
     let waits = refuse(&mut core, "c", &job, ImageDiffers, &[]);
     assert!(waits.jobs().is_empty());
