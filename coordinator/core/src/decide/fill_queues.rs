@@ -283,10 +283,18 @@ impl Core {
             capabilities: worker.hello.all_capabilities(),
             queued: self.fleet.queues.len(&JobQueue::Worker(id.clone())),
         });
+        let former_pool = self.slots.of_worker(id).map(|slots| &slots.pool);
+        let upgrading = former_pool.filter(|pool| self.slots.of_pool(pool).is_partly_upgraded()).cloned();
         let before = self.slots.set(id, now.clone());
         let place = |slots: &WorkerSlots| (slots.pool.clone(), slots.engine.clone());
         let takes_steps = |slots: &Option<WorkerSlots>| slots.as_ref().is_some_and(|slots| slots.slots > 0);
         let closes = takes_steps(&before) && !takes_steps(&now);
+        // P24: steps that wait for a pool's upgraded workers might now have to use the older ones.
+        if let Some(pool) = upgrading.filter(|_| closes) {
+            for lane in self.ready.able_lanes(&pool) {
+                self.place_again(&lane);
+            }
+        }
         let is_resized = before.as_ref().is_some_and(|before| before.capacity != capacity);
         if let Some((pool, engine)) = before.as_ref().map(place)
             && (closes || is_resized || now.as_ref().map(place) != Some((pool.clone(), engine.clone())))

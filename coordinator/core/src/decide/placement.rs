@@ -55,7 +55,7 @@ impl Core {
     pub(super) fn lane(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> Option<Lane> {
         let run = &self.state.runs[&id];
         match self.place(run, index) {
-            Placement::Pool(_) => return Some(lane_anywhere(run, index)),
+            Placement::Pool(_) => return Some(self.lane_anywhere(run, index)),
             Placement::Beside(Beside { lane, .. }) => return Some(lane.for_size(run.size(index))),
             Placement::Transfer { .. } => self.add_demand(id, index, None, now),
             Placement::ImageLost(name) => self.give_up_image(id, index, name, now, out),
@@ -90,8 +90,8 @@ impl Core {
     /// needs more capabilities than a shared queue guarantees goes to a worker's own queue.
     pub(super) fn queue_anywhere(&self, run: &Run, index: usize, sized: Option<&SizedStep>) -> Option<JobQueue> {
         let pool = &run.planned(index).spec.pool;
-        let needs = run.pipeline.needs;
-        if let Lane::Pool(pool) = lane_anywhere(run, index) {
+        let needs = run.pipeline.needs.union(self.needed_for_pins(run, index));
+        if let Lane::Pool(pool) = self.lane_anywhere(run, index) {
             let shared = if needs.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
             return self.pool_has_room(&pool).then(|| shared(pool));
         }
@@ -111,6 +111,11 @@ impl Core {
     ) -> impl Iterator<Item = &WorkerId> {
         let free = self.slots.able_and_free(pool, needs, self.queued_in(pool));
         free.filter(move |worker| sized.is_none_or(|step| self.fits(worker, sized) && self.can_run(worker, step.needs)))
+    }
+
+    fn lane_anywhere(&self, run: &Run, index: usize) -> Lane {
+        let pool = &run.planned(index).spec.pool;
+        Lane::anywhere(pool, run.pipeline.needs.union(self.needed_for_pins(run, index)), run.size(index))
     }
 
     pub(super) fn place(&self, run: &Run, index: usize) -> Placement {
@@ -146,10 +151,9 @@ impl Core {
         let gpus = run.planned(index).spec.features.shape.gpus;
         workers
             .retain(|worker| self.slots.of_worker(worker).is_some_and(|it| it.slots > 0 && it.capacity.gpus >= gpus));
-        match self.lane_beside(pool, &workers) {
-            Some(lane) => Placement::Beside(Beside { workers, owner: None, lane, base }),
-            None => Placement::Pool(base),
-        }
+        let for_pins = Needs { capabilities: self.needed_for_pins(run, index), host: Size::NONE };
+        workers.retain(|worker| self.can_run(worker, for_pins));
+        self.place_on_workers(for_pins, pool, workers, None, base.clone()).unwrap_or(Placement::Pool(base))
     }
 
     /// Places a step where its parent's files are.
@@ -260,12 +264,6 @@ impl Core {
             .collect()
     }
 
-    /// The lane of the Engine with the least loaded of these workers.
-    fn lane_beside(&self, pool: &PoolName, workers: &[WorkerId]) -> Option<Lane> {
-        let freest = self.freest(workers.iter())?;
-        Some(Lane::Engine(pool.clone(), self.slots.of_worker(&freest)?.engine.clone(), Size::NONE))
-    }
-
     /// The worker to send a step to, among those with room. Prefers the one with the parked container, unless it has no
     /// free slot and another worker has one.
     pub(super) fn choose(&self, pool: &PoolName, beside: &Beside, sized: Option<&SizedStep>) -> Option<WorkerId> {
@@ -324,8 +322,4 @@ impl Core {
         let reported = self.fleet.slots_free(id).map_or(unowned, i64::from);
         unowned.min(reported) - count(slots.queued)
     }
-}
-
-fn lane_anywhere(run: &Run, index: usize) -> Lane {
-    Lane::anywhere(&run.planned(index).spec.pool, run.pipeline.needs, run.size(index))
 }

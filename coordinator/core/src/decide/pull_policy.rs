@@ -1,6 +1,7 @@
 //! Decides which copy of an image a run accepts, and when the run must pin the image for all its steps (P24).
 
 use longshore_protocol::PoolName;
+use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::pull::{ImageRules, PinnedImage, PullPolicy};
 
 use super::Core;
@@ -84,9 +85,23 @@ impl Core {
         })
     }
 
-    /// The strictest `--pull` of a pool's live workers. `None` if one of them is older and cannot pull by digest (P28).
+    /// The strictest `--pull` of a pool's live workers. `None` if all of them are older than 0.4.0.
     fn default_policy(&self, pool: &PoolName) -> Option<PullPolicy> {
         let workers = self.state.workers.values().filter(|worker| worker.alive && worker.hello.pool == *pool);
-        workers.map(|worker| worker.hello.pull).min().flatten()
+        workers.filter_map(|worker| worker.hello.pull).min()
+    }
+
+    /// P28: the capabilities that a step's worker needs in order to obey the run's pins. Workers of 0.1.0 ignore all
+    /// pins, and workers up to 0.3.0 ignore those of service images and build bases. Nothing is needed unless the pool
+    /// is being upgraded and a newer worker could take the step.
+    pub(crate) fn needed_for_pins(&self, run: &Run, step: usize) -> Capabilities {
+        let spec = &run.planned(step).spec;
+        if run.images.is_empty() || !self.slots.of_pool(&spec.pool).is_partly_upgraded() {
+            return Capabilities::NONE;
+        }
+        let needed = Capabilities::of_second_queue().with_if(run.pipeline.has_other_images, Capability::Pull);
+        let mut newer = self.slots.able(&spec.pool, needed);
+        let can_take = newer.any(|(_, worker)| worker.slots > 0 && worker.capacity.gpus >= spec.features.shape.gpus);
+        if can_take { needed } else { Capabilities::NONE }
     }
 }

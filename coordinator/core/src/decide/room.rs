@@ -28,7 +28,8 @@ impl Run {
 impl Core {
     /// What a worker must have to get a step, with the fleet as it is now.
     pub(crate) fn needs(&self, run: &Run, index: usize) -> Needs {
-        self.slots.needs(&run.planned(index).spec.pool, run.capabilities_for(index), run.size(index))
+        let pool = &run.planned(index).spec.pool;
+        self.slots.needs(pool, run.capabilities_for(index).union(self.needed_for_pins(run, index)), run.size(index))
     }
 
     /// The largest GPU count among the workers that could get a step, if the step needs more than that. `None` if the

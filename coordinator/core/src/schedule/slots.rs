@@ -63,6 +63,8 @@ pub(crate) struct WorkerSlots {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PoolSlots {
     pub(crate) workers: usize,
+    /// The slots of the workers that support pull policies, and so obey all image pins (P24).
+    pinning_slots: usize,
     /// How many workers have reported their capacity.
     pub(crate) measured: usize,
     /// The slots of the workers that read the pool's second queue, which holds the jobs that need features added after
@@ -102,6 +104,10 @@ impl WorkerSlots {
         self.capabilities.has(Capability::Transfers)
     }
 
+    fn pinning_slots(&self) -> usize {
+        if self.capabilities.has(Capability::Pull) { self.slots } else { 0 }
+    }
+
     fn pool2_slots(&self) -> usize {
         if self.capabilities.has(Capability::Features) { self.slots } else { 0 }
     }
@@ -116,6 +122,11 @@ impl PoolSlots {
     /// Whether the pool's queue, which holds `queued` jobs, has room for another.
     pub(crate) fn has_room(self, queued: usize) -> bool {
         queued < self.spare || self.has_room_ahead(queued)
+    }
+
+    /// Whether the pool has both workers that obey all image pins and older workers that do not.
+    pub(crate) fn is_partly_upgraded(self) -> bool {
+        (1..self.slots).contains(&self.pinning_slots)
     }
 
     fn has_room_ahead(self, queued: usize) -> bool {
@@ -134,6 +145,7 @@ impl Slots {
         if let Some(before) = &before {
             let pool = self.pools.entry(before.pool.clone()).or_default();
             pool.workers -= 1;
+            pool.pinning_slots -= before.pinning_slots();
             pool.measured -= usize::from(!before.capacity.is_unknown());
             pool.pool2_slots -= before.pool2_slots();
             pool.slots -= before.slots;
@@ -153,6 +165,7 @@ impl Slots {
         if let Some(now) = now {
             let pool = self.pools.entry(now.pool.clone()).or_default();
             pool.workers += 1;
+            pool.pinning_slots += now.pinning_slots();
             pool.measured += usize::from(!now.capacity.is_unknown());
             pool.pool2_slots += now.pool2_slots();
             pool.slots += now.slots;

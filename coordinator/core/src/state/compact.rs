@@ -30,6 +30,8 @@ pub(crate) struct CompactPipeline {
     /// The capabilities that a worker must have to get any of the pipeline's steps (P28).
     pub(crate) needs: Capabilities,
     pub(crate) has_cleanup: bool,
+    /// Whether any step has a service image, or a build with a base image.
+    pub(crate) has_other_images: bool,
     /// The step definitions, indexed like the run's steps. A rebuild has a dummy entry here if matrix instances were
     /// appended after it.
     pub(crate) steps: Vec<CompactStep>,
@@ -119,6 +121,7 @@ impl CompactPipeline {
             group: pipeline.concurrency.clone(),
             is_extended: pipeline.is_extended(),
             needs: pipeline.needs(),
+            has_other_images: pipeline.steps.iter().any(|step| step.spec.features.other_images().next().is_some()),
             has_cleanup: pipeline.steps.iter().any(|step| !step.when.is_passed()),
             steps,
         }

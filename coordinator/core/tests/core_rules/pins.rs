@@ -1,7 +1,7 @@
 //! P24: the steps of a run get one content, also if it is lost, found late, or on one host only.
 
 use longshore_core::Decision;
-use longshore_core::journal::{Entry, Input};
+use longshore_core::journal::{Entry, Input, JobQueue};
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{AttemptResult, Event, Finished, Hello};
@@ -156,4 +156,32 @@ fn images_of_different_hosts_meet_on_one() {
     let job = find(&mut core, "b", run, "web").first_job();
     let waits = refuse(&mut core, "a", &job, ImageDiffers, &[]);
     assert_eq!(travel(&mut core, &waits, "web", "b", "c").queues(), [own_queue("c")]);
+}
+
+#[test]
+fn an_older_worker_in_the_pool_does_not_turn_pins_off() {
+    let mut core = fleet(&["new"]);
+    core.join("first", "first", 1);
+    let (run, asked) = core.submit_file(IN_TURN);
+    assert_eq!(orders(&asked), ["new: pull"]);
+    let (queue, job) = find(&mut core, "new", run, "base").jobs().remove(0);
+    assert_eq!(job.images.pinned["base"].image, content("base"));
+    assert!(matches!(queue, JobQueue::Pool2(_)), "a worker of 0.1.0 would ignore the pin");
+}
+
+#[test]
+fn a_pinned_service_avoids_older_workers_until_the_upgrade_is_rolled_back() {
+    let mut core = fleet(&["new"]);
+    core.join_host("old", 4, "default");
+    let (run, _) = core.submit_file(&format!("steps:\n- {{name: x, {DB}}}\n- {{name: y, {DB}}}"));
+    find(&mut core, "new", run, "base");
+    let jobs = find(&mut core, "new", run, "db").jobs();
+    assert_eq!(jobs.iter().map(|(queue, _)| queue).collect::<Vec<_>>(), [&own_queue("new")]);
+    core.accept("new", &claim_of(&jobs[0].1));
+
+    let is_sent = (0..200).any(|_| {
+        core.heartbeat("old", Vec::new());
+        core.ticks(1).jobs().iter().any(|(_, job)| job.step != jobs[0].1.step)
+    });
+    assert!(is_sent, "the second step still waits for the lost worker");
 }
