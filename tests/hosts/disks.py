@@ -85,6 +85,7 @@ class Host:
         self.user = user
         self.disk = disk
         self.worker = None
+        self.is_remote = False
         self.boot_id = disk.folder / "boot_id"  # what the worker sees after a power cut
         path = [str(programs)] if programs else []
         if store == "containerd":
@@ -119,23 +120,35 @@ class Host:
         script = f'mount --bind {self.boot_id} /proc/sys/kernel/random/boot_id && exec "$@"'
         return ["unshare", "--mount", "sh", "-c", script, "sh"] if self.boot_id.exists() else []
 
-    def start_worker(self, *flags, prefix=(), engine=None):
-        """`prefix` is a command that root runs, and that executes its arguments."""
-        prefix = [*self.in_this_boot(), *prefix]
+    def on_another_machine(self):
+        """A command for root that executes its arguments with another host name and boot id than the Engine's."""
+        boot_id = self.disk.folder / "remote_boot_id"
+        boot_id.write_text(f"{uuid.UUID(int=1)}\n")
+        script = f'hostname remote && mount --bind {boot_id} /proc/sys/kernel/random/boot_id && exec "$@" --direct'
+        return ["unshare", "--mount", "--uts", "sh", "-c", script, "sh"]
+
+    def start_worker(self, *flags, prefix=(), engine=None, remote=False):
+        """`prefix` is a command that root runs, and that executes its arguments.
+
+        A `remote` worker has a host name, a boot id and a disk of its own, and survives the Engine's power cuts.
+        """
+        self.is_remote = remote
+        prefix = [*(self.on_another_machine() if remote else self.in_this_boot()), *prefix]
         if prefix:
             command = [*AS_ROOT, *map(str, prefix), shutil.copy(BINARY, self.disk.folder)]
             self.user.binary = self.disk.folder / "worker.sh"
             self.user.binary.write_text(f'#!/bin/sh\ncd /; exec {shlex.join(command)} "$@"\n')
             self.user.binary.chmod(0o755)
         flags = ["--docker", engine or self.engine, "--slots", "1", *flags]
-        self.worker = self.user.worker(ADMIN, *flags, state=self.disk.path / "worker")
+        state = (self.disk.folder if remote else self.disk.path) / "worker"
+        self.worker = self.user.worker(ADMIN, *flags, state=state)
         self.user.binary = BINARY
 
     def cut_power(self, while_off=lambda: None):
         """Boots the Engine again from what had reached the disk. The caller starts the worker."""
         daemons = [(self.run_dir / f"{name}-3.pid").read_text().strip() for name in ("docker", "containerd")]
         as_root("sh", "-c", f"kill -STOP {' '.join(daemons)}")
-        if self.worker.poll() is None:
+        if self.worker.poll() is None and not self.is_remote:
             # Under sudo, the worker is a child of the process that was started.
             children = Path(f"/proc/{self.worker.pid}/task/{self.worker.pid}/children").read_text()
             as_root("sh", "-c", f"kill -KILL {self.worker.pid} {children}")

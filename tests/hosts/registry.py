@@ -23,10 +23,16 @@ ENGINES = [ENGINE, os.environ["LONGSHORE_TEST_DOCKER_2"]]
 DOCKER_HUB_429 = (429, b'{"errors":[{"code":"TOOMANYREQUESTS","message":"pull rate limit reached"}]}')
 PLAIN_429 = (429, b"slow down")
 MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
+INDEX = "application/vnd.docker.distribution.manifest.list.v2+json"
 
 
 def digest(content):
     return f"sha256:{hashlib.sha256(content).hexdigest()}"
+
+
+def own_architecture():
+    ask = ["docker", "--host", ENGINE, "version", "--format", "{{.Server.Arch}}"]
+    return subprocess.check_output(ask, text=True).strip()
 
 
 def layer(version):
@@ -80,7 +86,8 @@ class Proxy(BaseHTTPRequestHandler):
             status, body = refusal
             headers = {"Content-Type": "application/json" if body.startswith(b"{") else "text/plain"}
         else:
-            answer = requests.get(registry.upstream + self.path, headers={"Accept": MANIFEST}, timeout=TIMEOUT_S)
+            accept = {"Accept": f"{MANIFEST}, {INDEX}"}
+            answer = requests.get(registry.upstream + self.path, headers=accept, timeout=TIMEOUT_S)
             status, body, headers = answer.status_code, answer.content, answer.headers
         registry.statuses.append(status)
         self.send_response(status)
@@ -132,10 +139,21 @@ class Registry:
 
     def push(self, name, version, upper_layers=()):
         """Moves the tag without any Engine, and returns the image's reference."""
-        layers = [layer(version), *upper_layers]
-        ask = ["docker", "--host", ENGINE, "version", "--format", "{{.Server.Arch}}"]
+        self.push_image(name, [layer(version), *upper_layers], own_architecture())
+        return f"{self.host}/{name}:latest"
+
+    def push_for_platforms(self, name, versions):
+        """Like `push`, for a multi-platform image. `versions` has the version for each architecture."""
+        images = [
+            self.push_image(name, [layer(version)], arch) | {"platform": {"os": "linux", "architecture": arch}}
+            for arch, version in versions.items()
+        ]
+        self.put_manifest(name, {"schemaVersion": 2, "mediaType": INDEX, "manifests": images})
+        return f"{self.host}/{name}:latest"
+
+    def push_image(self, name, layers, architecture):
         config = {
-            "architecture": subprocess.check_output(ask, text=True).strip(),
+            "architecture": architecture,
             "os": "linux",
             "config": {"Env": [f"ORIGIN={self.host}/{name}"]},
             "rootfs": {"type": "layers", "diff_ids": [digest(files) for files in layers]},
@@ -146,9 +164,14 @@ class Registry:
             "config": self.upload(name, "container.image.v1+json", json.dumps(config).encode()),
             "layers": [self.upload(name, "image.rootfs.diff.tar.gzip", compressed(files)) for files in layers],
         }
+        return self.put_manifest(name, manifest)
+
+    def put_manifest(self, name, manifest):
         url = f"{self.upstream}/v2/{name}/manifests/latest"
-        requests.put(url, json=manifest, headers={"Content-Type": MANIFEST}, timeout=TIMEOUT_S).raise_for_status()
-        return f"{self.host}/{name}:latest"
+        content = json.dumps(manifest).encode()
+        kind = manifest["mediaType"]
+        requests.put(url, content, headers={"Content-Type": kind}, timeout=TIMEOUT_S).raise_for_status()
+        return {"mediaType": kind, "size": len(content), "digest": digest(content)}
 
     def upload(self, name, kind, content):
         url = requests.post(f"{self.upstream}/v2/{name}/blobs/uploads/", timeout=TIMEOUT_S).headers["Location"]

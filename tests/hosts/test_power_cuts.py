@@ -297,6 +297,57 @@ def test_a_local_run_drops_a_cache_that_another_state_directory_was_writing(user
         assert host.docker("volume", "ls", "--quiet", "--filter", "name=longshore-note") == ""
 
 
+def test_a_remote_worker_drops_a_damaged_cache(user):
+    with own_host(user) as host:
+        host.start_worker(remote=True)
+        run = f"if [ $LONGSHORE_ATTEMPT = 1 ]; then {FILL_AND_WAIT}; fi; {IS_FULL_OR_EMPTY}"
+        user.ok("submit", user.file(with_cache("busy", run)))
+        until("the cache is filled", lambda: host.sizes("filled"))
+        sizes = []
+        host.cut_power(while_off=lambda: sizes.extend(host.sizes("numbers")))
+        assert sizes == [0]
+        user.ok("watch", "last")
+
+
+def test_a_remote_worker_does_not_use_the_layers_of_half_a_pull(user):
+    upper = [small_layer(name) for name in ("second", "third", "held")]
+    with own_host(user) as host, running_registry(user.home) as registry:
+        host.start_worker(remote=True)
+        step = {"image": registry.push("app", "whole", upper), "run": "echo saw-$(cat /version /second)"}
+        registry.held_layer = upper[-1]
+        sizes = []
+        with registry.serving(host.engine):
+            user.ok("submit", user.file(step))
+            until("two layers are registered", lambda: host.sizes("third"))
+            user.ok("cancel", "last")
+            host.cut_power(while_off=lambda: sizes.extend(host.sizes("second")))
+        assert sizes == [0]
+        registry.held_layer = None
+        with registry.serving(host.engine):
+            assert "saw-whole second" in user.run(step).text
+
+
+def test_a_remote_worker_does_not_finish_a_commit_after_the_cut(user):
+    with own_host(user) as host, HoldingProxy(host, rb"POST \S*/commit") as proxy:
+        host.start_worker(engine=f"unix://{proxy.server_address}", remote=True)
+        user.ok("submit", user.file(PARENT, CHILD))
+        assert proxy.has_held.wait(TIMEOUT_S)
+        proxy.pattern = b"no call"
+        host.cut_power()
+        user.ok("watch", "last")
+        assert len(steps(user)["parent"]["attempts"]) == 2
+
+
+def test_workers_on_two_machines_keep_each_others_caches(user):
+    with own_host(user) as host:
+        host.start_worker()
+        user.ok("submit", "--watch", user.file(with_cache("shared", FILL)))
+        until("the cache is idle", lambda: not host.docker("ps", "--quiet", "--filter", "volume=/cache"))
+        host.start_worker("--pool", "far", remote=True)
+        for pool in ("far", "default"):
+            user.ok("submit", "--watch", user.file(with_cache("shared", IS_FULL) | {"pool": pool}))
+
+
 def test_a_coordinator_keeps_the_layers_outputs_and_logs_that_it_has_confirmed(user):
     user.env["LONGSHORE_TOKEN"] = ADMIN
     layer = os.urandom(100_000)

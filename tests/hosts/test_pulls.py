@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from disks import own_host
 from harness import ADMIN, BUSYBOX, ENGINE, until
-from registry import DOCKER_HUB_429, ENGINES, PLAIN_429, running_registry
+from registry import DOCKER_HUB_429, ENGINES, PLAIN_429, own_architecture, running_registry
 
 SHOW = "echo saw-$(cat /version)"
 USES = ["image", "service", "build"]
@@ -188,6 +188,30 @@ def test_an_image_that_appears_during_a_run_has_one_content(user, registry, use)
     user.ok("retry", "last")
     user.ok("watch", "last")
     assert seen(user) == seen(user, "a")
+
+
+@pytest.mark.parametrize("kind", ["foreign_only", "foreign_and_native", "native"])
+def test_the_base_of_a_from_with_a_platform_is_pinned(user, registry, kind):
+    wanted = own_architecture() if kind == "native" else "s390x"
+    others = {own_architecture(): "unused"} if kind == "foreign_and_native" else {}
+    image = registry.push_for_platforms("app", others | {wanted: "one"})
+
+    def building(name):
+        (user.home / name).mkdir()
+        text = f"FROM --platform=linux/{wanted} {image} AS {name}\nFROM {BUSYBOX}\nCOPY --from={name} /version /\n"
+        (user.home / name / "Dockerfile").write_text(text)
+        return {"image": {"build": name}, "run": SHOW}
+
+    step = building("early") | {"cache": True}
+    start_fleet(user)
+    user.ok("submit", user.file(step, building("late") | {"name": "later", "needs": ["s"], "approval": "go on?"}))
+    await_approval(user, "later")
+    registry.push_for_platforms("app", others | {wanted: "two"})
+    user.ok("approve", "last", "later")
+    user.ok("watch", "last")
+    assert (seen(user), seen(user, "later")) == ("one", "one")
+    assert "cached" in user.run(step).text
+    assert version(user, step | {"pull": "always"}) == "two"
 
 
 def test_a_stage_that_is_not_built_may_name_a_missing_image(user, registry):

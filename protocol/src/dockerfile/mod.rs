@@ -2,6 +2,7 @@
 //! part of cache keys, and are pulled with the worker's registry credentials.
 
 mod instructions;
+mod platform;
 mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +10,7 @@ use std::io::{self, Read, Seek};
 use std::path::{Component, Path};
 
 use self::instructions::{directive, split};
+pub use self::platform::PlatformBase;
 pub use self::variables::on_this_platform;
 use self::variables::{ARCHITECTURES, Variables, declare, expand, of_platform, on_platform};
 use crate::encoding::decode_lines;
@@ -22,6 +24,15 @@ const IMAGES_MAX: usize = 10_000;
 /// The text of a Dockerfile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dockerfile(pub String);
+
+/// A word of a Dockerfile that names an image.
+struct ImageWord<'a> {
+    written: &'a str,
+    /// The image's name with its variables expanded.
+    image: String,
+    /// The name of the [`PlatformBase`], if the instruction has a fixed `--platform`.
+    for_platform: Option<String>,
+}
 
 impl Dockerfile {
     /// The path in a packed build context for a Dockerfile that is not one of the context's own files. The Docker
@@ -57,7 +68,16 @@ impl Dockerfile {
     /// [the platform](on_this_platform).
     pub fn images(&self, args: &Variables) -> Vec<String> {
         let mut seen = BTreeSet::new();
-        self.image_words(args).into_iter().map(|(_, image)| image).filter(|image| seen.insert(image.clone())).collect()
+        self.image_words(args).into_iter().map(|word| word.image).filter(|image| seen.insert(image.clone())).collect()
+    }
+
+    /// The names that a run must pin for this build: the [`images`](Self::images), and a [`PlatformBase`] for each
+    /// `FROM` with a fixed `--platform`.
+    pub fn bases(&self, args: &Variables) -> Vec<String> {
+        let mut seen = BTreeSet::new();
+        let names =
+            self.image_words(args).into_iter().flat_map(|word| [word.image].into_iter().chain(word.for_platform));
+        names.filter(|name| seen.insert(name.clone())).collect()
     }
 
     /// Removes a trailing `:latest`, which gives the name that the image has in a pipeline that builds it.
@@ -68,8 +88,9 @@ impl Dockerfile {
     /// Returns the Dockerfile with new names for the images that a pipeline [builds](Self::as_built).
     #[must_use]
     pub fn with_images(&self, args: &Variables, names: &BTreeMap<String, String>) -> Self {
-        let renamed = self.image_words(args).into_iter().filter_map(|(word, image)| {
-            Some((word, names.get(&image).or_else(|| names.get(Self::as_built(&image)))?.clone()))
+        let renamed = self.image_words(args).into_iter().filter_map(|word| {
+            let mut keys = word.for_platform.as_deref().into_iter().chain([&*word.image, Self::as_built(&word.image)]);
+            Some((word.written, keys.find_map(|key| names.get(key))?.clone()))
         });
         self.replacing(renamed.collect())
     }
@@ -105,8 +126,13 @@ impl Dockerfile {
     }
 
     /// Each word that names an image, with that name.
-    fn image_words(&self, args: &Variables) -> Vec<(&str, String)> {
-        let mut images = Vec::from_iter(directive(&self.0, "syntax").map(|image| (image, image.to_owned())));
+    fn image_words(&self, args: &Variables) -> Vec<ImageWord<'_>> {
+        let frontend = directive(&self.0, "syntax").map(|written| ImageWord {
+            written,
+            image: written.to_owned(),
+            for_platform: None,
+        });
+        let mut images = Vec::from_iter(frontend);
         // Only the `ARG`s before the first stage apply to a `FROM`.
         let mut variables = of_platform(args);
         let mut stages = BTreeSet::from(["scratch".to_owned()]);
@@ -127,6 +153,8 @@ impl Dockerfile {
                 }
                 _ => continue,
             };
+            let platform = instruction.flags.iter().find_map(|flag| flag.strip_prefix("--platform="));
+            let platform = platform.map(|platform| expand(platform.trim_matches(['"', '\'']), &variables));
             for word in named {
                 let image = expand(word.trim_matches(['"', '\'']), &variables);
                 // A stage's name may depend on the platform, as in `FROM build-${TARGETARCH}`.
@@ -135,7 +163,8 @@ impl Dockerfile {
                     && !ARCHITECTURES.into_iter().any(is_stage)
                     && !image.bytes().all(|byte| byte.is_ascii_digit())
                 {
-                    images.push((word, image));
+                    let base = platform.as_ref().and_then(|platform| PlatformBase::new(&image, platform));
+                    images.push(ImageWord { written: word, for_platform: base.map(|base| base.to_string()), image });
                 }
             }
             stages.extend(stage.map(|stage| stage.to_ascii_lowercase()));
@@ -208,6 +237,16 @@ mod tests {
         let found = file.images(&BTreeMap::new());
         assert_eq!(found, ["x:${TARGETARCH}", "tools:2"]);
         assert!(["x:amd64", "x:arm64"].contains(&&*on_this_platform(&found[0])));
+    }
+
+    #[test]
+    fn a_base_for_a_fixed_platform_is_pinned_under_its_own_name() {
+        let text = "ARG P=linux/aarch64/v8\nFROM --platform=$BUILDPLATFORM x AS a\nFROM --platform=$P x\n\
+            FROM --platform=$P a\nFROM --platform=$TARGETOS/s390x y\nFROM --platform=linux/$TARGETARCH z";
+        let file = Dockerfile(text.to_owned());
+        assert_eq!(file.bases(&BTreeMap::new()), ["x", "x#arm64", "y", "y#s390x", "z"]);
+        let names = BTreeMap::from([("x#arm64".to_owned(), "x@new".to_owned())]);
+        assert_eq!(file.with_images(&BTreeMap::new(), &names).0, text.replace("$P x", "$P x@new"));
     }
 
     #[test]

@@ -45,13 +45,17 @@ fn open(name: &str) -> String {
 
 /// Fills in the platform variables in an image name, using this host's platform.
 pub fn on_this_platform(image: &str) -> String {
-    let arch = match std::env::consts::ARCH {
+    on_platform(image, this_architecture())
+}
+
+/// Docker's name for this host's CPU architecture.
+pub(super) fn this_architecture() -> &'static str {
+    match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         "powerpc64" => "ppc64le",
         other => other,
-    };
-    on_platform(image, arch)
+    }
 }
 
 pub(super) fn on_platform(image: &str, arch: &str) -> String {

@@ -52,6 +52,10 @@ impl Images for FakeEngine {
         Ok(false)
     }
 
+    async fn registry_digest(&self, reference: &str) -> Result<String, EngineError> {
+        Err(EngineError::NoImage { reference: reference.to_owned(), reason: "there is no registry".to_owned() })
+    }
+
     async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
         let state = self.enter("entrypoint").await?;
         let no_image = || EngineError::NoImage { reference: image.to_owned(), reason: "it is not here".to_owned() };

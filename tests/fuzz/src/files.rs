@@ -67,7 +67,7 @@ pub(crate) fn archive(bytes: &[u8]) {
         Ok(())
     }));
     if let Ok(Some(file)) = Dockerfile::in_tar(std::io::Cursor::new(bytes), "Dockerfile") {
-        drop(file.images(&std::collections::BTreeMap::new()));
+        drop(file.bases(&std::collections::BTreeMap::new()));
     }
 }
 

@@ -8,7 +8,7 @@ use longshore_protocol::process::blocking;
 use longshore_protocol::version;
 use serde::{Deserialize, Serialize};
 
-use crate::notes::BOOT_ID;
+use crate::api::BOOT_ID;
 
 /// The saved results of testing an Engine. They are saved only if supervisors work there, because the user could fix a
 /// failure at any time.

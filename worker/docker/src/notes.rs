@@ -5,7 +5,6 @@
 //! whichever state directory they have.
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
 
 use bollard::models::VolumeCreateRequest;
 use longshore_engine::EngineError;
@@ -14,19 +13,16 @@ use longshore_protocol::process::wall_ms;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::api::{Api, QUESTION};
+use crate::api::{Api, Boot, QUESTION};
 
 const PREFIX: &str = "longshore-note-";
 const LABEL: &str = "longshore.note";
 
-/// The random id that the kernel generates at each boot.
-pub(crate) static BOOT_ID: LazyLock<String> =
-    LazyLock::new(|| std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned());
-
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Note {
     id: Uuid,
-    boot: String,
+    #[serde(flatten)]
+    boot: Boot,
     pub(crate) worker: WorkerId,
     pub(crate) at_ms: u64,
     pub(crate) topic: Topic,
@@ -39,6 +35,8 @@ pub(crate) enum Topic {
     Pull { reference: String, id_before: Option<String> },
     /// The Engine is unpacking the layers of a load.
     Load,
+    /// A worker on another machine has containers on the Engine.
+    Containers,
     /// Containers may write to a cache.
     Cache { volume: String },
     /// A power cut has interrupted a pull or load that began at `since_ms`, and its layers might still be on the
@@ -49,7 +47,11 @@ pub(crate) enum Topic {
 impl Note {
     pub(crate) async fn open(api: &Api, topic: Topic) -> Result<Self, EngineError> {
         let worker = api.worker().parse().expect("INVARIANT: it is a worker's id");
-        let note = Self { id: Uuid::new_v4(), boot: BOOT_ID.clone(), worker, at_ms: wall_ms(), topic };
+        let note = Self { id: Uuid::new_v4(), boot: api.boot().await?, worker, at_ms: wall_ms(), topic };
+        // A pull or load may have waited in a queue while the Engine lost power. It must not reuse damaged layers.
+        if note.is_transfer() && api.recovered_boot().is_some_and(|recovered| !note.is_of(&recovered)) {
+            return Err(api.lost("the Engine has restarted"));
+        }
         let json = serde_json::to_string(&note).expect("plain structs have no failing serializers");
         let labels = HashMap::from([(LABEL.to_owned(), json)]);
         let volume = VolumeCreateRequest { name: Some(note.name()), labels: Some(labels), ..Default::default() };
@@ -79,8 +81,12 @@ impl Note {
         }
     }
 
-    pub(crate) fn is_of_this_boot(&self) -> bool {
-        self.boot == *BOOT_ID
+    pub(crate) fn is_of(&self, boot: &Boot) -> bool {
+        self.boot.is_same_as(boot)
+    }
+
+    pub(crate) fn is_transfer(&self) -> bool {
+        matches!(self.topic, Topic::Pull { .. } | Topic::Load)
     }
 
     pub(crate) fn is_own(&self, api: &Api) -> bool {

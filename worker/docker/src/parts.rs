@@ -11,6 +11,7 @@ use super::direct::Direct;
 use super::images::Images;
 use super::layers::{NextLoad, Storage};
 use super::namespaces::Namespaces;
+use super::recovery::RemoteRecovery;
 use super::services::ServiceContainers;
 use super::snapshots::Snapshots;
 use super::supervised::Supervisors;
@@ -31,6 +32,8 @@ pub(super) struct Parts {
     pub(super) next_load: NextLoad,
     /// The Engine's id and version, once it has reported them.
     pub(super) identity: OnceLock<String>,
+    /// Set when the worker starts, and only if the Engine runs on another machine.
+    pub(super) remote_recovery: OnceLock<RemoteRecovery>,
 }
 
 impl Parts {
@@ -49,6 +52,7 @@ impl Parts {
             snapshots: Snapshots::new(api.clone()),
             next_load: NextLoad::default(),
             identity: OnceLock::new(),
+            remote_recovery: OnceLock::new(),
             storage: Storage::new(api.clone()),
             api,
             proxies,

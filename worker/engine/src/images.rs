@@ -24,6 +24,9 @@ pub trait Images {
     /// registry.
     fn is_from_registry(&self, reference: &str) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
+    /// Asks the registry for the digest that a tag currently has. Pulls nothing.
+    fn registry_digest(&self, reference: &str) -> impl Future<Output = Result<String, EngineError>> + Send;
+
     /// The default command of a local image. A snapshot has the same default command as its image.
     fn entrypoint(&self, image: &str) -> impl Future<Output = Result<Entrypoint, EngineError>> + Send;
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use longshore_engine::layers::{Digest, LayerPiece, Load, Present, Route};
 use longshore_engine::{Engine, EngineError};
 use longshore_protocol::SnapshotId;
-use longshore_protocol::dockerfile::on_this_platform;
+use longshore_protocol::dockerfile::{PlatformBase, on_this_platform};
 use longshore_protocol::transfer::{Fetch, Location, TransferEnd, TransferFault};
 use tokio::sync::mpsc;
 
@@ -159,7 +159,8 @@ async fn pull_bases<E: Engine>(shared: &Shared<E>, order: &Fetch) -> Result<(), 
 }
 
 fn bases(order: &Fetch) -> impl Iterator<Item = String> {
-    [order.base.clone()].into_iter().chain(order.built_from.iter().map(|image| on_this_platform(image)))
+    let pullable = order.built_from.iter().filter(|name| PlatformBase::parse(name).is_none());
+    [order.base.clone()].into_iter().chain(pullable.map(|image| on_this_platform(image)))
 }
 
 /// Finds which of a snapshot's layers the Engine has. The lowest `unpushed` layers cannot be downloaded with the

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use longshore_engine::clock::since_ms;
-use longshore_engine::layers::Layered;
 use longshore_engine::{Engine, EngineError};
-use longshore_protocol::dockerfile::on_this_platform;
+use longshore_protocol::dockerfile::{PlatformBase, on_this_platform};
 use longshore_protocol::event::Event;
 use longshore_protocol::process::Tasks;
 use longshore_protocol::pull::ImageRules;
+use longshore_protocol::pull::PinnedImage;
 use longshore_protocol::transfer::{Fetch, Push, Transfer, TransferEnd, TransferFault};
 use longshore_protocol::{RunId, SnapshotId};
 use parking_lot::{Mutex, MutexGuard};
@@ -154,9 +154,8 @@ async fn resolve<E: Engine>(images: &RunImages<'_, E>, name: &str, pull: bool) -
     }
     let found =
         found.inspect_err(|error| tracing::info!(reference = name, %error, "cannot resolve an image")).ok().flatten();
-    let image =
-        found.as_ref().map(|found| found.image.hash).inspect(|hash| images.context.host_caches.note_image(*hash));
-    let id = found.as_ref().map(|found| found.image.id.0.clone());
+    let image = found.as_ref().map(|found| found.image).inspect(|hash| images.context.host_caches.note_image(*hash));
+    let id = found.as_ref().and_then(|found| found.id.clone());
     let digest = found.and_then(|found| found.digest);
     Event::Resolved { run: images.run, reference: name.to_owned(), image, digest, id, rate_limited }
 }
@@ -165,7 +164,14 @@ async fn describe<E: Engine>(
     images: &RunImages<'_, E>,
     name: &str,
     pull: bool,
-) -> Result<Option<Layered>, EngineError> {
+) -> Result<Option<PinnedImage>, EngineError> {
+    if let Some(base) = PlatformBase::parse(name) {
+        return if pull || base.is_native() {
+            Box::pin(images.pin_platform_base(base)).await.map(Some)
+        } else {
+            Ok(None)
+        };
+    }
     let mut reference = on_this_platform(name);
     if pull {
         reference = images.get_named(name).await?.reference;
@@ -173,5 +179,6 @@ async fn describe<E: Engine>(
         return Ok(None);
     }
     // Check the image even after a pull, because a pull does not repair an image that lost a layer.
-    images.context.retrying("find_image", || images.context.engine.find_image(&reference)).await
+    let found = images.context.retrying("find_image", || images.context.engine.find_image(&reference)).await?;
+    Ok(found.map(|found| PinnedImage { image: found.image.hash, digest: found.digest, id: Some(found.image.id.0) }))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use longshore_pipeline::Pipeline;
-use longshore_protocol::dockerfile::Dockerfile;
+use longshore_protocol::dockerfile::{Dockerfile, PlatformBase};
 use longshore_protocol::features::Build;
 
 use super::error::SourceError;
@@ -26,12 +26,18 @@ pub(super) fn link(pipeline: &mut Pipeline) -> Result<(), SourceError> {
 fn link_one(build: &mut Build, named: &BTreeMap<String, Option<Build>>, count: &mut usize) -> Result<(), SourceError> {
     let mut bases = Vec::new();
     for base in std::mem::take(&mut build.bases) {
+        let for_platform = PlatformBase::parse(&base);
+        let image = for_platform.map_or(&*base, |base| base.image);
         // A build named `python` may use `FROM python`, which does not refer to the build itself.
-        let other = named.get_key_value(&base).or_else(|| named.get_key_value(Dockerfile::as_built(&base)));
+        let other = named.get_key_value(image).or_else(|| named.get_key_value(Dockerfile::as_built(image)));
         let Some((_, other)) = other.filter(|(name, _)| build.name.as_ref() != Some(name)) else {
             bases.push(base);
             continue;
         };
+        // The list also has this image under its plain name, and that entry creates the link.
+        if for_platform.is_some() {
+            continue;
+        }
         let wrong = |reason| SourceError::Base { build: build.path.clone(), base: base.clone(), reason };
         let mut other =
             other.clone().ok_or_else(|| wrong("it differs between the instances of a matrix".to_owned()))?;

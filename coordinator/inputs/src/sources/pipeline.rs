@@ -148,7 +148,7 @@ fn bases_of(base: &Directory, packed: &Packed, build: &Build) -> Result<Vec<Stri
     let path = base.path().join(&build.path);
     let paid = base.spend(file.0.len() as u64 * PARSED_BYTE_COST + packed.entries * TAR_HEADER_BYTES);
     paid.map_err(|error| SourceError::Unreadable { path: path.clone(), source_dir: path, error })?;
-    Ok(file.images(&build.args))
+    Ok(file.bases(&build.args))
 }
 
 /// Resolves the symbolic links in a source directory's path. Links inside the directory are never followed.

@@ -2,8 +2,10 @@
 //!
 //! 1. [`endpoint`] finds the Engine that Docker's own client would use, by its [`settings`];
 //! 2. [`version`] agrees on a version of the API, and names it in each request;
-//! 3. [`errors`] turns what the client and the Engine say into [`EngineError`]s.
+//! 3. [`errors`] turns what the client and the Engine say into [`EngineError`]s;
+//! 4. [`boot`] detects a reboot of the Engine's host.
 
+mod boot;
 mod endpoint;
 pub(crate) mod errors;
 mod settings;
@@ -22,9 +24,10 @@ use bollard::query_parameters::{
 };
 use longshore_engine::EngineError;
 use longshore_protocol::WorkerId;
-use tokio::sync::OnceCell;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::boot::{BOOT_ID, Boot};
 pub(crate) use self::endpoint::{Endpoint, Environment};
 pub(crate) use self::settings::{ProxyEnvironment, Settings, config_dir};
 pub(crate) use self::version::Client;
@@ -57,7 +60,8 @@ pub(crate) struct Api {
     /// The worker that uses this connection, once it has begun.
     worker: Arc<OnceLock<WorkerId>>,
     /// The cached result of [`Api::data_root`].
-    data_root: Arc<OnceCell<Option<DataRoot>>>,
+    data_root: Arc<OnceLock<Option<DataRoot>>>,
+    boots: Arc<Mutex<boot::BootHistory>>,
 }
 
 impl Api {
@@ -78,6 +82,7 @@ impl Api {
             life,
             worker: Arc::default(),
             data_root: Arc::default(),
+            boots: Arc::default(),
         })
     }
 
@@ -94,15 +99,20 @@ impl Api {
     /// The Engine's data directory, if the Engine runs on this host. A local socket does not prove that: it may lead
     /// into a virtual machine.
     pub(crate) async fn data_root(&self) -> Result<Option<&DataRoot>, EngineError> {
-        let ask = || async {
-            let info = self.limited("info", QUESTION, self.client.info()).await?;
+        match self.data_root.get() {
+            Some(known) => Ok(known.as_ref()),
+            None => Ok(self.note_data_root(&self.limited("info", QUESTION, Box::pin(self.client.info())).await?)),
+        }
+    }
+
+    /// Caches the result of [`Api::data_root`] from an `info` response, which saves a slow request later.
+    pub(crate) fn note_data_root(&self, info: &SystemInfo) -> Option<&DataRoot> {
+        let find = || {
             let is_here = self.is_local() && info.name.as_deref() == rustix::system::uname().nodename().to_str().ok();
-            let has_layers = !uses_containerd_store(&info);
-            Ok::<_, EngineError>(
-                info.docker_root_dir.filter(|_| is_here).map(|path| DataRoot { path: path.into(), has_layers }),
-            )
+            let path = info.docker_root_dir.as_ref().filter(|_| is_here)?;
+            Some(DataRoot { path: path.into(), has_layers: !uses_containerd_store(info) })
         };
-        Ok(self.data_root.get_or_try_init(ask).await?.as_ref())
+        self.data_root.get_or_init(find).as_ref()
     }
 
     /// Sets the worker's id. Only the first call has an effect.
@@ -136,7 +146,11 @@ impl Api {
 
     /// Converts the HTTP client's error for a call.
     pub(crate) fn error(&self, operation: &'static str, error: ClientError) -> EngineError {
-        errors::from_client(&self.address, operation, error)
+        let error = errors::from_client(&self.address, operation, error);
+        if matches!(error, EngineError::Unreachable { .. }) {
+            self.note_outage();
+        }
+        error
     }
 
     /// The error for a connection that was lost.

@@ -9,7 +9,7 @@ use longshore_engine::{
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixListener;
 
-use crate::DockerEngine;
+use crate::{DockerEngine, recovery};
 
 /// Calls a method of [`Commands`] on the implementation for its container.
 macro_rules! in_its_way {
@@ -34,6 +34,7 @@ impl Commands for DockerEngine {
     }
 
     async fn start(&self, container: &ContainerName, command: &CommandSpec) -> Result<Running, EngineError> {
+        recovery::before_use(&self.parts).await?;
         in_its_way!(self.start(container, command))
     }
 
@@ -55,6 +56,7 @@ impl Commands for DockerEngine {
         request: &Extract,
         tar: &mut (impl AsyncWrite + Send + Unpin),
     ) -> Result<Extracted, EngineError> {
+        recovery::before_use(&self.parts).await?;
         in_its_way!(self.extract(container, request, tar))
     }
 
@@ -64,6 +66,7 @@ impl Commands for DockerEngine {
         file: StepFile,
         bytes_max: usize,
     ) -> Result<Option<Vec<u8>>, EngineError> {
+        recovery::before_use(&self.parts).await?;
         in_its_way!(self.read_file(container, file, bytes_max))
     }
 }

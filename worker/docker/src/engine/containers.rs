@@ -9,10 +9,11 @@ use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::reuse::ContainerUse;
 
-use crate::{DockerEngine, containers, lifecycle};
+use crate::{DockerEngine, containers, lifecycle, recovery};
 
 impl Containers for DockerEngine {
     async fn create(&self, spec: &ContainerSpec) -> Result<Created, EngineError> {
+        recovery::before_use(&self.parts).await?;
         lifecycle::create(&self.parts, spec).await
     }
 

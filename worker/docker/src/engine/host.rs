@@ -11,6 +11,7 @@ impl Host for DockerEngine {
     async fn info(&self) -> Result<EngineInfo, EngineError> {
         let client = self.parts.api.client();
         let info = self.parts.api.limited("info", QUESTION, client.info()).await?;
+        self.parts.api.note_data_root(&info);
         self.parts.storage.note(&info);
         self.parts.identity.get_or_init(|| {
             [info.id.as_deref(), info.server_version.as_deref()].map(Option::unwrap_or_default).join(" ")
@@ -34,7 +35,7 @@ impl Host for DockerEngine {
 
     async fn begin(&self, duty: WorkerSetup) -> Result<(), EngineError> {
         self.parts.api.set_worker(&duty.worker);
-        Box::pin(recovery::transfers::recover(&self.parts, &duty.dir)).await?;
+        Box::pin(recovery::at_start(&self.parts, &duty.dir)).await?;
         if duty.runtime.is_some() {
             return Box::pin(setup::begin_under_runtime(&self.parts, duty)).await;
         }

@@ -15,15 +15,21 @@ use crate::{DockerEngine, recovery, snapshots};
 
 impl Images for DockerEngine {
     async fn ensure_image(&self, reference: &str) -> Result<Image, EngineError> {
+        recovery::before_use(&self.parts).await?;
         self.parts.images.ensure(reference).await
     }
 
     async fn refresh_image(&self, reference: &str) -> Result<Image, EngineError> {
+        recovery::before_use(&self.parts).await?;
         self.parts.images.refresh(reference).await
     }
 
     async fn is_from_registry(&self, reference: &str) -> Result<bool, EngineError> {
         self.parts.images.is_from_registry(reference).await
+    }
+
+    async fn registry_digest(&self, reference: &str) -> Result<String, EngineError> {
+        Box::pin(self.parts.images.registry_digest(reference)).await
     }
 
     async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
@@ -36,6 +42,7 @@ impl Images for DockerEngine {
     }
 
     async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
+        recovery::before_use(&self.parts).await?;
         // Report an image that has lost a layer as missing, because it can be neither pushed nor run.
         match self.parts.images.find(reference).await {
             Err(error) if lacks_layer(&error) => Ok(None),
@@ -52,6 +59,7 @@ impl Images for DockerEngine {
         context: impl AsyncRead + Send + Unpin + 'static,
         progress: mpsc::Sender<String>,
     ) -> Result<Image, EngineError> {
+        recovery::before_use(&self.parts).await?;
         Box::pin(self.parts.builds.build(reference, build, parents, context, &self.parts.supervisors, &progress)).await
     }
 }

@@ -10,10 +10,11 @@ use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
 
 use crate::api::errors::lacks_layer;
-use crate::{DockerEngine, layers, snapshots};
+use crate::{DockerEngine, layers, recovery, snapshots};
 
 impl Snapshots for DockerEngine {
     async fn commit(&self, container: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
+        recovery::before_use(&self.parts).await?;
         self.parts.snapshots.commit(&self.parts.supervisors, container, snapshot).await
     }
 
@@ -56,6 +57,7 @@ impl Layers for DockerEngine {
     }
 
     async fn layers_present(&self, layers: &[Digest], hints: &[String], route: Route) -> Result<Present, EngineError> {
+        recovery::before_use(&self.parts).await?;
         // Wait until the drafts (unfinished snapshots) of the worker's previous process are removed, because a power
         // cut may have damaged their layers. `exec_mode` returns only after that removal.
         self.parts.supervisors.exec_mode().await;
@@ -63,6 +65,7 @@ impl Layers for DockerEngine {
     }
 
     async fn load(&self, load: Load<'_>, pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {
+        recovery::before_use(&self.parts).await?;
         let parts = &self.parts;
         layers::load(&parts.api, &parts.snapshots, &parts.images.verification, &parts.next_load, load, pieces).await
     }

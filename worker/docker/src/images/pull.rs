@@ -225,13 +225,21 @@ impl Images {
         if !uses_containerd_store(&self.api.limited("info", QUESTION, self.api.client().info()).await?) {
             return Ok(true);
         }
-        let (client, _) = self.client_for(&reference).await;
-        let pinned = format!("{}@{digest}", reference.name());
-        let answer = self.api.limited("pull", QUESTION, client.inspect_registry_image(&pinned, None)).await;
-        match answer.map_err(|error| classify(error, &reference)) {
+        match self.registry_digest(&format!("{}@{digest}", reference.name())).await {
             Err(EngineError::NoImage { .. }) => Ok(false),
             answer => answer.map(|_| true),
         }
+    }
+
+    /// Asks the registry for an image's digest. For a multi-platform image, the digest covers all platforms.
+    pub(crate) async fn registry_digest(&self, text: &str) -> Result<String, EngineError> {
+        let no_image = |reason: String| EngineError::NoImage { reference: text.to_owned(), reason };
+        let reference = Reference::parse(text).map_err(no_image)?;
+        let (client, _) = self.client_for(&reference).await;
+        let found =
+            self.api.limited("pull", QUESTION, client.inspect_registry_image(&reference.to_string(), None)).await;
+        let digest = found.map_err(|error| classify(error, &reference))?.descriptor.digest;
+        digest.ok_or_else(|| no_image("the registry did not report a digest".to_owned()))
     }
 
     /// A client that sends the login for an image's registry, and whether there is one.

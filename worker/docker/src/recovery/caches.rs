@@ -19,11 +19,12 @@ pub(crate) async fn prepare(api: &Api, spec: &ContainerSpec) -> Result<(), Engin
         return Ok(());
     }
     let _preparing = PREPARING.lock().await;
+    let boot = api.boot().await?;
     let notes = Note::list(api).await?;
     for cache in &spec.shape.caches {
         let volume = HostCache::volume(&spec.tenant, &cache.key).name().to_owned();
         let of_cache = notes.iter().filter(|note| is_about(note, &volume));
-        let (current, earlier): (Vec<_>, Vec<_>) = of_cache.partition(|note| note.is_of_this_boot());
+        let (current, earlier): (Vec<_>, Vec<_>) = of_cache.partition(|note| note.is_of(&boot));
         if !earlier.is_empty() && drop_cache(api, &volume).await? {
             tracing::info!(path = cache.path, volume, "dropped a cache that a power cut may have damaged");
             for note in earlier {
@@ -40,8 +41,9 @@ pub(crate) async fn prepare(api: &Api, spec: &ContainerSpec) -> Result<(), Engin
 /// Closes the notes of a cache that was removed. The notes of other live workers stay, because one of those workers may
 /// be recreating the cache.
 pub(crate) async fn forget(api: &Api, volume: &str) -> Result<(), EngineError> {
+    let boot = api.boot().await?;
     for note in Note::list(api).await? {
-        if is_about(&note, volume) && (note.is_own(api) || !note.is_of_this_boot()) {
+        if is_about(&note, volume) && (note.is_own(api) || !note.is_of(&boot)) {
             note.close(api).await;
         }
     }
@@ -73,7 +75,7 @@ fn is_about(note: &Note, name: &str) -> bool {
 }
 
 /// Deletes a cache. Returns `false` instead if a running step uses it. No container survives a power cut, so in that
-/// case the note's boot id belongs to another host.
+/// case the host has not lost power.
 async fn drop_cache(api: &Api, volume: &str) -> Result<bool, EngineError> {
     let users = users(api, volume).await?;
     if users.iter().any(|user| user.is_running) {

@@ -12,22 +12,21 @@ use crate::notes::{Note, Topic};
 use crate::parts::Parts;
 
 /// Removes what interrupted pulls and loads have left behind. This is called before a worker uses any image.
-pub(crate) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineError> {
+pub(super) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineError> {
     let api = &parts.api;
     let mut notes = Note::list(api).await?;
-    let own: Vec<_> = notes.iter().filter(|note| note.is_of_this_boot() && note.is_own(api)).collect();
-    for note in own.iter().filter(|note| is_transfer(note)) {
-        // Remove the image of an interrupted transfer even if this host has not rebooted. An Engine on another host may
-        // have lost power while the worker's host kept running.
-        remove_image_of(parts, note).await?;
+    if notes.is_empty() {
+        return Ok(());
     }
+    let boot = api.boot().await?;
+    let own: Vec<_> = notes.iter().filter(|note| note.is_of(&boot) && note.is_own(api)).collect();
     // A failure is only logged. The sync needs disk space, and a worker must be able to start on a full disk in order
     // to free some.
     if let Err(error) = settle(parts, &own, &notes).await {
         tracing::warn!(%error, "the notes of interrupted pulls and loads stay");
     }
 
-    let cut: Vec<_> = notes.extract_if(.., |note| is_transfer(note) && !note.is_of_this_boot()).collect();
+    let cut: Vec<_> = notes.extract_if(.., |note| note.is_transfer() && !note.is_of(&boot)).collect();
     if let Some(since_ms) = cut.iter().map(|note| note.at_ms).min() {
         notes.push(Note::open(api, Topic::Orphans { since_ms }).await?);
     }
@@ -50,7 +49,7 @@ pub(crate) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineE
 
 /// Closes the notes of pulls and loads among `ended`, which no power cut has interrupted.
 pub(super) async fn settle(parts: &Parts, ended: &[&Note], all: &[Note]) -> Result<(), EngineError> {
-    let transfers: Vec<_> = ended.iter().filter(|note| is_transfer(note)).collect();
+    let transfers: Vec<_> = ended.iter().filter(|note| note.is_transfer()).collect();
     if transfers.is_empty() {
         return Ok(());
     }
@@ -63,10 +62,6 @@ pub(super) async fn settle(parts: &Parts, ended: &[&Note], all: &[Note]) -> Resu
         note.close(&parts.api).await;
     }
     Ok(())
-}
-
-fn is_transfer(note: &Note) -> bool {
-    matches!(note.topic, Topic::Pull { .. } | Topic::Load)
 }
 
 fn orphans_since(note: &Note) -> Option<u64> {

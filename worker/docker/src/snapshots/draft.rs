@@ -37,6 +37,12 @@ impl Snapshots {
         Ok(())
     }
 
+    /// Gives up all snapshots that are being written, so that [`remove_drafts`](Self::remove_drafts) removes them too.
+    /// After a power cut of a remote Engine, their requests can hang for minutes before they fail.
+    pub(crate) fn abandon_drafts(&self) {
+        self.removed().open_drafts.clear();
+    }
+
     pub(super) async fn abandoned_drafts(
         &self,
         of_worker: impl Fn(&WorkerId) -> bool,

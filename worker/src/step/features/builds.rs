@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use longshore_engine::{Engine, EngineError, HostCache, Image};
-use longshore_protocol::dockerfile::on_this_platform;
+use longshore_protocol::dockerfile::{Dockerfile, PlatformBase, on_this_platform};
 use longshore_protocol::features::{Build, ImageContents};
 use longshore_protocol::job::Source;
 use longshore_protocol::{InfraStage, SnapshotId};
@@ -66,21 +66,23 @@ pub(crate) async fn find<E: Engine>(
     let mut bases = ImageContents::new();
     for name in &build.bases {
         // Ignore errors here. If the build needs this base, the build reports the problem.
-        let mut base = context.find_image(&on_this_platform(name)).await.ok().flatten();
+        let mut base = context.find_image(&on_this_platform(name)).await.ok().flatten().map(|image| image.hash);
         if images.rules.pinned.contains_key(name) || (base.is_some() && !images.accepts_any()) {
-            base = Some(images.get_named(name).await?.image);
+            base = Some(images.get_base(name).await?.hash);
+        } else if PlatformBase::parse(name).is_some() {
+            base = images.get_base(name).await.ok().map(|base| base.hash);
         }
-        bases.extend(base.map(|base| (name.clone(), base.hash)));
+        bases.extend(base.map(|hash| (name.clone(), hash)));
     }
     let present = with(bases.clone()).await?;
     if present.image.is_some() || bases.len() == build.bases.len() {
         return Ok(present);
     }
     for name in &build.bases {
-        match images.get_named(name).await {
+        match images.get_base(name).await {
             Err(error @ EngineError::RateLimited { .. }) => return Err(error),
             Err(error) if images.rules.pinned.contains_key(name) => return Err(error),
-            found => bases.extend(found.ok().map(|found| (name.clone(), found.image.hash))),
+            found => bases.extend(found.ok().map(|found| (name.clone(), found.hash))),
         }
     }
     with(bases).await
@@ -164,7 +166,11 @@ pub(crate) async fn run<E: Engine>(
         if image.is_none() {
             run_boxed(images, tenant, &reference, parent, progress.clone()).await?;
         }
-        parents.insert(parent.name.clone().unwrap_or_default(), reference);
+        let name = parent.name.clone().unwrap_or_default();
+        // A build named `python` may start from the registry's `python`. Its children mean the build, on any platform.
+        let is_shadowed = |base: PlatformBase<'_>| base.image == name || Dockerfile::as_built(base.image) == name;
+        parents.retain(|key, _| !PlatformBase::parse(key).is_some_and(is_shadowed));
+        parents.insert(name, reference);
     }
     let call = || async {
         let (sink, tar) = tokio::io::duplex(PIPE_BYTES);
@@ -196,26 +202,32 @@ struct Renamed {
 async fn rename_bases<E: Engine>(images: &RunImages<'_, E>, build: &Build) -> Result<Renamed, EngineError> {
     let mut renamed = Renamed::default();
     for name in &build.bases {
-        let tag = on_this_platform(name);
+        let for_platform = PlatformBase::parse(name);
+        let tag = on_this_platform(for_platform.map_or(name, |base| base.image));
         if images.rules.pinned.contains_key(name) {
-            match images.get_named(name).await {
-                Ok(found) => renamed.names.extend((found.reference != tag).then(|| (name.clone(), found.reference))),
+            match images.get_base(name).await {
+                Ok(found) => renamed.names.extend(found.replacement.map(|reference| (name.clone(), reference))),
                 Err(error @ EngineError::NoImage { .. }) => return Err(base_changed(error.to_string())),
                 Err(error) => return Err(error),
             }
         } else if images.rules.unresolved.contains(name) && !tag.contains('@') {
-            let Err(error) = images.get_named(name).await else { return Err(base_changed(has_appeared(name))) };
+            let Err(error) = images.get_base(name).await else { return Err(base_changed(has_appeared(name))) };
             if !is_of_other_platform(&error) {
                 let digest = format!("sha256:{:064}", renamed.missing.len());
                 renamed.names.insert(name.clone(), format!("{tag}@{digest}"));
                 renamed.missing.insert(digest, error);
             }
+        } else if for_platform.is_some() {
+            // The built image is named after this digest, so `BuildKit` must not resolve the tag a second time.
+            let replacement = images.get_base(name).await.ok().and_then(|found| found.replacement);
+            renamed.names.extend(replacement.map(|reference| (name.clone(), reference)));
         }
     }
     Ok(renamed)
 }
 
-/// Whether an image exists only for other platforms. `BuildKit` alone can pull it, for a `FROM --platform`.
+/// Whether an image exists only for other platforms. Its name must stay as it is, because clients up to 0.3.0 do not
+/// list a [`PlatformBase`] that could replace it in a `FROM --platform`.
 fn is_of_other_platform(error: &EngineError) -> bool {
     matches!(error, EngineError::NoImage { reason, .. } if reason.contains("no matching manifest"))
 }

@@ -30,14 +30,19 @@ pub(super) async fn find_all<E: Engine>(context: &Context<E>, task: &mut Task) -
     if names.is_empty() {
         return Ok(());
     }
-    let get =
-        async |name: &String| if bases.contains(name) { images.get_named(name).await } else { images.get(name).await };
+    let get = async |name: &String| {
+        if bases.contains(name) {
+            images.get_base(name).await.map(|base| base.hash)
+        } else {
+            images.get(name).await.map(|found| found.image.hash)
+        }
+    };
     let pulls: Vec<_> = names.iter().map(get).collect();
     let found = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, join_all(pulls)).await?;
     let mut lacking = None;
     for (name, found) in names.into_iter().zip(found) {
         match found {
-            Ok(found) => task.other_images.extend([(name, found.image.hash)]),
+            Ok(hash) => task.other_images.extend([(name, hash)]),
             Err(error @ EngineError::NoImage { .. }) => {
                 task.other_images.remove(&name);
                 lacking.get_or_insert(error);

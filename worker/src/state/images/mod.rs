@@ -1,15 +1,17 @@
 //! Gets the image that a run means by a name: the content that the run has pinned, or else a copy that is as fresh as
 //! the pull policy demands (P24).
 
+mod platforms;
+
 use std::fs;
 use std::path::PathBuf;
 
 use longshore_engine::{Engine, EngineError, Image};
-use longshore_protocol::dockerfile::on_this_platform;
+use longshore_protocol::dockerfile::{PlatformBase, on_this_platform};
 use longshore_protocol::job::Job;
 use longshore_protocol::process::{blocking, wall_ms};
 use longshore_protocol::pull::{DEFAULT_REGISTRY, ImageRules, PinnedImage, PullPolicy, split_registry};
-use longshore_protocol::{BlobHash, RunId, SnapshotId};
+use longshore_protocol::{BlobHash, ImageHash, RunId, SnapshotId};
 
 use super::context::Context;
 
@@ -25,6 +27,13 @@ pub(crate) struct LocalImage {
     /// The Engine's name for the image. For a pinned image whose tag has moved, this is not the name that the run uses.
     pub(crate) reference: String,
     pub(crate) image: Image,
+}
+
+/// The content that a build uses for one of its base images.
+pub(crate) struct BaseImage {
+    pub(crate) hash: ImageHash,
+    /// The reference to write into the Dockerfile. `None` if the name in the Dockerfile already gives this content.
+    pub(crate) replacement: Option<String>,
 }
 
 impl<'a, E: Engine> RunImages<'a, E> {
@@ -46,19 +55,23 @@ impl<'a, E: Engine> RunImages<'a, E> {
     /// Like [`get`](Self::get), but the reference is never a bare id, which a Dockerfile cannot name.
     pub(crate) async fn get_named(&self, name: &str) -> Result<LocalImage, EngineError> {
         let reference = on_this_platform(name);
-        let mut found = match self.rules.pinned.get(name) {
+        let found = match self.rules.pinned.get(name) {
             Some(pinned) => Box::pin(self.get_pinned(reference, pinned)).await,
             None => Box::pin(self.get_by_policy(&reference)).await.map(|image| LocalImage { reference, image }),
         };
         self.context.note_pulls();
-        match &mut found {
-            Ok(found) => self.context.host_caches.note_image(found.image.hash),
-            // Put the run's own name for the image into the error, because the coordinator knows the image by that
-            // name.
-            Err(EngineError::RateLimited { reference, .. }) => name.clone_into(reference),
-            Err(_) => {}
-        }
         found
+            .inspect(|found| self.context.host_caches.note_image(found.image.hash))
+            .map_err(|error| naming(error, name))
+    }
+
+    /// Finds or pulls one of a build's base images.
+    pub(crate) async fn get_base(&self, name: &str) -> Result<BaseImage, EngineError> {
+        if let Some(base) = PlatformBase::parse(name) {
+            return Box::pin(self.get_platform_base(base)).await;
+        }
+        let LocalImage { reference, image } = self.get_named(name).await?;
+        Ok(BaseImage { hash: image.hash, replacement: (reference != on_this_platform(name)).then_some(reference) })
     }
 
     /// Whether the pull policy accepts any local copy of an unpinned image, however old.
@@ -68,16 +81,21 @@ impl<'a, E: Engine> RunImages<'a, E> {
 
     /// Whether the policy demands a pull of this image, even if the Engine has it.
     pub(crate) async fn is_pull_due(&self, reference: &str) -> Result<bool, EngineError> {
-        let is_due = match self.policy() {
-            PullPolicy::Missing => false,
-            PullPolicy::Always => true,
-            PullPolicy::OlderThanMs(age_max) => self.age_ms(reference).await.is_none_or(|age| age >= age_max),
-        };
+        let is_due = self.is_too_old(reference).await;
         if !is_due || self.replaces_local(reference) {
             return Ok(is_due);
         }
         let here = self.context.retrying("find_image", || self.context.engine.find_image(reference)).await?;
         Ok(here.is_none_or(|here| here.digest.is_some()))
+    }
+
+    /// Whether the last pull of an image is too long ago for the pull policy.
+    async fn is_too_old(&self, reference: &str) -> bool {
+        match self.policy() {
+            PullPolicy::Missing => false,
+            PullPolicy::Always => true,
+            PullPolicy::OlderThanMs(age_max) => self.age_ms(reference).await.is_none_or(|age| age >= age_max),
+        }
     }
 
     /// Whether a pull is allowed to replace an image that was built or loaded on this host. That requires the
@@ -176,20 +194,29 @@ impl<'a, E: Engine> RunImages<'a, E> {
     /// Saves the time of a pull, because Docker Engine does not record when it last checked a tag. Losing this time
     /// costs only one more pull.
     async fn save_pull_time(&self, reference: &str) {
-        if !matches!(self.policy(), PullPolicy::OlderThanMs(_)) {
-            return;
+        if matches!(self.policy(), PullPolicy::OlderThanMs(_)) {
+            self.save(self.pull_time_file(reference), wall_ms().to_string()).await;
         }
+    }
+
+    async fn save(&self, file: PathBuf, text: String) {
         let dir = self.context.config.pull_times_dir.clone();
-        let file = self.pull_time_file(reference);
-        let now = wall_ms().to_string();
-        if let Err(error) = blocking(move || fs::create_dir_all(dir).and_then(|()| fs::write(file, now))).await {
-            tracing::warn!(reference, %error, "cannot save when an image was pulled");
+        if let Err(error) = blocking(move || fs::create_dir_all(dir).and_then(|()| fs::write(file, text))).await {
+            tracing::warn!(%error, "cannot record an image pull, so the next run repeats it");
         }
     }
 
     fn pull_time_file(&self, reference: &str) -> PathBuf {
         self.context.config.pull_times_dir.join(BlobHash::of(reference.as_bytes()).to_string())
     }
+}
+
+/// Puts the run's own name for an image into a rate-limit error, because the coordinator knows the image by that name.
+fn naming(mut error: EngineError, name: &str) -> EngineError {
+    if let EngineError::RateLimited { reference, .. } = &mut error {
+        name.clone_into(reference);
+    }
+    error
 }
 
 /// Why a pull brought no image. An unreachable Engine or a rate limit says nothing about the image, and is returned as

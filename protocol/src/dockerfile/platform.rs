@@ -1,0 +1,47 @@
+//! Names the base image of a `FROM --platform=…`, which can differ from the image that a plain pull of the tag gives.
+
+use std::fmt;
+
+use super::variables::this_architecture;
+
+/// A base image for one CPU architecture. Among a build's base images it is written as `debian:12#arm64`, which is not
+/// a valid image reference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlatformBase<'a> {
+    /// The image as the Dockerfile names it.
+    pub image: &'a str,
+    /// Docker's name for the architecture.
+    pub architecture: &'a str,
+}
+
+impl<'a> PlatformBase<'a> {
+    /// Parses the name of a build's base image. Returns `None` for an ordinary image reference.
+    pub fn parse(name: &'a str) -> Option<Self> {
+        name.rsplit_once('#').map(|(image, architecture)| Self { image, architecture })
+    }
+
+    /// The base of `FROM --platform=PLATFORM IMAGE`. Returns `None` if the image's own name already identifies the
+    /// content: it has a digest, or the platform is the worker's own, as with `$BUILDPLATFORM`.
+    pub(super) fn new(image: &'a str, platform: &'a str) -> Option<Self> {
+        let architecture = match platform.split('/').find(|part| *part != "linux" && !part.ends_with("OS}"))? {
+            "x86_64" | "x86-64" => "amd64",
+            "aarch64" => "arm64",
+            "armhf" | "armel" => "arm",
+            "i386" => "386",
+            other => other,
+        };
+        let is_fixed = !architecture.is_empty() && architecture.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        (is_fixed && !image.contains('@')).then_some(Self { image, architecture })
+    }
+
+    /// Whether this host has the requested architecture.
+    pub fn is_native(self) -> bool {
+        self.architecture == this_architecture()
+    }
+}
+
+impl fmt::Display for PlatformBase<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}#{}", self.image, self.architecture)
+    }
+}
