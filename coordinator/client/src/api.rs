@@ -103,7 +103,7 @@ impl Client {
         self.get(format!("/v1/runs/{run}")).await
     }
 
-    /// One step of a run, or one of its rows.
+    /// Fetches one step of a run. The name can also select one data row of a `for_each` step.
     pub async fn step(&self, run: RunId, step: &StepName) -> Result<StepView, ClientError> {
         self.get(format!("/v1/runs/{run}/steps/{}", path_segment(step.as_str())?)).await
     }
@@ -113,7 +113,7 @@ impl Client {
         self.get(format!("/v1/runs/{run}/steps/{}/log/excerpt", path_segment(step.as_str())?)).await
     }
 
-    /// Cancels a run. Does nothing to a settled one.
+    /// Cancels a run. Does nothing if the run has already finished.
     pub async fn cancel(&self, run: RunId) -> Result<(), ClientError> {
         self.send(Request::new(Method::POST, format!("/v1/runs/{run}/cancel"))).await.map(drop)
     }
@@ -149,8 +149,8 @@ impl Client {
         self.get(format!("/v1/runs/{run}/steps/{}/why", path_segment(step.as_str())?)).await
     }
 
-    /// Retries a settled run's steps that did not pass. `steps` limits the retry to a name or a pattern. A non-empty
-    /// `only` limits it to the steps that ended in one of the listed ways.
+    /// Retries the steps of a finished run that did not pass. `steps` selects the steps by a name or a pattern. If
+    /// `only` is not empty, a step is retried only if its outcome is listed there.
     pub async fn retry(
         &self,
         run: RunId,
@@ -173,7 +173,7 @@ impl Client {
         Ok(self.send(Request::get(path)).await?.body.map_err(|reason| ClientError::BadResponse { reason }))
     }
 
-    /// The names of the secrets of the token's tenant.
+    /// Lists the names of the secrets that belong to this client's tenant.
     pub async fn secrets(&self) -> Result<Vec<SecretInfo>, ClientError> {
         let listed = self.get("/v1/secrets".to_owned()).await;
         listed.map(|SecretList { secrets }| secrets).map_err(|error| error.or_too_old("secrets"))
@@ -196,7 +196,7 @@ impl Client {
         self.send(request).await.map(drop).map_err(|error| error.or_too_old(what))
     }
 
-    /// Removes a secret. The name must be a valid one.
+    /// Removes a secret. `name` must be a valid secret name.
     pub async fn remove_secret(&self, name: &str) -> Result<(), ClientError> {
         self.send(Request::new(Method::DELETE, format!("/v1/secrets/{name}"))).await.map(drop)
     }
@@ -341,7 +341,8 @@ pub(crate) async fn read<T: DeserializeOwned>(response: Response) -> Result<T, C
 pub(crate) fn path_segment(text: &str) -> Result<String, ClientError> {
     match text {
         "" => Err(ClientError::StepName { name: text.to_owned() }),
-        // A trailing space prevents path resolution, and the coordinator still finds the step.
+        // Append a space, so that URL parsers do not treat the name as a relative path. The coordinator still finds the
+        // step.
         "." | ".." => Ok(format!("{text}%20")),
         _ => Ok(percent_encoded(text)),
     }

@@ -49,7 +49,7 @@ impl Client {
                 Ok(_) => batch.clear(),
                 // Retry at once: the coordinator has already waited for the command to read its input.
                 Err(ClientError::Refused { status: StatusCode::TOO_MANY_REQUESTS, .. }) => {}
-                // The session has ended, and the stream says how.
+                // The debug session has ended. Stop sending input: the output stream reports how the session ended.
                 Err(ClientError::Refused { status: StatusCode::NOT_FOUND, .. }) => break,
                 Err(error) => return error,
             }

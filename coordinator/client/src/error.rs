@@ -20,13 +20,13 @@ pub enum ClientError {
     /// The step name cannot be used in a URL, because the path would match a different route.
     #[error("{name:?} is not a step name or pattern")]
     StepName { name: String },
-    /// The coordinator is of a version that does not have the route.
+    /// The coordinator's version is too old to have this API route.
     #[error("the coordinator is too old: it does not know {what}")]
     TooOld { what: &'static str },
     /// The coordinator answers, but cannot take runs now.
     #[error("the coordinator is not ready: it has no {missing}")]
     NotReady { missing: String },
-    /// A debug session ended without its last output.
+    /// A debug session's output stream broke off before its final message.
     #[error("the connection of the session is lost ({reason}): its worker or the coordinator went away")]
     SessionLost { reason: String },
     /// A command in a sandbox could not be started, or could not be followed to its end.
@@ -112,7 +112,8 @@ pub(crate) async fn expect_success(response: Response) -> Result<Response, Clien
             hint: Some("raise its limit; in nginx: `client_max_body_size 0;`".to_owned()),
         },
         Err(_) => {
-            // If the body is not a sandbox error either, it comes from a proxy or is the empty response to HEAD.
+            // Try the error format of the sandbox routes next. A body in neither format comes from a proxy, or is the
+            // empty response to a HEAD request.
             let said = serde_json::from_slice(&body).map(|SandboxErrorBody { message }| message);
             let message = said.unwrap_or_else(|_| format!("the coordinator answers {status}"));
             ClientError::Refused { status, message, hint: None }

@@ -111,7 +111,8 @@ impl SseParser {
             }
             "event" => value.clone_into(&mut self.event.name),
             "id" => self.event.id = Some(value.to_owned()),
-            // Comments have an empty field and keep the connection alive. We choose our own `retry` time.
+            // Ignore all other fields. A comment has an empty field name and only keeps the connection alive. `retry`
+            // is not needed, because the client chooses its own reconnect delay.
             _ => {}
         }
         None

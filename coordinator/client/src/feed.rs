@@ -56,7 +56,7 @@ impl Feed {
         Self { updates, open_streams: 2, _tasks: tasks }
     }
 
-    /// Waits for the next updates, in order. Returns none once both streams have ended. Cancel-safe.
+    /// Waits for the next updates, in order. Returns an empty list once both streams have ended. Cancel-safe.
     pub async fn next(&mut self) -> Result<Vec<Update>, ClientError> {
         if self.open_streams == 0 {
             return Ok(Vec::new());
@@ -76,7 +76,8 @@ async fn send(update: Result<Update, ClientError>, to: &mpsc::Sender<Result<Upda
     to.send(update).await.is_ok() && has_next
 }
 
-/// The state of a run before it was retried or resumed. A follower does not report this state again.
+/// The state of a run before it was retried or resumed. A client that follows the run reports only what has changed
+/// since this state.
 #[derive(Clone, Debug)]
 pub struct Baseline {
     /// The run with its steps.
@@ -86,7 +87,7 @@ pub struct Baseline {
 }
 
 impl Baseline {
-    /// The run as it is now.
+    /// Fetches the current state of a run as a baseline.
     pub async fn now(client: &Client, run: RunId) -> Result<Self, ClientError> {
         let mut events = client.events(run);
         loop {
@@ -95,7 +96,8 @@ impl Baseline {
                 let reason = "the first event does not hold the whole run".to_owned();
                 return Err(ClientError::BadResponse { reason });
             };
-            // A log id consists of a change's id and a line number. This change has no log line, so the number is 0.
+            // A position in the log stream has the format `CHANGE-LINE`. This change to the run contains no log line,
+            // so the line number is 0.
             return Ok(Self { run: view, log_id: format!("{change}-0") });
         }
     }
@@ -104,7 +106,8 @@ impl Baseline {
     #[must_use]
     pub fn without_retried(mut self, now: &RunView) -> Self {
         for (known, now) in self.run.steps.iter_mut().zip(&now.steps) {
-            // Rebuilding a step that passed (P20) changes none of these fields, so the step keeps its outcome.
+            // A step is running again if any of these fields has changed. A passed step that is only run again to
+            // rebuild its snapshot (P20) changes none of them, and keeps its outcome.
             if (&known.outcome, known.attempts.len(), &known.rows) != (&now.outcome, now.attempts.len(), &now.rows) {
                 known.outcome = None;
             }

@@ -1,4 +1,5 @@
-//! The output of a run's steps: many lines at a time, or line by line from an older coordinator.
+//! Reads the output of a run's steps. Current coordinators send many lines at a time, and older coordinators send one
+//! line at a time.
 
 use longshore_core::view::Missing;
 use longshore_protocol::output::{Line, Segment};
@@ -105,7 +106,7 @@ pub enum LogDecoder {
 }
 
 impl Format for LogDecoder {
-    /// Each item comes with the id of its part or event.
+    /// A log item, paired with the id from which the stream can resume after that item.
     type Item = (Option<String>, LogItem);
 
     const ACCEPT: &'static str = "application/vnd.longshore.log, text/event-stream";

@@ -1,4 +1,4 @@
-//! The requests about rows and their results.
+//! The API requests about the data rows of `for_each` steps and their results.
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
@@ -13,7 +13,7 @@ use crate::api::{Client, path_segment};
 use crate::error::ClientError;
 use crate::transport::Request;
 
-/// The API's largest page size. All repeats of a row fit on one page.
+/// The API's largest page size. If a data row is run several times, all its results fit on one page.
 const PAGE: u32 = 1_000;
 
 impl Client {
@@ -30,7 +30,7 @@ impl Client {
         Ok(steps)
     }
 
-    /// Streams the records of the selected steps in this format.
+    /// Streams the per-row results of the selected steps in the requested format.
     pub async fn records(
         &self,
         run: RunId,
@@ -41,12 +41,13 @@ impl Client {
         Ok(self.send(Request::get(path)).await?.body.map_err(|reason| ClientError::BadResponse { reason }))
     }
 
-    /// Returns a record for each started repeat of the row with this key.
+    /// Returns the results of the data row with this key. A row can be run several times, and each repetition that has
+    /// started has one record.
     pub async fn repeats(&self, run: RunId, step: &StepName, key: &str) -> Result<Vec<Record>, ClientError> {
         self.rows(run, step, "key", key, PAGE).await
     }
 
-    /// The first rows with this verdict.
+    /// Returns the results of the first `limit` data rows of a step that have this verdict.
     pub async fn first_rows(
         &self,
         run: RunId,
@@ -57,7 +58,7 @@ impl Client {
         self.rows(run, step, "verdict", verdict.word(), limit).await
     }
 
-    /// One page of what has changed in a step since another run.
+    /// Compares a step's results with those of another run, and returns one page of the differences.
     pub async fn changes(
         &self,
         run: RunId,

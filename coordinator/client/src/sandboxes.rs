@@ -1,4 +1,4 @@
-//! Sandboxes, by the routes that E2B's SDKs use.
+//! The API requests for sandboxes. They use the same routes as E2B's SDKs.
 
 use std::io;
 
@@ -153,7 +153,7 @@ impl Client {
         tokio::select! {
             received = receive(frames, &outputs) => received,
             error = self.send_inputs_to(sandbox, &pid, inputs) => {
-                // The command must not continue with part of its input missing.
+                // Kill the command, because it must not continue with part of its input missing.
                 if let Err(error) = self.tell(sandbox, "SendSignal", &pid, json!({ "signal": SIGKILL })).await {
                     tracing::debug!(%error, "cannot kill the command in the sandbox");
                 }
@@ -217,7 +217,8 @@ fn start(exec: &Exec) -> Request {
     let request = Request::new(Method::POST, format!("{E2B_SANDBOX_PATH}/process.Process/Start"))
         .header(CONTENT_TYPE, HeaderValue::from_static("application/connect+json"))
         .payload(Payload::Bytes([&[0], &length[..], message.as_bytes()].concat()));
-    // This `Authorization` header precedes the one with the API token, which the routes inside a sandbox ignore.
+    // Send the user name as Basic authentication. The request also gets a second `Authorization` header with the API
+    // token, but the routes inside a sandbox ignore that header.
     let user =
         exec.user.as_ref().and_then(|user| format!("Basic {}", STANDARD.encode(format!("{user}:"))).parse().ok());
     user.into_iter().fold(request, |request, user| request.header(AUTHORIZATION, user))

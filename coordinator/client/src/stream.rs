@@ -31,7 +31,8 @@ pub trait Format: Debug + Send {
     /// Starts to decode a response of this content type.
     fn start(content_type: Option<&str>) -> Self;
 
-    /// Takes bytes, cut anywhere, and returns the items that they complete. An error says why they cannot be decoded.
+    /// Decodes the next bytes of the stream, which may end in the middle of an item. Returns the items that are now
+    /// complete, or the reason why the bytes cannot be decoded.
     fn push(&mut self, bytes: &[u8]) -> Result<Vec<Self::Item>, String>;
 
     /// The `Last-Event-ID` from which a stream resumes after this item.
@@ -82,7 +83,8 @@ impl<F: Format> ResumingStream<F> {
         self
     }
 
-    /// The next item. An error is final: the first connection failed, or the server refuses.
+    /// Returns the next item. Do not retry after an error: either the first connection failed, or the server refused
+    /// the request.
     pub async fn next(&mut self) -> Result<Next<F::Item>, ClientError> {
         loop {
             if let Some(item) = self.decoded.pop_front() {
@@ -125,7 +127,7 @@ impl<F: Format> ResumingStream<F> {
         }
         match send(&self.transport, self.request()).await {
             Ok(response) => {
-                // Drops an item that was cut in the middle: the server sends it again.
+                // Reset the decoder, which discards any partly received item. The server sends that item again.
                 self.format = F::start(response.content_type.as_deref());
                 self.was_connected = true;
                 self.body = Some(response.body);

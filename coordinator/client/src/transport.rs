@@ -35,7 +35,8 @@ pub struct Transport(Destination);
 enum Destination {
     /// A coordinator's HTTP server.
     Http { client: reqwest::Client, base: Url, token: Option<HeaderValue> },
-    /// The API of an embedded coordinator or of a past run. No port is opened.
+    /// The API is called within this process, without opening a port. It serves either an embedded coordinator or the
+    /// stored data of a past run.
     InProcess(ApiService),
 }
 

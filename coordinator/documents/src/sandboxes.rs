@@ -59,7 +59,8 @@ pub struct Record {
     pub token: String,
     /// When the client asked for the sandbox.
     pub created_at_ms: Millis,
-    /// The most recent timeout. A call that wakes the sandbox sets this timeout again.
+    /// The timeout that was most recently set. When a call resumes the paused sandbox automatically, the sandbox gets
+    /// this timeout again.
     pub timeout_ms: Millis,
     /// What happens when the sandbox times out.
     pub on_timeout: OnTimeout,
@@ -94,7 +95,7 @@ pub struct Sizes {
 }
 
 impl Container {
-    /// Returns a copy in which the limits that `sizes` sets are replaced.
+    /// Returns a copy of the container in which each limit given in `sizes` replaces the current limit.
     #[must_use]
     pub fn resized(&self, sizes: Sizes) -> Self {
         let memory_bytes = sizes.memory_bytes.unwrap_or(self.memory_bytes);
@@ -212,8 +213,8 @@ pub enum Phase {
 }
 
 impl Record {
-    /// The phase at the time `now`. The supervisor enforces the timeout, so the phase can change before the stored
-    /// [`state`](Self::state) does.
+    /// The sandbox's phase at the time `now`. A sandbox can time out before the stored [`state`](Self::state) is
+    /// updated, because the supervisor enforces the timeout on its own.
     pub fn phase(&self, now: Millis) -> Phase {
         match self.state {
             SandboxState::Running { times_out_at_ms, .. } if now < times_out_at_ms => Phase::Running,

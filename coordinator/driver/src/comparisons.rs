@@ -1,5 +1,6 @@
-//! Compares the sources of cached snapshots with those of waiting steps (P36). A comparison reads blobs, so it runs in
-//! a background task and not in the writer.
+//! Compares the source files in a cached snapshot with the source files of a waiting step, to decide whether the step
+//! can reuse the snapshot (P36). A comparison reads blobs, so it runs in a background task and does not block the
+//! writer.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,17 +9,19 @@ use tokio::sync::mpsc;
 
 use crate::SHARD;
 
-/// The limit of unacknowledged event messages. Each worker has one message in flight, with at most 32 events. Saving
-/// 2,000 events takes about 300 ms, which is a tenth of the time after which the leader's epoch expires (P21).
+/// The limit of unacknowledged event messages. Each worker has one message in flight, with at most 32 events. A full
+/// batch therefore has about 2,000 events. Saving them takes about 300 ms, which is a tenth of the time after which
+/// leadership expires unless it is renewed (P21).
 const PREFETCH_EVENTS: u16 = 64;
 
 /// The limit of unacknowledged heartbeats: as many as a fleet of a thousand workers sends while an fsync takes 100 ms.
-/// They are small.
+/// Heartbeats are small, so they need little memory.
 const PREFETCH_HEARTBEATS: u16 = 256;
 
-/// The limit of unacknowledged output messages of 256 KiB each: 3 MiB. A transaction of that size takes about 30 ms.
-/// During the transaction, the output is in memory three times (as segments, as rows and inside the database), and the
-/// same amount of new output arrives. With a limit of 8 MiB, a coordinator on a busy disk used 88 MiB.
+/// The maximum number of unacknowledged output messages. At 256 KiB per message, they hold 3 MiB. A transaction of that
+/// size takes about 30 ms. During the transaction, the output is in memory three times (as segments, as rows and inside
+/// the database), and another 3 MiB of output arrives. With a limit of 8 MiB, a coordinator on a busy disk used 88 MiB
+/// of memory.
 const PREFETCH_OUTPUT: u16 = 12;
 
 /// The queue that a message came from, which determines how the message is decoded.
@@ -43,12 +45,13 @@ impl Deliveries {
         Self { connecting, consumers: None }
     }
 
-    /// The next message: events before heartbeats before output. Cancel safe.
+    /// Returns the next message. Events have the highest priority, then heartbeats, then output. Cancel safe.
     pub(crate) async fn next(&mut self) -> (InboundQueue, Delivery) {
         if self.consumers.is_none() {
             self.consumers = self.connecting.recv().await;
         }
-        // If no consumers arrived, the leader's term is ending, and the term's cancellation token stops this wait.
+        // If there are still no consumers, this coordinator is about to stop leading. Wait here until the task is
+        // cancelled.
         let Some([events, heartbeats, output]) = &mut self.consumers else { return std::future::pending().await };
         tokio::select! {
             biased;

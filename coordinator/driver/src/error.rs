@@ -5,7 +5,7 @@ use longshore_storage::store::StoreError;
 /// Why a leader's term could not begin or continue.
 #[derive(Debug, thiserror::Error)]
 pub enum TermError {
-    /// The epoch was lost, or the store failed. Another term may succeed.
+    /// This coordinator lost its leadership, or the store failed. A later attempt to lead may succeed.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The core rejects the journal, because of a bug or a damaged file. No coordinator can lead until the cause is

@@ -22,7 +22,7 @@ pub struct Feed {
     partials: Mutex<BTreeMap<LogKey, Vec<Partial>>>,
 }
 
-/// The documents for which a [consumer](crate::queue::Consumer) is woken.
+/// The kind of stored change that a queue's [consumer](crate::queue::Consumer) subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     /// Any repository that is added, changed or removed.
@@ -40,7 +40,8 @@ type LogKey = (RunId, ExecutionId, Attempt);
 /// The beginning of a line that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partial {
-    /// The execution that printed the line. `line.step` is not enough, because a rebuild's log has its own name.
+    /// The execution that printed the line. `line.step` does not identify the execution: when a step runs again to
+    /// rebuild its snapshot, that log has a different name from the step.
     pub execution: ExecutionId,
     /// Where the line begins in its stream.
     pub offset: u64,
@@ -97,8 +98,8 @@ impl Feed {
         }
     }
 
-    /// Publishes the unfinished lines of a log. INVARIANT: all earlier output can be read from the store, and no part
-    /// of these lines can.
+    /// Shows a log's unfinished lines to readers. INVARIANT: all output before these lines is already in the store, and
+    /// no part of these lines is in the store yet.
     pub fn show(&self, claim: &AttemptId, step: &StepName, partials: &[Segment]) {
         if partials.is_empty() {
             return self.hide(claim);
@@ -117,7 +118,8 @@ impl Feed {
         self.partials.lock().insert(key(claim), partials.iter().map(partial).collect());
     }
 
-    /// Hides a log's unfinished lines. Call this before the rest of the line, or the log's end, is readable.
+    /// Stops showing a log's unfinished lines. Call this before readers can see the completed line or the end of the
+    /// log.
     pub(crate) fn hide(&self, claim: &AttemptId) {
         self.partials.lock().remove(&key(claim));
     }

@@ -29,8 +29,8 @@ pub struct FullDisk {
 }
 
 impl FullDisk {
-    /// Makes room for opening the store if the disk is full, and otherwise sets the reserve aside. Without a reserve,
-    /// the coordinator never pauses.
+    /// Prepares the disk at startup. If the disk is full, this releases reserved space so that the store can be opened.
+    /// Otherwise it reserves space for later. If `reserve` is `None`, the coordinator never pauses for a full disk.
     pub async fn before_start(reserve: Option<Reserve>) -> Arc<Self> {
         let disk = Arc::new(Self { reserve, paused: watch::Sender::new(false), resume_at: Mutex::new(0) });
         disk.with_reserve(|disk, reserve| {
@@ -49,8 +49,8 @@ impl FullDisk {
         disk
     }
 
-    /// Pauses the coordinator if the store has failed because the disk is full. Call this between two terms of
-    /// leadership, because a term ignores a pause that begins after the term has started.
+    /// Pauses the coordinator if the store has failed because the disk is full. Call this while the coordinator is not
+    /// leading, because a pause takes effect only when leadership begins.
     pub async fn after_store_failed(self: &Arc<Self>) {
         self.with_reserve(|disk, reserve| {
             if reserve.lacks_bytes() {
@@ -75,7 +75,7 @@ impl FullDisk {
             has_cleaned &= is_low && !is_new_pause;
             if is_low && !has_cleaned && *leading.borrow() {
                 collector.collect_and_log().await;
-                // A cleanup that was cut short by the end of its term is repeated in the next one.
+                // If this coordinator stopped leading during the cleanup, repeat the cleanup when it leads again.
                 has_cleaned = *leading.borrow();
             }
             // Count a deleted run as freed space. Deleting a run may only free pages inside the database file, which
@@ -111,7 +111,7 @@ impl FullDisk {
         }
     }
 
-    /// Runs blocking work on the reserve, if there is one.
+    /// Runs a blocking operation on the reserved disk space. Returns `None` if no reserve is configured.
     async fn with_reserve<T: Send + 'static>(self: &Arc<Self>, work: fn(&Self, &Reserve) -> T) -> Option<T> {
         let reserve = self.reserve.clone()?;
         let disk = Arc::clone(self);

@@ -19,7 +19,8 @@ use tokio_util::sync::CancellationToken;
 use crate::deliveries::{Deliveries, InboundQueue};
 use crate::request::Request;
 
-/// How many task results may wait for the writer. All messages of a published outbox batch are reported at once.
+/// How many results of background tasks may wait for the writer. The outbox publisher reports one result for each
+/// message of a batch, all at once.
 pub(crate) const REPORTS_MAX: usize = 256;
 
 /// One input of the writer.
@@ -33,7 +34,7 @@ pub(crate) enum Arrival {
     Delivery(InboundQueue, Delivery),
     /// A timer of the core has expired.
     Timer,
-    /// The epoch must be renewed (P21).
+    /// It is time for this coordinator to renew its leadership (P21).
     Renew,
 }
 
@@ -44,8 +45,8 @@ pub(crate) enum TaskResult {
     Confirmed { id: i64, about: OutboxAbout },
     /// The broker returned a message of the outbox: its queue does not exist.
     Returned { id: i64, about: OutboxAbout },
-    /// How many messages a job queue held. `dispatched` is how many jobs had been dispatched to it when its length was
-    /// requested.
+    /// The measured length of a job queue, in `messages`. `dispatched` is the number of jobs that had been sent to the
+    /// queue when the measurement was requested.
     QueueLength { queue: JobQueue, dispatched: u64, messages: u32 },
     /// The newest lines of a log were sealed (written to chunk files), or sealing them failed.
     Sealed { claim: AttemptId, chunks: Result<Vec<(ChunkRow, Sealed)>, ChunkError> },
@@ -110,8 +111,8 @@ impl<'a> Inputs<'a> {
         };
         let mut steps = if let Arrival::Request(command) = &first { command.steps() } else { 0 };
         let mut batch = vec![first];
-        // Limit the batch. Each waiting request may be a run of the maximum size, and the epoch could expire while all
-        // of them are saved.
+        // Limit the number of steps in the batch. Each waiting request may submit a run of the maximum size, and saving
+        // all of them at once could take so long that leadership expires.
         while steps < STEPS_MAX
             && let Ok(command) = self.commands.try_recv()
         {

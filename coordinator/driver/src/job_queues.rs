@@ -53,8 +53,8 @@ impl JobCounts {
         unconfirmed.filter_map(|(queue, _)| worker(queue)).collect()
     }
 
-    /// Builds a request for a queue's length. `None` while a job is unconfirmed: the queue cannot hold what is still in
-    /// the outbox.
+    /// Builds a request to measure a queue's length. Returns `None` while the broker has not confirmed all jobs for the
+    /// queue, because the length would not include a job that is still in the outbox.
     pub(crate) fn look(&self, queue: JobQueue) -> Option<LengthRequest> {
         let Count { dispatched, confirmed } = self.0.get(&queue).copied().unwrap_or_default();
         (dispatched == confirmed).then_some((queue, dispatched))

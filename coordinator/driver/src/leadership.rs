@@ -8,8 +8,8 @@ use longshore_protocol::process::{Tasks, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Calls `work` at the start of each term, and drops its future and its tasks when the term ends. Returns when the
-/// coordinator is gone.
+/// Calls `work` each time this coordinator becomes the leader. When leadership ends, the future that `work` returned is
+/// dropped and its tasks are cancelled. Returns when the coordinator is gone.
 pub async fn while_leading<F: Future<Output = ()>>(
     mut leading: watch::Receiver<bool>,
     mut work: impl FnMut(Term) -> F,

@@ -1,7 +1,8 @@
 //! The lease clock (P8). The leader sends itself one tick message a second through the heartbeat queue, with at most
 //! one tick in flight.
 //!
-//! A worker's silence is counted in ticks that came back. So whatever delays the queue also stops the clock.
+//! The time since a worker's last heartbeat is measured in ticks that have come back. So anything that delays the
+//! heartbeats in the queue also stops the clock.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
         interval.tick().await;
         number += 1;
         let body = wire::encode(&HeartbeatMessage::Tick { epoch, number });
-        // A repeated publish keeps the number, so that only one of two copies counts.
+        // Retry with the same tick number, so that the tick counts only once if the broker delivers both copies.
         while let Err(error) = broker.publish(vec![Outgoing::new(to.clone(), body.clone())]).await {
             tracing::debug!(%error, number, "a tick was not confirmed");
             interval.tick().await;
@@ -42,12 +43,12 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
 pub(crate) enum Arrival {
     InTime,
     Late(Duration),
-    /// The leader's term's first tick came back long after the term began. It may only have waited for the connection
-    /// to the broker.
+    /// The first tick came back long after this coordinator became the leader. The delay may only be the time that it
+    /// took to connect to the broker.
     SlowStart,
 }
 
-/// The ticks that came back.
+/// Tracks the tick messages that the leader sent to itself and has received back from the broker.
 #[derive(Debug)]
 pub(crate) struct ReturnedTicks {
     last: u64,
@@ -55,17 +56,17 @@ pub(crate) struct ReturnedTicks {
 }
 
 impl ReturnedTicks {
-    /// Starts with no returned ticks. The first tick is sent some time after now.
+    /// Creates the tracker. Call this before the first tick is sent.
     pub(crate) fn new() -> Self {
         Self { last: 0, at: Instant::now() }
     }
 
     /// Records a tick that came back. Returns `None` for a duplicate.
     ///
-    /// The heartbeat queue drops messages that are older than the lease duration. If a tick took at most half that
-    /// duration, every heartbeat from the preceding half was read. A slower tick shows only that this coordinator is
-    /// behind, and not that any worker is silent. The time is measured from the return of the previous tick, because
-    /// each tick is sent after that.
+    /// The heartbeat queue drops messages that are older than the lease duration. If a tick came back within half a
+    /// lease duration, no heartbeat that was sent up to half a lease duration before the tick was dropped. A slower
+    /// tick shows only that this coordinator is behind, and not that any worker is silent. The time is measured from
+    /// the return of the previous tick, because each tick is sent after that.
     pub(crate) fn returned(&mut self, number: u64, lease: Duration) -> Option<Arrival> {
         if number <= self.last {
             return None;

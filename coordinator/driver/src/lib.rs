@@ -63,7 +63,8 @@ pub use self::term::lead;
 /// There is only one shard, with one leader.
 const SHARD: Shard = Shard(0);
 
-/// The resources and settings that all parts of the driver share. They outlive a term.
+/// The resources and settings that all parts of the driver share. They are kept when this coordinator loses or regains
+/// leadership.
 #[derive(Clone)]
 pub struct Shared {
     /// The message broker between the coordinator and the workers.
@@ -93,7 +94,8 @@ pub struct Shared {
     /// Whether only workers with a pass get secrets and blobs, and only for their own attempts (P33). A pass records
     /// that the worker has presented a valid token with its public key.
     pub strict_workers: bool,
-    /// `true` while the disk is full. A new term of leadership then leaves the workers' messages in the broker.
+    /// `true` while the disk is full. If this coordinator becomes the leader during that time, it leaves the workers'
+    /// messages unread in the broker.
     pub paused: watch::Receiver<bool>,
     /// Publishes the current list of workers.
     pub workers: watch::Sender<Vec<WorkerView>>,

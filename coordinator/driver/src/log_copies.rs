@@ -22,8 +22,8 @@ use crate::Shared;
 use crate::inputs::{LogPiece, TaskResult};
 use crate::tasks::TaskHandles;
 
-/// The limit of log pieces that are being read or are waiting for the writer. Ten thousand steps may hit the cache at
-/// once.
+/// The maximum number of log pieces that are being read or are waiting for the writer. A limit is needed because ten
+/// thousand steps may hit the cache at once, and each of them needs a copy of a log.
 const PIECES_MAX: usize = 16;
 
 /// The approximate size of one piece of a copied log. Reading stops after the page of log rows that reaches this size.
@@ -94,7 +94,7 @@ struct LogCopy {
     whole: bool,
 }
 
-/// The state of the rest of the source log, after a piece was read.
+/// Whether the source log has more output after the piece that was just read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rest {
     Stored,
@@ -145,7 +145,8 @@ impl LogCopy {
             for (_, part) in page {
                 match part {
                     LogPart::Lines(lines) => segments.extend(lines.runs()?),
-                    // A log can have a gap only at its end, so the writer drops what comes after a lost chunk.
+                    // Part of the source log is lost, so mark the copy as incomplete. The writer drops all output after
+                    // the lost part, because the copy can have a gap only at its end.
                     LogPart::Gap { .. } => self.whole = false,
                     LogPart::Partial(_) | LogPart::End | LogPart::Idle => {}
                 }

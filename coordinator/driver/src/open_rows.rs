@@ -1,4 +1,5 @@
-//! Groups the journal's entries by data row, so that a row's entries leave the journal when it closes (P32).
+//! Groups the journal's entries by data row, so that a row's entries can be removed from the journal when the row
+//! finishes (P32).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use longshore_storage::store::row_journal::RowJournal;
 /// The data rows that are in progress. Each row is identified by the execution id of its first step.
 #[derive(Debug, Default)]
 pub(crate) struct OpenRows {
-    /// The row of each step and rebuild.
+    /// Maps the execution id of each step, and of each snapshot rebuild, to the data row that it belongs to.
     rows: BTreeMap<ExecutionId, ExecutionId>,
     open: BTreeMap<ExecutionId, OpenRow>,
     /// For each unsettled step with `for_each`, the number of its newest `RowClosed` entry, which serves as a
@@ -28,17 +29,17 @@ struct OpenRow {
 pub(crate) struct ClosedRow {
     /// The row's first step.
     pub(crate) execution: ExecutionId,
-    /// All the row's steps and rebuilds.
+    /// The execution ids of all the row's steps, including steps that ran again to rebuild a snapshot.
     pub(crate) executions: Vec<ExecutionId>,
     pub(crate) journal: RowJournal,
-    /// Whether the row refers to blobs or snapshots, which retention must know of.
+    /// Whether the row refers to blobs or snapshots. The cleanup needs to know this, so that it does not delete them.
     pub(crate) keeps: bool,
     /// The numbers of the entries that the journal no longer needs.
     pub(crate) archived: Vec<u64>,
 }
 
 impl OpenRows {
-    /// Whether the execution is a step or a rebuild of an open row.
+    /// Whether the execution belongs to a data row that is in progress, either as a step or as a snapshot rebuild.
     pub(crate) fn has(&self, execution: ExecutionId) -> bool {
         self.rows.contains_key(&execution)
     }

@@ -1,4 +1,5 @@
-//! Counts the open steps by phase. A gauge shows this every second, so it must not scan a million steps.
+//! Counts the unfinished steps in each phase. The counts are updated incrementally, because a gauge reads them every
+//! second and scanning a million steps would be too slow.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::metrics::phase_word;
 pub(crate) struct OpenSteps {
     runs: BTreeMap<RunId, Phases>,
     by_phase: BTreeMap<&'static str, u32>,
-    /// Runs with an open step.
+    /// The number of runs that have an unfinished step.
     runs_open: u32,
 }
 

@@ -22,8 +22,8 @@ use crate::Shared;
 use crate::inputs::TaskResult;
 use crate::job_queues::broker_queue;
 
-/// How many messages are published without waiting in between: enough to hide the confirm's round trip, few enough to
-/// repeat quickly after a lost connection.
+/// How many messages are published before waiting for the broker's confirmations. The batch is large enough to hide the
+/// round trip, and small enough to send again quickly after a lost connection.
 const BATCH: u32 = 256;
 
 /// The delay after a failed publish. It doubles up to [`BACKOFF_MAX`].
@@ -32,16 +32,17 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// The longest delay. It equals the workers' longest delay before they reconnect (P8).
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 
-/// The time after which an epoch that was not renewed expires, so that another coordinator can take over.
+/// The time after which leadership expires unless it is renewed, so that another coordinator can take over.
 const LAPSE: Duration = Duration::from_millis(LAPSE_MS);
 
-/// The newest rows of the outbox, handed over in memory: reading them back would delay the job that follows a step. A
-/// publisher that missed some rows reads the store.
+/// The newest rows of the outbox, which the writer passes to the publisher in memory. Reading them back from the store
+/// would delay the next step's job. The publisher reads the store only if it has missed some rows.
 #[derive(Clone, Debug)]
 pub(crate) struct NewestRows {
     /// The id of the row before `rows`.
     after: i64,
-    /// The id of the last row, even if `rows` is empty because there are too many.
+    /// The id of the newest outbox row. It is set even if `rows` was left empty because the transaction had too many
+    /// rows.
     last: i64,
     rows: Arc<[OutboxRow]>,
 }
@@ -52,7 +53,8 @@ impl NewestRows {
         Self { after: last, last, rows: Arc::new([]) }
     }
 
-    /// The rows of the next transaction; `None` if it has none.
+    /// Returns the value that replaces `self` after a transaction has added `rows` to the outbox. Returns `None` if
+    /// `rows` is empty.
     pub(crate) fn next(&self, rows: Vec<OutboxRow>) -> Option<Self> {
         let last = rows.last()?.id;
         let rows: Arc<[OutboxRow]> = if rows.len() <= BATCH as usize { rows.into() } else { Arc::new([]) };
@@ -69,7 +71,7 @@ pub(crate) struct Publisher {
     /// The start time of the last transaction that renewed the epoch. `None` before this leader's first transaction.
     renewed: watch::Receiver<Option<Instant>>,
     reports: mpsc::Sender<TaskResult>,
-    /// The queues of pools that were declared.
+    /// The pools' job queues that this publisher has already declared on the broker.
     declared: BTreeSet<JobQueue>,
 }
 
@@ -158,7 +160,8 @@ impl Publisher {
         }
     }
 
-    /// Finds out which messages of a batch are returned. Publishing a message twice is harmless (P3).
+    /// Publishes the messages one at a time, to find out which of them the broker returns as unroutable. Publishing a
+    /// message twice is harmless (P3).
     async fn publish_one_by_one(&self, rows: Vec<OutboxRow>) -> Result<(), OutboxError> {
         for row in rows {
             match self.broker.publish(vec![message(&row)]).await {

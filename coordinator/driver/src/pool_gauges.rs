@@ -8,8 +8,8 @@ use longshore_protocol::PoolName;
 
 use crate::metrics::seconds;
 
-/// How many pools without workers get metrics. Pipeline files can name any pool, and a series stays until the process
-/// ends.
+/// The maximum number of pools that get metrics although they have no workers. A limit is needed because pipeline files
+/// can name any pool, and a metric series stays until the process ends.
 const WITHOUT_WORKERS_MAX: usize = 100;
 
 /// The pools that have metric series. Their gauges are set to 0 when the leader's term ends, so that no autoscaler acts

@@ -28,20 +28,21 @@ pub trait Consumer: Send {
 pub enum NextPass {
     /// Immediately, because more documents may be due.
     Now,
-    /// As soon as a document is queued, and at this time at the latest.
+    /// Call the consumer as soon as a document is queued, or at this time if none is queued earlier.
     By(Instant),
     /// At this time, even if documents are queued earlier. This is for backing off after a failure.
     NotBefore(Instant),
 }
 
 impl NextPass {
-    /// As soon as a document is queued, and after `wait` at the latest.
+    /// Schedules the next pass for when a document is queued, or after `wait` if none is queued earlier.
     pub fn within(wait: Duration) -> Self {
         Self::By(Instant::now() + wait)
     }
 }
 
-/// Calls `consumer` immediately, and then as each pass requests, until the future is dropped.
+/// Calls `consumer` in a loop until the future is dropped. The first call is immediate, and each call returns when the
+/// next call is due.
 pub async fn serve(feed: &Feed, subject: Subject, consumer: &mut dyn Consumer) {
     let mut queued = feed.subscribe_documents(subject);
     loop {

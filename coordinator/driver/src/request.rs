@@ -26,7 +26,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(5);
 /// the leader's term has ended.
 #[derive(Debug)]
 pub enum Request {
-    /// Handle another request, and save an audit entry with it if it changes something.
+    /// Handle the wrapped request. If that request changes something, save an audit entry in the same transaction.
     Audited {
         /// The documents of the audit entry.
         entry: DocumentChanges,
@@ -82,7 +82,7 @@ pub enum Request {
         /// Signals that the change is saved.
         reply: oneshot::Sender<()>,
     },
-    /// Reopen a settled run.
+    /// Retry steps of a finished run.
     Retry {
         /// The run to reopen.
         run: RunId,
@@ -93,7 +93,7 @@ pub enum Request {
         /// Receives success, or the reason why nothing is retried.
         reply: oneshot::Sender<Result<(), NotRetried>>,
     },
-    /// Report what the core knows of a step beyond the journal.
+    /// Return the part of a step's state that the scheduler keeps only in memory and does not write to the journal.
     LiveStep {
         /// The run that has the step.
         run: RunId,
@@ -107,7 +107,7 @@ pub enum Request {
         /// Receives the snapshots.
         reply: oneshot::Sender<Vec<SnapshotView>>,
     },
-    /// List the blobs that open runs have pushed.
+    /// List the blobs that unfinished runs have uploaded.
     BlobsInUse {
         /// Receives the hashes of the blobs.
         reply: oneshot::Sender<BTreeSet<BlobHash>>,
@@ -254,8 +254,8 @@ impl Request {
             | Self::MayRead { .. }
             | Self::Pin { .. } => 1,
             Self::RemoveSnapshots { snapshots, .. } => snapshots.len().max(1),
-            // The run's size is not known here, so assume the maximum. This also keeps a retry from following a
-            // deletion in the same batch.
+            // The run's size is not known here, so assume the maximum. The request is then the last in its batch, so
+            // one batch can never delete a run and then retry it.
             Self::Retry { .. } | Self::Delete { .. } => STEPS_MAX,
             Self::CancelSteps { steps, .. } | Self::Approve { steps, .. } => steps.len().max(1),
         }

@@ -55,7 +55,7 @@ pub(crate) struct RowReader {
     /// The data set that was prepared last, which the instances of a matrix share. The lock lets only one step at a
     /// time use the disk to prepare its rows.
     prepared: Arc<Mutex<Option<(RunId, RowsQuestion, RowData)>>>,
-    /// Held by the one task that has a large row in memory.
+    /// A lock that a task holds while it has a large row in memory, so that only one task at a time does so.
     large_rows: Arc<Mutex<()>>,
 }
 
@@ -137,8 +137,8 @@ impl StepRows<'_> {
     }
 }
 
-/// The ids of the first `limit` data rows after `after` for which any of the steps in `members` has one of the
-/// verdicts.
+/// Returns the ids of up to `limit` data rows, starting after the row `after`. A row is included if any step in
+/// `members` has one of the given verdicts for that row.
 async fn covered(
     shared: &Shared,
     run: RunId,

@@ -42,7 +42,7 @@ pub(crate) struct Started {
     pub(crate) handles: TaskHandles,
     pub(crate) deliveries: Deliveries,
     pub(crate) reports: mpsc::Receiver<TaskResult>,
-    /// To be signalled once the leader's term's first transaction is saved.
+    /// Send on this channel once the new leader has saved its first transaction.
     pub(crate) begun: oneshot::Sender<()>,
 }
 
@@ -97,8 +97,8 @@ pub(crate) fn start(
     Started { handles, deliveries: Deliveries::new(connecting), reports: reports_received, begun }
 }
 
-/// Consumes the coordinator's queues once the leader's term has begun, then starts the lease clock: a tick must not be
-/// published before its queue exists (P8).
+/// Waits until this coordinator has become the leader, starts consuming its queues, and then starts the lease clock.
+/// The clock starts last, because a tick must not be published before its queue exists (P8).
 async fn consume_and_tick(
     shared: Shared,
     epoch: Epoch,

@@ -75,7 +75,8 @@ async fn process_batches(
     loop {
         let timer = writer.time_to_wakeup();
         let Some(batch) = inputs.next_batch(timer, stop).await else { return Ok(writer.end().await?) };
-        // Skip the renewal if a transaction was saved recently, because each transaction renews the epoch.
+        // Skip the explicit renewal of leadership if a transaction was saved recently, because every transaction also
+        // renews leadership.
         if matches!(batch[..], [Arrival::Renew]) && writer.last_save().elapsed() < RENEW / 2 {
             continue;
         }

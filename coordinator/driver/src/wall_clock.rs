@@ -23,7 +23,7 @@ impl WallClock {
         Self { shown: newest.max(wall_ms()), at: Instant::now(), skipped_ms: 0 }
     }
 
-    /// The current time, never less than an earlier answer.
+    /// Returns the current time, which is never earlier than a time returned before.
     pub(crate) fn now(&mut self) -> Millis {
         let passed = u64::try_from(self.at.elapsed().as_millis()).unwrap_or(u64::MAX);
         let continued = self.shown.saturating_add(passed);
@@ -35,7 +35,8 @@ impl WallClock {
         host.max(continued)
     }
 
-    /// How far the answers of [`now`](Self::now) have jumped ahead since the last call, if they have.
+    /// Returns how far the clock ([`now`](Self::now)) has jumped ahead since the last call, or `None` if it has not
+    /// jumped.
     pub(crate) fn take_jump(&mut self) -> Option<u64> {
         Some(std::mem::take(&mut self.skipped_ms)).filter(|skipped| *skipped > 0)
     }

@@ -16,8 +16,8 @@ use crate::feed::{Feed, Subject};
 use crate::inputs::TaskResult;
 use crate::queue::{self, Consumer, NextPass};
 
-/// The limit of concurrent requests to one receiver. One slow response does not block the other requests, and a small
-/// server can handle the load.
+/// The maximum number of concurrent requests to one receiver. It is high enough that one slow response does not block
+/// the other requests, and low enough for a small server.
 const AT_ONCE: u32 = 16;
 
 /// An idle queue is still checked this often, in case the wall clock was changed or the store was unavailable.

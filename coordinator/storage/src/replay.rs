@@ -1,8 +1,9 @@
-//! Replays the journal of runs, entry by entry with the core's checks, and compares the result with the read tables,
-//! which people see.
+//! Replays the journals of runs, and checks each entry against the core's rules. Then compares the result with the read
+//! tables, which hold the state that the API shows.
 //!
-//! A replay only reads, and may run beside a leader: a batch writes journal and read tables in one transaction, and a
-//! run is read in one. Runs that are done can be replayed too, because their journal stays.
+//! A replay only reads, and is safe while a leader is writing. The leader updates the journal and the read tables in
+//! one transaction, and the replay reads each run in one transaction. Runs that are done can be replayed too, because
+//! their journal stays.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::store::recover::JournalRow;
 use crate::store::runs::{Cursor, RunFilter};
 use crate::store::{Store, StoreError};
 
-/// Runs listed at a time.
+/// How many runs are read from the store at a time.
 const PAGE: u32 = 1_000;
 
 /// The result of replaying the journal of one run, or of the workers.
@@ -30,18 +31,18 @@ pub struct Replayed {
     pub name: String,
     /// How many entries were replayed.
     pub entries: usize,
-    /// Whether journal and read tables agree.
+    /// Whether the replayed journal agrees with the tables that the API reads.
     #[serde(flatten)]
     pub verdict: Verdict,
 }
 
-/// Whether a journal and the read tables agree.
+/// Whether a replayed journal agrees with the tables that the API reads.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 pub enum Verdict {
     /// The journal and the read tables agree.
     Same,
-    /// The core rejects an entry: it cannot follow those before it.
+    /// The core rejects a journal entry, because the entry is not valid after the preceding entries.
     Illegal {
         /// The entry's number in the journal.
         seq: u64,
@@ -58,7 +59,7 @@ pub enum Verdict {
 /// A field that the journal and the read table disagree on.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Difference {
-    /// `run` or a step's name, and the field.
+    /// Names the field that differs and its owner, which is either `run` or the name of a step.
     pub what: String,
     /// The value that follows from the journal.
     pub journal: Value,

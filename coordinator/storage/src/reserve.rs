@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-/// The maximum size of the reserve. Three quarters of it are enough for a full write-ahead log of 16 MiB, its copy in
-/// the store, and another 16 MiB.
+/// The maximum size of the reserved disk space. A running coordinator releases three quarters of it. That is enough for
+/// a full write-ahead log of 16 MiB, for copying that log into the database file, and for another 16 MiB.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// On a small disk, the reserve is the disk's size divided by this number.
@@ -20,12 +20,12 @@ const DISK_DIVISOR: u64 = 8;
 /// The number of files in the reserve. Starting a coordinator needs fewer than ten inodes.
 const PARTS: u64 = 32;
 
-/// A running coordinator keeps this many files for its next start, because whatever filled the disk may also consume
-/// the released space.
+/// How many files of the reserve a running coordinator holds back when it releases space. They are needed for its next
+/// start, because whatever filled the disk may also consume the released space.
 const PARTS_FOR_START: u64 = PARTS / 4;
 
-/// A disk with fewer free bytes than this counts as full. A write that fails for lack of room has taken nearly all that
-/// was left.
+/// A disk with fewer free bytes than this counts as full. The threshold can be low, because a write that fails for lack
+/// of space has already used nearly all remaining space.
 const FULL_BYTES: u64 = 1 << 20;
 const FULL_INODES: u64 = 8;
 
@@ -83,7 +83,8 @@ impl Reserve {
         Room::at(&self.dir)
     }
 
-    /// Whether this process cannot write for lack of bytes. Root can still write to a disk that is full for others.
+    /// Whether the disk has too little free space for this process to write. The result depends on the user, because
+    /// root can still write to a disk that is full for others.
     pub fn lacks_bytes(&self) -> bool {
         let try_write = || allocate(&mut tempfile::tempfile_in(&self.dir)?, FULL_BYTES);
         self.room().is_some_and(|room| room.available < FULL_BYTES)

@@ -12,7 +12,7 @@ pub struct AuditEntry {
     pub id: String,
     /// When the action happened, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
-    /// The token's name and id.
+    /// The name and id of the token with which the action was performed.
     pub who: String,
     /// The token's tenant.
     pub tenant: String,

@@ -1,6 +1,6 @@
 //! The types that the coordinator's HTTP API accepts and returns, shared by the server, the client and the tests.
 //!
-//! This crate does no I/O. Its JSON is released, so a field may be added but not renamed or removed.
+//! This crate does no I/O. Published versions depend on its JSON, so a field may be added but not renamed or removed.
 
 pub mod audit;
 pub mod format;

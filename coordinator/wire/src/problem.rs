@@ -10,7 +10,7 @@ pub struct Problem {
     /// The problem type, which is always `about:blank`. Programs should check `error.code` instead.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The name of the status.
+    /// The reason phrase of the HTTP status, such as `Not Found`.
     pub title: String,
     /// The HTTP status code.
     pub status: u16,
@@ -26,7 +26,7 @@ impl Problem {
     pub const MEDIA_TYPE: &str = "application/problem+json";
 }
 
-/// The part of a problem that coordinators of every version send.
+/// The part of an error response that coordinators of every version send.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
     /// The error.

@@ -45,7 +45,7 @@ pub struct KeptSnapshot {
 pub struct Garbage {
     /// Runs, with their journal entries, logs and cache records.
     pub runs: Vec<RunSummary>,
-    /// The first 10,000 snapshots that only the deleted runs kept.
+    /// The snapshots that are deleted because no remaining run refers to them. Only the first 10,000 are listed.
     pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
     /// How many more snapshots are deleted than `snapshots` lists.
     #[serde(default)]

@@ -17,8 +17,8 @@ pub struct SubmitRequest {
 }
 
 impl SubmitRequest {
-    /// The oldest route that accepts this pipeline. A coordinator that is too old for some of the pipeline's keys lacks
-    /// that route, so it cannot silently ignore them.
+    /// Returns the oldest version of the submit route that supports all features of this pipeline. A coordinator that
+    /// is too old for those features lacks the route, so it rejects the request instead of silently ignoring them.
     pub fn path(&self) -> &'static str {
         if self.pipeline.is_beyond_third_release() {
             "/v4/runs"
@@ -74,7 +74,7 @@ pub struct RepeatRequest {
 pub struct RunList {
     /// The runs, newest first.
     pub runs: Vec<RunSummary>,
-    /// If there are older runs: the `before` of the next page.
+    /// The value to pass as `before` to get the next page, if there are older runs.
     pub next: Option<RunId>,
     /// If there are older runs: the `cursor` of the next page. Unlike `next`, it stays valid when a run is deleted.
     #[serde(default)]
@@ -115,7 +115,7 @@ pub enum RunEvent {
     End,
 }
 
-/// The label of a sandbox's run. Its value is the template.
+/// The label that marks a run as hosting a sandbox. Its value names the sandbox's template.
 pub const SANDBOX_LABEL: &str = "longshore.sandbox";
 
 /// What a step was asked to do.
@@ -123,7 +123,8 @@ pub const SANDBOX_LABEL: &str = "longshore.sandbox";
 pub struct StepDefinition {
     /// The image from which the step, or its earliest ancestor, starts.
     pub image: Option<String>,
-    /// The step as it was submitted. For a row or a computed instance, this is the step that it belongs to. The values
-    /// of variables are shown only with the scope `submit` or `debug`.
+    /// The step as it was submitted. For a data row, or a matrix instance that was computed at run time, this is the
+    /// step from which it was generated. The values of variables are shown only to tokens with the scope `submit` or
+    /// `debug`.
     pub step: PlannedStep,
 }

@@ -35,13 +35,13 @@ pub enum Scope {
     Cancel,
     /// Set, list and remove the tenant's secrets.
     Secrets,
-    /// Open a shell among the files of the tenant's steps.
+    /// Open a debug shell with the files of one of the tenant's steps.
     Debug,
     /// Create and use the tenant's sandboxes, and build their templates.
     Sandbox,
     /// Download and upload blobs and serve debug sessions and sandboxes, as a worker does.
     Worker,
-    /// Everything: also tokens, webhooks, draining, and the runs of all tenants.
+    /// Do everything, including managing tokens and webhooks, draining workers, and accessing the runs of all tenants.
     Admin,
 }
 

@@ -7,7 +7,8 @@ use http::HeaderName;
 /// The header with which a client makes a request safe to retry.
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
-/// The largest JSON body. The texts of a pipeline have at most 32 MiB, and JSON may double them.
+/// The size limit for a JSON body. The strings in a pipeline total at most 32 MiB, and JSON escaping may double their
+/// size.
 pub const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Returns how long to wait for the response from `path`, which can include a query. Most routes get the `usual` limit,

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 /// The response to `GET /v1/capabilities`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct FleetCapabilities {
-    /// What every worker can do. With `source_updates`, the sources of a run may have `deltas`.
+    /// The capabilities that all workers have. If they include `source_updates`, a run's sources may have `deltas`,
+    /// which are archives of only the changed files.
     pub capabilities: Capabilities,
 }
 

@@ -9,7 +9,7 @@ use longshore_wire::audit::{Action, AuditEntry};
 use super::holder::Holder;
 use crate::random;
 
-/// Entries are kept for a year, plus time to audit that year.
+/// How long audit entries are kept: a year, plus some extra time in which that year can be audited.
 const KEEP_MS: Millis = 400 * 24 * 60 * 60 * 1000;
 
 /// How many cancellations are listed for a run. This many fit on one line of the web UI.

@@ -20,7 +20,7 @@ const ADDRESSES_MAX: usize = 10_000;
 #[derive(Default)]
 pub struct Guesses(Mutex<HashMap<Option<IpAddr>, Tried>>);
 
-/// The start of a window, and the first bytes of the hash of each wrong token.
+/// When an address's rate limit window began, and a short hash of each wrong token that it has tried since.
 type Tried = (Millis, Vec<u64>);
 
 impl Guesses {
@@ -51,7 +51,8 @@ impl Guesses {
     }
 }
 
-/// The address to count under. An IPv6 host controls a whole /64, so that network counts as one address.
+/// The address under which a client's wrong tokens are counted. An IPv6 host controls a whole /64 network, so that
+/// network counts as one address.
 fn sender(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

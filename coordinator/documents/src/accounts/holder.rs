@@ -9,6 +9,6 @@ pub struct Holder {
     pub grant: Grant,
     /// The display name, for example in the audit log.
     pub name: String,
-    /// The token's id, if it is a stored one.
+    /// The token's id, if the token was created through the API and not configured at startup.
     pub stored: Option<String>,
 }

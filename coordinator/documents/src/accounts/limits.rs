@@ -5,12 +5,12 @@ use std::fmt;
 
 use longshore_pipeline::{Pipeline, size_bytes};
 
-/// Limits on the total of a tenant's open runs. `None` means unlimited.
+/// Limits on what all unfinished runs of a tenant may use together. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// The number of open runs.
     pub runs: Option<u64>,
-    /// The number of steps with which the open runs were submitted.
+    /// The total number of steps in the unfinished runs, as counted when each run was submitted.
     pub steps: Option<u64>,
     /// The [size](Pipeline::bytes) of the open runs' pipelines and sources.
     pub bytes: Option<u64>,

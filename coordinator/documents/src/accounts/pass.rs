@@ -27,7 +27,8 @@ impl Collection for WorkerPasses {
     }
 }
 
-/// A stored pass. Its secret is useless without a token.
+/// A stored worker pass, which proves that a worker has presented a valid token. The pass's secret gives no access
+/// unless it is sent together with a token.
 #[derive(Serialize, Deserialize)]
 pub struct WorkerPass {
     /// The worker to which the pass was issued.
@@ -35,13 +36,14 @@ pub struct WorkerPass {
     /// The worker's public key.
     pub key: PublicKey,
     secret: String,
-    /// The id of the token that the worker presented, if it was a stored token.
+    /// The id of the token that the worker presented, if that token was created through the API.
     token: Option<String>,
     expires_at_ms: Millis,
 }
 
 impl WorkerPass {
-    /// Issues or renews a pass. Returns its text, which a renewal does not change, and the changes to save.
+    /// Issues or renews a worker's pass. Returns the pass as a string for the worker, and the changes to save. A
+    /// renewed pass keeps the same string.
     pub async fn issue(
         store: &dyn Store,
         worker: WorkerId,

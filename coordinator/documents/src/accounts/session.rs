@@ -42,7 +42,7 @@ impl Collection for Sessions {
     }
 }
 
-/// The document of a session.
+/// A browser session, as it is stored in the database.
 #[derive(Serialize, Deserialize)]
 pub struct Session {
     token: SessionToken,
@@ -54,7 +54,8 @@ pub struct Session {
 enum SessionToken {
     /// The id of a stored token.
     Stored(String),
-    /// The [`proof`] of a token that the coordinator was started with.
+    /// The user signed in with a token that was configured at startup. The value is a keyed hash of the token, computed
+    /// by [`proof`].
     Configured(String),
     /// There is no token. A Git host authenticated this person, and their rights are trusted until the given time.
     Forge(Person, Millis),

@@ -52,7 +52,8 @@ impl StoredToken {
         (Self { info: TokenInfo { id, name, grant, created_at_ms: now, expires_at_ms }, hash }, token)
     }
 
-    /// The token with this text, unless it is revoked. It may have expired.
+    /// Looks up a token by the string that a client presented. Returns `None` for a revoked token, but does not check
+    /// whether the token has expired.
     pub async fn find(store: &dyn Store, token: &str) -> Result<Option<TokenInfo>, StoreError> {
         let Some((id, _)) = token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')) else { return Ok(None) };
         let stored = store.get::<StoredTokens>(id).await?;

@@ -29,7 +29,8 @@ impl Tokens {
         self
     }
 
-    /// Adds the token of `--token`, which has every scope. If it is there already, it keeps its tenant.
+    /// Adds the admin token from `--token`, which has every scope. If the same token was already added for a tenant, it
+    /// still belongs to that tenant.
     #[must_use]
     pub fn with_admin(self, token: &str) -> Self {
         let tenant = self.grant(token).map_or(DEFAULT_TENANT, |grant| &grant.tenant).to_owned();

@@ -8,8 +8,8 @@ use longshore_core::journal::Millis;
 use longshore_protocol::BlobHash;
 use parking_lot::Mutex;
 
-/// How long an unused upload counts. Clients submit right after uploading, and a client that fails to do so must not
-/// lock its tenant out for a day.
+/// How long an unused upload counts against its tenant's limit. Clients normally submit a run right after uploading.
+/// The time is short so that a client that never submits does not lock its tenant out for a day.
 const COUNTS_MS: Millis = 60 * 60 * 1000;
 
 /// The minimum size that an upload counts as, because even the smallest blob occupies one disk block.
@@ -26,7 +26,8 @@ struct OfTenant {
     arriving: u64,
 }
 
-/// One upload that is arriving. It stops counting when it is dropped, unless it is [kept](Self::keep).
+/// An upload in progress. When this value is dropped, the upload stops counting against the tenant's limit, unless
+/// [`keep`](Self::keep) was called.
 pub struct Upload {
     uploads: Uploads,
     tenant: String,
@@ -41,8 +42,8 @@ impl Uploads {
         Upload { uploads: self.clone(), tenant: tenant.to_owned(), limit, bytes: 0 }
     }
 
-    /// Stops counting all finished uploads of a tenant. A standby calls this after it forwards a run, because it does
-    /// not parse the run to see which blobs are used.
+    /// Stops counting all finished uploads of a tenant against its limit. A standby coordinator calls this after it
+    /// forwards a run to the leader. The standby does not parse the run, so it cannot tell which blobs the run uses.
     pub fn release_all(&self, tenant: &str) {
         if let Some(own) = self.0.lock().get_mut(tenant) {
             own.stored.clear();
@@ -81,7 +82,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Marks the upload as finished. It counts until a run uses it or an hour has passed.
+    /// Marks the upload as finished. It counts against the tenant's limit until a run uses it or an hour has passed.
     pub fn keep(self, hash: BlobHash, now: Millis) {
         let counted = (self.bytes.max(BLOB_BYTES_MIN), now);
         self.uploads.0.lock().entry(self.tenant.clone()).or_default().stored.insert(hash, counted);

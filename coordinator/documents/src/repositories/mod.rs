@@ -36,6 +36,6 @@ pub struct RepositoryConfig {
     /// The coordinator's URL for Git hosts and browsers, without a trailing `/`. `None` if Git hosts cannot reach the
     /// coordinator.
     pub public_url: Option<String>,
-    /// The size limit for a mirror, and also for all files of one commit together.
+    /// The size limit for a repository's Git mirror. The same limit applies to the total size of one commit's files.
     pub bytes_max: u64,
 }

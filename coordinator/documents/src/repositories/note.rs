@@ -46,7 +46,8 @@ pub fn note_changes(topic: Topic, repository: &str, message: Option<&str>) -> Do
     Notes::put(key, &note, (!lasts).then_some(at_ms + SHOWN_MS))
 }
 
-/// The minimum time between two notes about rejected webhook deliveries, which anybody can send.
+/// The minimum time between two problem reports about rejected webhook deliveries. The reports are rate-limited because
+/// anybody can send such a delivery.
 const NOTE_INTERVAL_MS: Millis = 10_000;
 
 /// Rate-limits notes about rejected deliveries. Holds the time of the last note for each repository and topic.
@@ -54,7 +55,8 @@ const NOTE_INTERVAL_MS: Millis = 10_000;
 pub struct Refusals(Mutex<HashMap<(String, Topic), Millis>>);
 
 impl Refusals {
-    /// Returns whether a rejection may be noted now. If so, further rejections are suppressed for a while.
+    /// Returns whether a rejected webhook delivery may be reported now. If so, further reports for this repository and
+    /// topic are suppressed for a while.
     pub fn admit(&self, repository: &str, topic: Topic) -> bool {
         let now = wall_ms();
         let mut all = self.0.lock();

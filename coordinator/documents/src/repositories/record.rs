@@ -22,7 +22,7 @@ pub enum HookState {
     Untested,
     /// Deliveries are arriving.
     Working,
-    /// A poll has found a push, and no delivery has arrived since.
+    /// The webhook seems to be broken: polling found a new push, and no webhook delivery has arrived since then.
     Silent,
 }
 
@@ -35,7 +35,7 @@ pub struct Credentials {
     pub webhook_secret: SecretValue,
 }
 
-/// The document of a repository.
+/// A connected repository, as it is stored in the database.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct StoredRepository {
     /// The repository's address and settings, without credentials.

@@ -4,7 +4,8 @@
 
 use longshore_pipeline::Pipeline;
 
-/// Every step of a scoped run has this environment variable, which makes the scope part of its cache key.
+/// The environment variable that names a run's cache scope. If a run has isolated caches, each of its steps gets this
+/// variable, which makes the scope part of the step's cache key.
 const VARIABLE: &str = "LONGSHORE_SCOPE";
 
 /// The prefix for the keys of a scoped run's cache directories.

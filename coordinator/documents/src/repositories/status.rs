@@ -23,7 +23,7 @@ const KEEP_MS: Millis = 90 * 24 * 60 * 60 * 1000;
 pub enum CommitState {
     /// The commit is waiting for a maintainer's approval.
     Waiting,
-    /// The run or the step is not settled.
+    /// The run or the step has not finished.
     Running,
     /// The run or the step has passed.
     Passed,
@@ -52,7 +52,7 @@ pub struct Status {
     pub details: String,
     /// The path in the web UI to which the status links.
     pub page: String,
-    /// Groups the updates that belong together. The key changes when the run is retried.
+    /// Identifies the status updates that report on the same try of a run. The key changes when the run is retried.
     pub key: String,
     /// The run that the status reports on, if there is a run. Its step summaries are sent with the status.
     pub run: Option<RunId>,
@@ -102,7 +102,7 @@ impl Origin {
     }
 }
 
-/// The document of a status in the outbox.
+/// A stored commit status that is waiting to be sent to the Git host.
 #[derive(Serialize, Deserialize)]
 pub struct DueStatus {
     /// The document's id, which determines its position in the outbox.
@@ -125,8 +125,9 @@ impl Collection for DueStatuses {
 }
 
 impl Status {
-    /// The maximum number of step statuses per run. The steps written in a file always fit. If matrices that are
-    /// computed at run time exceed the limit, only their first instances get statuses.
+    /// The maximum number of steps per run that get their own commit status. The steps written in a pipeline file never
+    /// exceed this limit, but a matrix that is computed at run time can. In that case, only the first instances of the
+    /// matrix get statuses.
     pub const STEPS_MAX: usize = 200;
 
     /// The status of a whole run, or `None` if the run reports no status. `outcome` is passed separately because the
@@ -163,8 +164,9 @@ impl Status {
         })
     }
 
-    /// The status of one step. Git hosts count a skipped step as passed. So a skipped step that `follows_failure` is
-    /// reported as cancelled, even if its own condition skipped it because of that failure.
+    /// Builds the commit status of one step. A step that was skipped after an earlier failure (`follows_failure`) is
+    /// reported as cancelled, because Git hosts count a skipped step as passed. This also applies if the step's own
+    /// condition skipped it because of the failure.
     pub fn of_step(
         run: &RunSummary,
         step: &StepView,
@@ -216,13 +218,13 @@ impl Status {
         }
     }
 
-    /// Queues the `n`-th status that follows from the journal's entry `seq`.
+    /// Queues this status for sending. It is the `n`-th status caused by the journal entry `seq`.
     pub fn queue_for_entry(self, repository: &str, seq: u64, n: usize, now: Millis) -> DocumentChanges {
         self.queue(format!("{repository}/r{seq:016x}{now:016x}{n:04x}"), now)
     }
 
-    /// Queues the `n`-th status that follows from a decision about an event. Such statuses are sent before the statuses
-    /// of runs: an event's wait for an approval comes before its run.
+    /// Queues this status for sending. It is the `n`-th status caused by a repository event. Statuses of events are
+    /// sent before statuses of runs, because "waiting for approval" must arrive before the status of the approved run.
     pub fn queue_for_event(self, repository: &str, order: u64, n: usize, now: Millis) -> DocumentChanges {
         self.queue(format!("{repository}/f{order:016x}{n:04x}"), now)
     }

@@ -1,4 +1,4 @@
-//! The position of each ref at the time of its last event.
+//! Stores the commit or tag object to which each Git ref pointed when the ref last caused an event.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use longshore_protocol::process::wall_ms;
 use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use serde::{Deserialize, Serialize};
 
-/// How long the last position of a missing ref is kept in case the ref returns. This outlasts a restore of the Git
-/// host.
+/// How long the last position of a missing ref is kept in case the ref returns. This is longer than it takes to restore
+/// a Git host from a backup.
 const MISSING_KEEP_MS: Millis = 30 * 24 * 60 * 60 * 1000;
 
 /// The Git object to which a branch, tag or pull request pointed when its last event was created.
@@ -21,7 +21,7 @@ pub struct Tip {
     /// The base branch of a pull request. `None` until the watcher has seen the pull request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<String>,
-    /// Whether the ref has vanished together with others, and may come back.
+    /// Whether the ref disappeared from the Git host at the same time as other refs, and so may come back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
 }
@@ -64,7 +64,8 @@ impl Tip {
         name.strip_prefix("refs/pull/")?.strip_suffix("/head")?.parse().ok()
     }
 
-    /// Adds this tip to `changes`. The tip of a missing ref expires.
+    /// Adds this ref's position to `changes`. If the ref is missing on the Git host, the stored position gets an expiry
+    /// time.
     pub fn save(&self, repository: &str, changes: &mut DocumentChanges) {
         let expires = self.missing.then(|| wall_ms() + MISSING_KEEP_MS);
         changes.extend(Tips::put(TipKey { repository, name: &self.name }, self, expires));

@@ -19,7 +19,8 @@ use uuid::Uuid;
 /// How long a finished event is kept, so that the links in commit statuses keep working.
 const KEEP_MS: Millis = 90 * 24 * 60 * 60 * 1000;
 
-/// Writes an event to the log and to the collection for its state, and deletes it from the other collections.
+/// Saves an event in the event log and in the collection that matches its current state. Deletes the event from the
+/// collections for the other states.
 pub fn save_trigger(trigger: &Trigger, repository: &str, changes: &mut DocumentChanges) {
     let key = TriggerKey { repository, event: trigger.id };
     let is_queued = trigger.state == TriggerState::Queued;

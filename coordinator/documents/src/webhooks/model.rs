@@ -73,7 +73,7 @@ pub struct DueDeliveryKey<'a> {
     delivery: &'a str,
 }
 
-/// The document of a webhook.
+/// A webhook, as it is stored in the database.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct StoredWebhook {
     /// The settings that the API shows.
@@ -104,7 +104,7 @@ pub struct Payload {
     pub step: Option<StepView>,
 }
 
-/// The document of a delivery in a webhook's queue.
+/// A stored delivery that is waiting in a webhook's queue.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DueDelivery {
     /// The delivery's entry in the log.

@@ -15,7 +15,8 @@ use sha2::Sha256;
 
 use super::model::{DueDelivery, StoredWebhook};
 
-/// The request timeout. A receiver should record the event and respond, and process the event afterwards.
+/// The timeout for a webhook request. It is short because a receiver is expected to store the event, respond at once,
+/// and process the event later.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// The maximum length of a webhook's URL. Web servers commonly reject longer URLs.

@@ -71,8 +71,8 @@ impl Collector {
     pub async fn run(&self) {
         let Retention { keep_ms, uploads_ms, queues_ms, .. } = self.retention;
         let interval = keep_ms.unwrap_or(u64::MAX).min(uploads_ms).min(queues_ms).clamp(INTERVAL_MIN_MS, INTERVAL_MS);
-        // The schedule spans all terms of leadership, so that a series of short terms cannot postpone the cleanup for
-        // ever.
+        // Keep one schedule across changes of leadership. If the timer restarted each time, frequent changes could
+        // postpone the cleanup for ever.
         let started = Instant::now();
         let due = &Notify::new();
         let timer = while_leading(self.own.leading.clone(), move |_| async move {
@@ -82,9 +82,9 @@ impl Collector {
                 due.notify_waiters();
             }
         });
-        // Run cleanups outside the leader's term, so that its end does not cancel them. Cancelling between the deletion
-        // of a run and the removal of its log files would leak the files. A cleanup that outlives the term stops at its
-        // next request to the writer.
+        // Do not cancel a running cleanup when this coordinator stops leading. Cancelling between the deletion of a run
+        // and the removal of its log files would leak the files. Instead, the cleanup stops at its next request to the
+        // writer.
         let cleanups = async {
             loop {
                 due.notified().await;
@@ -120,8 +120,8 @@ impl Collector {
         if let Some(SharedCleanup(collect)) = &self.shared_cleanup {
             return collect(&self.own, &mut known.runs, dry_run).await;
         }
-        // A blob is first uploaded, then used by an open run, and then referred to by a stored record. Reading these
-        // three in the same order misses no reference.
+        // A blob is first uploaded, then used by an unfinished run, and finally referred to by a stored record. Check
+        // these stages in the same order, so that a blob that moves to the next stage meanwhile is not missed.
         let now = wall_ms();
         let store = &*self.own.shared.store;
         let blobs = &self.own.shared.blobs;
@@ -137,7 +137,8 @@ impl Collector {
         for run in self.retention.expired(&runs, is_protected, &mut inventory.references, now).await? {
             match if dry_run { Ok(true) } else { self.delete(planned[&run]).await } {
                 Ok(is_gone) => deleted.extend(is_gone.then_some(run)),
-                // Continue with the runs that are already deleted, because nothing else knows about their snapshots.
+                // Despite the error, finish cleaning up after the runs that are already deleted. A later cleanup would
+                // not know about their snapshots.
                 Err(error) if !deleted.is_empty() => {
                     tracing::warn!(%run, %error, "cannot delete a run");
                     break;
@@ -146,8 +147,8 @@ impl Collector {
             }
         }
         if !dry_run && !deleted.is_empty() {
-            // Read the runs again, because another run may have reused a run's outputs just before that run was
-            // deleted.
+            // Read the remaining runs again. One of them may have reused the outputs of a deleted run just before the
+            // deletion.
             match inventory.of_store(store).await {
                 Ok((staying, true)) => {
                     runs.retain(|run| deleted.contains(&run.summary.run));
@@ -186,7 +187,8 @@ impl Collector {
         self.own.pin(run, pinned).await
     }
 
-    /// For each of these snapshots, the newest run that keeps it, among the runs that the filter `sees` accepts.
+    /// Finds the newest run that refers to each of these snapshots. Only runs that the filter `sees` accepts are
+    /// considered.
     pub async fn keepers(
         &self,
         snapshots: &[SnapshotId],

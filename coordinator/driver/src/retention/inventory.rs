@@ -15,7 +15,7 @@ use super::journal::Engines;
 use super::kept::KeptRun;
 use super::references::References;
 
-/// Runs or cache records that are listed at a time.
+/// How many runs or cache records are read from the store at a time.
 const PAGE: u32 = 1000;
 
 /// Finds the blobs and snapshots that runs refer to. The result is cached for finished runs, whose journals change only
@@ -33,8 +33,8 @@ impl Inventory {
         self.references.forget_all_but(self.done.values()).await
     }
 
-    /// Returns the fleet's readable runs, newest first, and whether all runs were readable. If not, any blob may belong
-    /// to an unreadable run.
+    /// Returns the fleet's readable runs, newest first, and whether all runs were readable. If a run is unreadable, no
+    /// blob is known to be unused, because that run might refer to it.
     pub(super) async fn of_store(&mut self, store: &dyn Store) -> Result<(Vec<KeptRun>, bool), StoreError> {
         self.read_layers(store).await?;
         let engines = Engines::read(store).await?;
@@ -75,7 +75,7 @@ impl Inventory {
         Ok(())
     }
 
-    /// As [`of_store`](Self::of_store), for the runs of a machine.
+    /// Like [`of_store`](Self::of_store), but reads the local run history of one machine.
     pub async fn of_history(&mut self, history: &History) -> Result<(Vec<KeptRun>, bool), StoreError> {
         let listing = history.list(&RunFilter::default(), u32::MAX).await?;
         let mut runs = Vec::new();

@@ -29,7 +29,7 @@ impl Engines {
 }
 
 impl KeptRun {
-    /// A run that keeps nothing yet.
+    /// Creates the entry for a run, without any references to blobs or snapshots yet.
     pub fn new(summary: RunSummary, bytes: u64, references: &mut References) -> Self {
         let (cache_keys, built_images) = Default::default();
         Self { summary, bytes, cache_keys, built_images, reading: references.new_reading() }
@@ -48,8 +48,8 @@ impl KeptRun {
         let mut named = Named::default();
         kept.add_entries(&entries, engines, &mut named);
         references.add(&kept, named).await?;
-        // Read the closed rows after the journal. A row that closes in between then appears in both reads instead of in
-        // neither (P32).
+        // Read the finished data rows after reading the journal. A row leaves the journal when it finishes (P32). In
+        // this order, a row that finishes between the two reads is seen twice instead of being missed.
         let steps = entries.iter().find_map(|entry| match entry {
             Entry::Submitted { pipeline, .. } => Some(&pipeline.steps),
             _ => None,
@@ -156,7 +156,8 @@ impl KeptRun {
 }
 
 /// Estimates the size of a step's staged snapshot, which is an image or a cached snapshot with the step's sources
-/// added. The estimate is the largest source archive that has deltas. The deltas are too small to count.
+/// added. The estimate is the size of the largest source archive that has deltas (archives of later changes). The
+/// deltas themselves are small and are ignored.
 fn staged_bytes(step: &PlannedStep) -> Option<u64> {
     let with_deltas = step.sources.iter().filter(|source| !source.deltas.is_empty());
     with_deltas.filter_map(|source| Some(source.blob.as_ref()?.1)).max()

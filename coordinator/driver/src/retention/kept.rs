@@ -1,4 +1,4 @@
-//! Describes the stored data that one run keeps from being deleted, for the cleanup.
+//! Describes the stored data that one run refers to. A cleanup must not delete this data while the run exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,8 @@ use longshore_core::view::RunSummary;
 use longshore_protocol::{BlobHash, SnapshotId};
 use longshore_wire::retention::KeptSnapshot;
 
-/// A stored run. Its blobs and snapshots are among the [`References`](crate::retention::references::References).
+/// A stored run, as the cleanup sees it. The blobs and snapshots that it refers to are recorded separately, in
+/// [`References`](crate::retention::references::References).
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeptRun {
     /// The run's summary at the time of reading.
@@ -23,7 +24,7 @@ pub struct KeptRun {
 /// The blobs and snapshots that some journal entries of a run refer to.
 #[derive(Debug, Default)]
 pub struct Named {
-    /// Sources, build contexts, rows and outputs.
+    /// The hashes of the blobs that hold sources, build contexts, data rows and outputs.
     pub blobs: BTreeSet<BlobHash>,
     /// The snapshots that the run made or reused, and did not remove.
     pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,

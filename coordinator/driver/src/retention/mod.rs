@@ -1,9 +1,9 @@
 //! Deletes old runs, and the snapshots and blobs that nothing refers to any more (P27).
 //!
-//! [`inventory`] reads what is [`kept`] for each run from its [`journal`] into the [`references`], and [`plan`] decides
-//! what is deleted. [`own_runs`] deletes a run through the writer. [`collector`] does all that for a fleet, and deletes
-//! the [`queues`] of workers that never returned. The runs of one machine have a [cleanup](SharedCleanup) that is built
-//! from the same parts, which also needs the Docker Engine.
+//! [`inventory`] reads each run's [`journal`] to find the data that must be [`kept`], and indexes the data in
+//! [`references`]. [`plan`] decides what is deleted. [`own_runs`] deletes a run through the writer. [`collector`] runs
+//! these steps for a fleet, and deletes the [`queues`] of workers that never returned. Local runs have a separate
+//! [cleanup](SharedCleanup), which uses the same modules and also needs the Docker Engine.
 
 mod collector;
 mod inventory;

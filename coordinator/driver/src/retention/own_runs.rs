@@ -29,7 +29,7 @@ pub enum CleanupError {
     Machine(String),
 }
 
-/// The runs that a coordinator writes.
+/// Pins and deletes the runs in this coordinator's own store.
 #[derive(Clone)]
 pub struct OwnRuns {
     pub(super) shared: Shared,

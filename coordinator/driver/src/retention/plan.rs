@@ -78,8 +78,8 @@ impl Retention {
     }
 }
 
-/// Reports the `deleted` runs and the snapshots that only they refer to. Also [selects](References::choose) `runs` for
-/// later queries of `references`.
+/// Builds a report of the `deleted` runs and of the snapshots that no other run refers to. As a side effect, later
+/// queries of `references` consider only `runs` (see [`References::choose`]).
 pub async fn garbage_of(
     runs: &[KeptRun],
     deleted: &BTreeSet<RunId>,
@@ -100,8 +100,8 @@ pub async fn garbage_of(
     Ok(garbage)
 }
 
-/// Adds to the report the blobs that no remaining run refers to, and that are neither recent nor `in_use`. Also deletes
-/// them if `from` is given.
+/// Adds the unused blobs to the report. A blob is unused if no remaining run refers to it, it was not uploaded
+/// recently, and it is not in `in_use`. If the blob store `from` is given, the blobs are also deleted from it.
 pub async fn add_blobs(
     garbage: &mut Garbage,
     references: &mut References,
@@ -139,7 +139,7 @@ pub async fn add_recent_blobs(
 ) -> Result<(), CleanupError> {
     let deleted: BTreeSet<RunId> = garbage.runs.iter().map(|summary| summary.run).collect();
     let ends = runs.iter().filter(|run| deleted.contains(&run.summary.run)).map(KeptRun::changed_at_ms);
-    // `removed_before` is zero if the blobs belong to another database, and must all stay.
+    // Delete nothing if `removed_before` is zero, which means that the blobs belong to another database.
     let Some(last_end) = ends.max().filter(|_| removed_before > 0) else { return Ok(()) };
     references.narrow_to_going(removed_before).await?;
     add_blobs(garbage, references, last_end, in_use, from).await

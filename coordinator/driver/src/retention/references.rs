@@ -84,8 +84,8 @@ impl References {
         .await
     }
 
-    /// Records the snapshot layers that cache records refer to. Each layer belongs to the run that has the record's
-    /// log.
+    /// Records the snapshot layers that cache records refer to. Each layer is attributed to the run that holds the log
+    /// of the cached step.
     pub(super) async fn add_layers(&mut self, layers: &[(BlobHash, RunId)]) -> Result<(), StoreError> {
         self.insert("INSERT OR IGNORE INTO layers ", "", layers, |mut values, (blob, run)| {
             values.push_bind(blob.to_string()).push_bind(run.to_string());
@@ -93,7 +93,7 @@ impl References {
         .await
     }
 
-    /// Forgets all layers, and all references except those that were read for these runs.
+    /// Removes all snapshot layers from the index. Also removes the references of all runs other than `runs`.
     pub(super) async fn forget_all_but(&mut self, runs: impl Iterator<Item = &KeptRun>) -> Result<(), StoreError> {
         self.choose(runs, &BTreeSet::new()).await?;
         self.execute(
@@ -103,8 +103,8 @@ impl References {
         .await
     }
 
-    /// For each run, the size of the blobs that no earlier run in the list refers to. `with_snapshots` adds snapshots
-    /// in the same way.
+    /// Returns the total size of each run's blobs. A shared blob counts only for the first run in the list that refers
+    /// to it. With `with_snapshots`, snapshots are counted too, by the same rule.
     pub(super) async fn sizes(&mut self, runs: &[&KeptRun], with_snapshots: bool) -> Result<Vec<u64>, StoreError> {
         const OF_BLOBS: &str = concat!(
             "SELECT place, SUM(bytes) FROM (SELECT (SELECT MIN(place) FROM ",
@@ -140,7 +140,8 @@ impl References {
         .await
     }
 
-    /// Keeps only the listed blobs that a deleted run refers to and that were uploaded after `uploaded_after`.
+    /// Narrows the index's list of blobs. A blob stays in the list only if a deleted run refers to it and it was
+    /// uploaded after `uploaded_after`.
     pub(super) async fn narrow_to_going(&mut self, uploaded_after: u64) -> Result<(), StoreError> {
         let query = sqlx::query(concat!(
             "DELETE FROM listed AS l WHERE uploaded_at_ms <= $1 OR NOT EXISTS (SELECT 1 FROM ",

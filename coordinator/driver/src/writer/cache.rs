@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 use super::Writer;
 use super::changes::Changes;
 
-/// The maximum number of cache queries in one batch. In a chain of steps, each hit leads to another lookup. The next
-/// batch continues the chain, because a transaction must renew the leader's epoch before it expires (P21).
+/// The maximum number of cache queries in one batch. In a chain of steps, each hit leads to another lookup. A longer
+/// chain continues in the next batch, because leadership expires if too much time passes between transactions (P21).
 const QUERIES_MAX: usize = 64;
 
 /// How many keys one batch looks up. Each hit writes four entries, and the transaction must stay short.

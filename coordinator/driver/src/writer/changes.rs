@@ -19,7 +19,7 @@ pub(super) struct Changes {
     pub(super) batch: Batch,
     /// Changes of cache records that are not in the batch yet.
     pub(super) cache: Vec<(CacheKey, CacheChange)>,
-    /// Secrets that are not in the outbox yet.
+    /// Secrets that must be sent to workers, and whose messages have not been added to the outbox yet.
     pub(super) secrets: Vec<SecretsWanted>,
     /// Data rows to read once the batch is saved.
     pub(super) rows_wanted: Vec<RowsWanted>,
@@ -72,9 +72,11 @@ impl Replies {
 }
 
 impl Changes {
-    /// Removes from the batch the `EventsProcessed` entry that `by` replaces (P9). A worker sends many events in one
-    /// batch, and a replay reads only its last such entry. The older entry stays if it is followed by a claim that a
-    /// heartbeat reported (P7), because that claim takes its event number from the entry.
+    /// Removes an older `EventsProcessed` entry from the batch when the entry `by` supersedes it (P9). One batch holds
+    /// many events from a worker, and a replay needs only the worker's last `EventsProcessed` entry.
+    ///
+    /// There is one exception. If a heartbeat reported that the worker claimed a job (P7), the claim takes its event
+    /// number from the preceding `EventsProcessed` entry, so that entry stays.
     pub(super) fn drop_superseded(&mut self, by: &Entry) {
         let Entry::EventsProcessed { worker, incarnation, .. } = by else { return };
         let older = self.batch.entries.iter().rposition(|row| match &row.entry {

@@ -13,7 +13,8 @@ use super::Writer;
 use super::changes::Changes;
 use crate::request::{Request, SubmitReply};
 
-/// How long the writer waits for the journal of a run that is reopened: less than the epoch takes to lapse.
+/// How long the writer waits to read the journal of a run that is being retried. The wait must be shorter than the time
+/// after which leadership expires.
 const REOPEN_MAX: Duration = Duration::from_secs(1);
 
 impl Writer {
@@ -51,7 +52,7 @@ impl Writer {
                 self.apply(&Input::Approve { run, steps, by }, changes);
                 changes.replies.saved.push(reply);
             }
-            // Errors and views need no transaction, so their replies go at once.
+            // Replies that only report an error or read state need no transaction, so they are sent at once.
             Request::Retry { run, only, named, reply } => match self.retry(run, only, named, changes).await {
                 Ok(()) => changes.replies.retries.push(reply),
                 Err(refused) => {
@@ -112,7 +113,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Reopens a settled run. If the core has forgotten it, its journal is replayed first.
+    /// Reopens a finished run to retry it. If the run is no longer in memory, its journal is replayed first.
     async fn retry(
         &mut self,
         run: RunId,
@@ -128,7 +129,8 @@ impl Writer {
             return Err(NotRetried::Unknown);
         }
         if let Err(refused) = self.core.retryable(run, &only, &named) {
-            // A run that was in memory before stays there: this batch may still write changes to that run.
+            // Remove the run from memory only if it was loaded for this retry. If the run was already in memory, this
+            // batch may still write changes to it.
             if forgotten {
                 self.core.forget(run);
                 self.usage.forget(run);

@@ -1,5 +1,5 @@
-//! The gauges, and the list of workers that the API shows. They are updated at each tick, every second if no ticks
-//! arrive, and when a worker joins or is lost.
+//! Updates the gauges and the list of workers that the API shows. This happens at each tick of the lease clock, and
+//! when a worker joins or is lost. If no ticks arrive, it happens once a second.
 
 use super::Writer;
 use crate::metrics::steps_ready;

@@ -12,7 +12,7 @@ use super::changes::Changes;
 use crate::deliveries::InboundQueue;
 use crate::lease_clock::Arrival;
 
-/// The lengths of the job queues are checked once in this many ticks. The deadline for a claim is ten times as long.
+/// The lengths of the job queues are checked once in this many ticks. A worker has ten times as long to claim a job.
 const QUEUE_POLL_TICKS: u64 = 3;
 
 impl Writer {
@@ -82,7 +82,7 @@ impl Writer {
         self.tasks.tick_returned.send_replace(number);
         // Tell the core which workers have unpublished jobs. P6: a worker cannot claim a job that is still in the
         // outbox, and a killed broker may need half a minute to accept it. If the core gave up the attempt meanwhile,
-        // two attempts would run at once, in the same parent's container.
+        // two attempts would run at once, both in the container of the parent step.
         self.apply(&Input::Unpublished { workers: self.outbox.jobs.workers_with_unconfirmed() }, changes);
         match arrival {
             Arrival::InTime => self.apply(&Input::Tick { epoch }, changes),

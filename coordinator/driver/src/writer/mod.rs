@@ -66,7 +66,7 @@ pub(crate) struct Writer {
     /// harmless (P3).
     confirmed: Vec<i64>,
     /// Attempts whose output came before the worker's `accepted` event. The writer asks for that output again as soon
-    /// as they are claimed.
+    /// as it learns which worker has accepted the attempt.
     early: BTreeSet<(RunId, ExecutionId, Attempt)>,
     ticks: ReturnedTicks,
     open_steps: OpenSteps,
@@ -112,8 +112,8 @@ impl Writer {
         }
     }
 
-    /// The first transaction of a leader's term: confirms the stored output of open logs, then tells the core that it
-    /// leads (P8).
+    /// Saves the new leader's first transaction. It confirms how much output of each open log is stored, and then tells
+    /// the core that this coordinator is the leader (P8).
     pub(crate) async fn begin(&mut self) -> Result<(), StoreError> {
         let mut changes = Changes::default();
         self.read_clock(&mut changes);
@@ -170,7 +170,8 @@ impl Writer {
         }
     }
 
-    /// Ends the leader's term. Deletes the confirmed rows, so that the next term does not publish them again.
+    /// Called when this coordinator stops leading. Deletes the outbox messages that the broker has confirmed, so that
+    /// the next leader does not publish them again.
     pub(crate) async fn end(&mut self) -> Result<(), StoreError> {
         if self.confirmed.is_empty() { Ok(()) } else { self.save(Changes::default(), 0).await }
     }
@@ -214,7 +215,8 @@ impl Writer {
         changes.rows_wanted.extend(rows_wanted);
         changes.runs.extend(runs);
         changes.steps.extend(touched);
-        // P12: output that came before its claim is requested again, now that the attempt has an owner.
+        // P12: some output arrived before the coordinator knew which worker had claimed the attempt. Now that the
+        // worker is known, ask it to send that output again.
         for claim in claimed {
             if let Some(stored) = self.logs.stored(&claim) {
                 self.apply(&Input::Gap { claim, stored }, changes);
@@ -222,8 +224,8 @@ impl Writer {
         }
     }
 
-    /// Appends an entry to the journal. If the entry records the claim of an attempt whose output arrived before the
-    /// claim, returns that attempt.
+    /// Appends an entry to the journal. If the entry says that a worker has claimed an attempt, and output for that
+    /// attempt has already arrived too early, returns the attempt.
     fn append(&mut self, entry: Entry, changes: &mut Changes) -> Option<AttemptId> {
         self.note_row(self.counters.seq + 1, &entry, changes);
         let mut claimed = None;
@@ -283,7 +285,8 @@ impl Writer {
 
     fn begin_log(&mut self, claim: &AttemptId, changes: &mut Changes) {
         self.logs.begin(claim);
-        // P20: a rebuild's log has a name of its own, while its command sees the step's name.
+        // P20: ask the core for the log's name. When a step runs again to rebuild its snapshot, the log gets a separate
+        // name, although the command still sees the step's name.
         let step = self.core.log_name(claim).expect("the core has just begun this attempt");
         changes.batch.logs.push(NewLog { claim: claim.clone(), step });
     }
@@ -300,7 +303,7 @@ impl Writer {
             }
             Effect::Tell { worker, incarnation, control } => {
                 let to = self.shared.topology.control(&worker).address();
-                // P22: every control message names the epoch and its receiver.
+                // P22: every control message carries the leader's epoch and names the worker that it is meant for.
                 let message = ControlMessage { epoch: self.epoch, worker, incarnation, control };
                 (OutboxAbout::Control, to, wire::encode(&message))
             }

@@ -8,8 +8,9 @@ use longshore_protocol::output::{OutputMessage, Segment, Stream};
 use super::changes::Changes;
 use super::{Writer, count_fenced};
 
-/// How many attempts are remembered because their output came before their claim. Beyond this number, the output comes
-/// some ticks later, with the usual resend.
+/// An attempt's output can arrive before the event that says which worker claimed the attempt. The writer remembers up
+/// to this many such attempts, to request their output again at once. The output of any further attempts arrives a few
+/// ticks later, with the worker's regular resend.
 const EARLY_MAX: usize = 1_024;
 
 impl Writer {

@@ -40,7 +40,8 @@ impl Writer {
         }
     }
 
-    /// Notes that a message left the outbox. `false` for a repeat: a batch that was published twice is confirmed twice.
+    /// Records that an outbox message was published. Returns `false` if this was already recorded, which happens when a
+    /// batch is published twice.
     fn published(&mut self, id: i64, about: &OutboxAbout) -> bool {
         if !self.outbox.unconfirmed.remove(&id) {
             return false;

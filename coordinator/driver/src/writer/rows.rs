@@ -24,7 +24,7 @@ impl Writer {
         }
     }
 
-    /// Adds the views of the rows that changed.
+    /// Adds the current results of the changed data rows to the batch.
     pub(super) fn add_results(&mut self, changes: &mut Changes) {
         // Deduplicate the results. A blob that was made by hand may have a row number twice, and Postgres would refuse
         // the batch.
@@ -43,7 +43,8 @@ impl Writer {
         changes.batch.results = results.into_values().collect();
     }
 
-    /// Continues the work on data rows after the batch is saved.
+    /// Frees the memory of finished data rows, and starts reading the rows that the core has requested. Call this after
+    /// the batch is saved.
     pub(super) fn move_rows_on(&mut self, changes: &mut Changes) {
         for execution in changes.closed_rows.values().flat_map(|closed| &closed.executions) {
             self.last_lines.remove(execution);

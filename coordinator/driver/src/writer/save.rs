@@ -137,8 +137,9 @@ impl Writer {
     fn forget(&mut self, run: RunId) {
         self.core.forget(run);
         self.logs.forget_run(run);
-        // Remove the run's attempts from the set of those with early output. Otherwise attempts that no worker claimed
-        // would fill the set. Output that arrives before its claim would then no longer be requested again at once.
+        // Remove the run's attempts from `early`, the bounded set of attempts whose output arrived before a worker
+        // claimed them. Otherwise, attempts that are never claimed would fill the set, and the early output of other
+        // attempts could no longer be requested again at once.
         self.early.retain(|(early, ..)| *early != run);
         self.open_steps.forget(run);
         self.usage.forget(run);

@@ -25,8 +25,8 @@ impl Writer {
         let mut found: BTreeMap<(String, String), Found> = BTreeMap::new();
         for SecretsWanted { worker, incarnation, key, claim, tenant, names } in std::mem::take(&mut changes.secrets) {
             let mut values = Vec::new();
-            // P33: a pass records that the worker has presented a valid token. A worker gets its pass before it takes a
-            // job.
+            // P33: with `strict_workers`, send secrets only to a worker that has a pass, which records that it has
+            // presented a valid token. A worker gets its pass before it takes a job.
             if self.shared.strict_workers && !WorkerPass::exists(&*self.shared.store, &worker, &key, self.now).await? {
                 tracing::warn!(%worker, "a worker without a pass gets no secrets");
                 let reason = format!(

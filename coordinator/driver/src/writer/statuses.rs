@@ -54,7 +54,8 @@ impl Writer {
             return vec![Status::of_run(run, None, &all_steps())];
         }
         if let Entry::Settled { execution, outcome, .. } = entry {
-            // Rebuilds and data rows get no commit status, because they are not among the changed step views.
+            // Look for the step among the changed step views. Snapshot rebuilds and data rows are not in that list, so
+            // they get no commit status.
             let step = changed.iter().filter(|_| has_step_statuses).find(|row| row.view.execution == *execution);
             let Some(row) = step.filter(|row| row.index < Status::STEPS_MAX) else { return Vec::new() };
             return vec![Status::of_step(run, &row.view, Some(outcome), self.core.follows_failure(run.run, row.index))];

@@ -24,7 +24,8 @@ impl Writer {
             let (event, run, step) = if let Entry::RunSettled { run, .. } = &row.entry {
                 (WebhookEvent::RunSettled, run, None)
             } else if let Entry::Settled { run, execution, .. } = &row.entry
-                // A rebuild has no view, and is not reported to webhooks.
+                // A step that runs again only to rebuild its snapshot has no step view, and is not reported to
+                // webhooks.
                 && let Some(view) = views.get(execution)
             {
                 (WebhookEvent::StepSettled, run, Some(*view))

@@ -15,7 +15,8 @@ pub(super) fn read(line: u64, object: &str, extension: &str, writer: &mut Writer
     let stated = writer.for_each().layout.entries;
     let found = orientation::find(object, writer.for_each());
     let has_wanted = writer.wanted().any(|field| Fields::of(object).find(field).is_some());
-    // A pipe has no extension, and may be JSON lines with one row.
+    // Decide whether the object is a single row in JSON Lines format. The extension is not enough, because input from a
+    // pipe has none.
     let is_frame = json_members(object).all(|(_, column)| orientation::is_numbered(column));
     let is_lines = matches!(extension, "jsonl" | "ndjson");
     let is_one_line = is_lines || (extension != "json" && has_wanted && !is_frame);
@@ -58,7 +59,7 @@ fn read_rows(object: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
         if !(writer.for_each().layout.samples && value.starts_with('[')) {
             add_named(number, &name, value, writer)?;
         } else if value == "[]" {
-            // Leaving the task out would raise the score.
+            // Refuse a task without samples, because silently leaving the task out would raise the score.
             return Err(RowsError::at(number, format!("the task {} has no samples", listed([&*name]))));
         } else {
             json_items(value).try_for_each(|sample| add_named(number, &name, sample, writer))?;
@@ -67,8 +68,9 @@ fn read_rows(object: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
     Ok(())
 }
 
-/// Adds a named entry as a row. The name becomes a field unless the row already contains it. Otherwise, entries that
-/// differ only in their names would share one cached result.
+/// Adds one entry of the file's JSON object as a row. The entry's name is added to the row as a field, unless the row
+/// already contains the name. Without that field, entries that differ only in their names would share one cached
+/// result.
 fn add_named(number: u64, name: &str, value: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
     let mut row = if value.starts_with('{') { value.to_owned() } else { object_of([(VALUE_FIELD, value)]) };
     let has_key = writer.for_each().key.is_some();
@@ -97,7 +99,8 @@ fn read_columns(object: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> 
     }
     let (_, first) = json_members(object).next().unwrap_or_default();
     let labels = || cells(first).map(|(label, _)| label);
-    // An integer index usually holds only the rows' positions from before filtering or shuffling.
+    // Leave out a pandas index of integers unless the pipeline sets `key`. Such an index usually holds only the
+    // positions that the rows had before they were filtered or shuffled.
     let is_position = labels().enumerate().all(|(at, label)| label == at.to_string());
     let has_key = writer.for_each().key.is_some();
     let is_named = has_key || !labels().all(|label| is_integer(&label));
@@ -118,7 +121,7 @@ fn read_columns(object: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> 
     columns.iter_mut().find_map(|(name, cells)| cells.next().map(|_| differs(name))).map_or(Ok(()), Err)
 }
 
-/// The cells of an object or a list, each with the label of its row.
+/// Returns the cells of a column, each with the label of its row. The column is a JSON object or a JSON list.
 fn cells(column: &str) -> impl Iterator<Item = (String, &str)> {
     json_members(column).chain(json_items(column).enumerate().map(|(at, cell)| (at.to_string(), cell)))
 }

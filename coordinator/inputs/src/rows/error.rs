@@ -10,7 +10,7 @@ pub(super) const WHOLE_ROW_BYTES_MAX: usize = 64 << 20;
 /// its row.
 pub(super) const DEPTH_MAX: usize = 100;
 
-/// Why rows cannot be read. The caller names the file.
+/// Why rows cannot be read. The error does not include the file's name, which the caller adds.
 #[derive(Debug)]
 pub(crate) enum RowsError {
     /// The file is invalid, and `reason` tells its author why. Lines count from 1.

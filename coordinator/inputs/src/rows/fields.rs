@@ -1,4 +1,4 @@
-//! Finds the fields of a row that a pipeline names, and makes rows of fields.
+//! Looks up the fields that a pipeline uses in a data row, and builds rows from fields.
 
 use longshore_pipeline::{check_row_key, json_members};
 use serde_json::Value;
@@ -44,7 +44,8 @@ impl<'a> Fields<'a> {
         if json == "null" {
             return Err(format!("`{path}` is null{hint}"));
         }
-        // Only a string with a `\u` escape can be unusable.
+        // Reject a string that contains a NUL character. Only strings with a `\u` escape need to be decoded for this
+        // check.
         if json.starts_with('"') && json.contains("\\u") && text(path, json)?.contains('\0') {
             return Err(format!("`{path}` contains a NUL character, which arguments and variables cannot have"));
         }

@@ -1,4 +1,5 @@
-//! JSON objects, one after the other or in a list. An object may have any number of lines.
+//! Reads rows from JSON objects, which either follow each other in the file or are in a JSON list. An object may span
+//! any number of lines.
 
 use super::error::{DEPTH_MAX, RowsError, WHOLE_ROW_BYTES_MAX, listed};
 use super::text::{BYTE_ORDER_MARK, Text, utf8};
@@ -24,7 +25,8 @@ pub(super) fn read(text: &mut Text<'_>, extension: &str, writer: &mut Writer<'_>
     let mut objects = Objects { text, written: Vec::new() };
     let must_be_document = writer.for_each().layout.entries.is_some();
     let mut is_first = true;
-    // Concatenated files contain several lists.
+    // Keep reading after the end of a list, because a file that was concatenated from several files contains several
+    // lists.
     while let Some(sign) = objects.next_sign()? {
         if must_be_document && !(is_first && sign == b'{') {
             return Err(RowsError::at(objects.text.line(), "with `entries`, the file must be one JSON object"));
@@ -81,7 +83,8 @@ impl Objects<'_, '_> {
         Ok(())
     }
 
-    /// The next object without spaces, and its first line. Its texts and numbers stay as they are written.
+    /// Returns the number of the line on which the next object begins, and the object without whitespace. Its strings
+    /// and numbers keep their original spelling.
     fn object(&mut self) -> Result<(u64, String), RowsError> {
         let line = self.text.line();
         if self.next_sign()? != Some(b'{') {
@@ -121,7 +124,8 @@ impl Objects<'_, '_> {
                 format!("the object has more than {} MiB; {hint}", WRITTEN_BYTES_MAX >> 20),
             ));
         }
-        // After a missing brace, the rows that follow look nested too.
+        // Report excessive nesting only if the JSON is valid so far. A missing closing brace also makes the following
+        // rows look deeply nested.
         if nesting.depth > DEPTH_MAX && json_text::check(&self.written).is_err_and(|error| error.is_eof()) {
             return Err(RowsError::at(line, format!("the row is nested more than {DEPTH_MAX} levels deep")));
         }
@@ -134,14 +138,15 @@ fn invalid(first_line: u64, error: &serde_json::Error) -> RowsError {
     let what = message.rsplit_once(" at line ").map_or(&*message, |(what, _)| what);
     let place = match (error.line() as u64, error.column()) {
         (1, column) => format!("at byte {column} of the row"),
-        // The parser counts a line break that it did not expect as the beginning of the next line.
+        // The parser reports an unexpected line break at the start of line 2, but the break is at the end of the row's
+        // first line.
         (2, 0) => "at the end of the line".to_owned(),
         (line, _) => format!("in line {}", first_line + line - 1),
     };
     RowsError::at(first_line, format!("the row is not valid JSON: {what} {place}"))
 }
 
-/// Follows the quotes and brackets of an object, piece by piece.
+/// Tracks the open quotes and brackets of a JSON object that is read in several pieces.
 #[derive(Default)]
 struct Nesting {
     depth: usize,
@@ -150,7 +155,7 @@ struct Nesting {
 }
 
 impl Nesting {
-    /// The index of the closing brace, or of a byte that shows that the object is wrong.
+    /// Returns the index of the object's closing brace, or of the first byte that shows that the object is invalid.
     fn find_end(&mut self, bytes: &[u8]) -> Option<usize> {
         let mut at = 0;
         while at < bytes.len() {

@@ -1,4 +1,4 @@
-//! Checks the JSON of a row, and gives it the form in which it is stored.
+//! Validates the JSON of a row, and compacts it for storage.
 
 use std::borrow::Cow;
 

@@ -15,7 +15,7 @@ pub fn digest(text: &str) -> Digest {
     *blake3::hash(text.as_bytes()).as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
-/// The key of the task that a sample with this key belongs to.
+/// Given the key of a sample, returns the key of the task that the sample belongs to.
 pub fn task_of(sample: &str) -> &str {
     sample.rsplit_once(SAMPLE_SIGN).map_or(sample, |(task, _)| task)
 }
@@ -38,8 +38,8 @@ impl Keys {
         if has_samples { Self::Samples(HashMap::new()) } else { Self::Unique(HashMap::new()) }
     }
 
-    /// Registers a key, and returns the row's unique key. An error about a duplicate puts `place_name` before the
-    /// position of the earlier row.
+    /// Registers a key, and returns the row's unique key. If the key is a duplicate, the error names the earlier row as
+    /// `place_name` followed by that row's position.
     pub(super) fn add(&mut self, key: String, place: u64, place_name: &str) -> Result<String, String> {
         let own = match self {
             Self::Unique(places) => {

@@ -50,7 +50,7 @@ fn write_tar(row: &str, file: BlobFile) -> io::Result<BlobFile> {
     header.set_mtime(0);
     header.set_size(row.len() as u64 + 1);
     let mut tar = tar::Builder::new(file);
-    // The file ends with a line break, like that of a small row.
+    // End the row's file with a line break, because the file that a step gets for a small row ends with one too.
     tar.append_data(&mut header, LARGE_ROW_FILE, io::Read::chain(row.as_bytes(), &b"\n"[..]))?;
     tar.into_inner()
 }

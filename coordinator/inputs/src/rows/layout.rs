@@ -1,10 +1,11 @@
-//! Finds the separator and the header of a table in its first lines. What could be a row is never skipped silently.
+//! Detects a table's separator and header from its first lines. A line that could be a data row is never skipped
+//! silently.
 
 use super::error::{RowsError, listed};
 use super::records::{Dialect, Record, without_end};
 
-/// The cell separators that are tried. If two separators fit equally well, the earlier one wins, because cells contain
-/// commas more often than tabs.
+/// The cell separators that are tried. If two separators fit equally well, the earlier one wins. The tab comes before
+/// the comma, because a comma is more likely to be part of a cell's text.
 const SEPARATORS: [char; 4] = ['\t', ';', ',', '|'];
 
 /// How many records are examined: enough to outnumber the lines of a title above the table.
@@ -28,7 +29,7 @@ pub(super) fn find(lines: &[(u64, String)], extension: &str, wanted: &[&str]) ->
         (it.has_wanted, it.is_table(), it.fitting_percent, it.dialect.separator == '\t' && usual == '\t', it.width)
     };
     let others = SEPARATORS.into_iter().rev().filter(|_| stated.is_none()).map(read).filter(Reading::is_table);
-    // In a tie, `max_by_key` returns the last candidate.
+    // The order of the candidates matters: in a tie, `max_by_key` returns the last one.
     let best = [read(stated.unwrap_or(usual))].into_iter().chain(others).max_by_key(rank);
     let Some(Reading { dialect, mut records, error, header, width, has_wanted, .. }) = best else { return Ok(None) };
     let Some(at) = header else { return error.map_or(Ok(None), Err) };
@@ -55,7 +56,7 @@ pub(super) fn of_columns(lines: &[(u64, String)], extension: &str, columns: usiz
         records.iter().filter(|record| record.cells.len() == columns).count()
     };
     let usual = usual_separator(extension);
-    // In a tie, `max_by_key` returns the last candidate.
+    // Reverse the separators so that the earlier one wins a tie, because `max_by_key` returns the last maximum.
     let best = || SEPARATORS.into_iter().rev().filter(|it| columns > 1 && fitting(it) > 0).max_by_key(fitting);
     Layout { dialect: dialect(stated.or_else(best).unwrap_or(usual)), header_line: 1 + u64::from(stated.is_some()) }
 }
@@ -70,7 +71,7 @@ fn stated_separator(line: &str) -> Option<char> {
     rest.next().filter(|separator| !matches!(separator, '"' | ' ') && rest.all(|other| other == *separator))
 }
 
-/// The first lines, read with one separator.
+/// The result of parsing a table's first lines with one candidate separator.
 struct Reading {
     dialect: Dialect,
     /// The records that are not blank.
@@ -83,7 +84,7 @@ struct Reading {
     width: usize,
     /// The percentage of records that have as many cells as the header, less one point for each title line.
     fitting_percent: usize,
-    /// Whether the pipeline names columns, and the header has them all.
+    /// Whether the header has all columns that the pipeline uses. `false` if the pipeline names no columns.
     has_wanted: bool,
 }
 
@@ -117,7 +118,8 @@ impl Reading {
         let widest = widths.iter().position(|own| *own >= width);
         let names_all = |record: &Record| wanted.iter().all(|name| record.names().any(|own| own == *name));
         let named = widest.filter(|_| !wanted.is_empty()).and_then(|at| records[..=at].iter().position(names_all));
-        // A title may have as many cells as the table.
+        // A title can have as many cells as the table, and so look like the header. A later record can still be the
+        // header if a blank line separates it from that title, or if only comments precede it.
         let below_title = |at: &usize| {
             (widest == Some(at - 1) && has_gap(&records[*at], all)) || records[..*at].iter().all(is_comment)
         };
@@ -125,8 +127,8 @@ impl Reading {
         let header = named.or(widest);
         let fitting_percent = header.map_or(0, |at| {
             let cells = records[at].cells.len();
-            // Title lines do not count as records of the wrong width, but cost a little, because most tables have no
-            // title.
+            // Count matching records only from the header on. Title lines above the header lower the score only
+            // slightly. They do lower it, because most tables have no title.
             let fitting = records[at..].iter().filter(|record| record.cells.len() == cells).count();
             (100 * fitting / (records.len() - at + usize::from(error.is_some()))).saturating_sub(at)
         });
@@ -176,8 +178,8 @@ fn check_is_no_title(from_header: &[Record], lines: &[(u64, String)]) -> Result<
     if header.cells[0].starts_with("```") {
         return Err(RowsError::at(header.line, "this is a fence of Markdown; remove both fences"));
     }
-    // A line of separators is an empty row, not a blank line. The same goes for `""`, unless the header is a single
-    // cell that reads like a title.
+    // Decide what counts as a blank line. A line that has only separators is an empty row instead. A line that has only
+    // `""` is also an empty row, unless the header is a single cell that reads like a title.
     let has_words = header.cells.len() == 1 && header.cells[0].trim().contains(' ');
     let is_blank = |line: &str| line.trim().is_empty() || (has_words && line.trim() == "\"\"");
     let follows_blank = |record: &Record| lines.iter().any(|(at, line)| at + 1 == record.line && is_blank(line));

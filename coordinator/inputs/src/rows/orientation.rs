@@ -1,11 +1,12 @@
-//! Finds out whether the entries of a file's one JSON object are rows or columns. Both can be objects of objects.
+//! Finds out whether the entries of a file's one JSON object are rows or columns. The structure alone does not tell,
+//! because in both cases each entry can be an object.
 
 use longshore_pipeline::{Entries, ForEach, json_members};
 
-/// The field for the content of an entry that is not an object.
+/// If an entry of the file's JSON object is not itself an object, its value is put into a row field with this name.
 pub(super) const VALUE_FIELD: &str = "value";
 
-/// The field for an entry's name, if the pipeline has no `key`.
+/// If the pipeline sets no `key`, the name of each entry in the file's JSON object is put into this row field.
 const NAME_FIELD: &str = "key";
 
 /// How many entries are examined, and how many names in each entry.
@@ -27,7 +28,8 @@ pub(super) fn find(object: &str, for_each: &ForEach) -> Option<Entries> {
     };
     let outer = names(object);
     if !entries.iter().all(|(_, value)| value.starts_with('{')) {
-        // Names such as `x1` and `x2` may be the fields of one row.
+        // Treat the entry names as row keys only if they all look like ids. Names such as `x1` and `x2` may be the
+        // fields of a single row.
         let is_keyed = outer.len() > 1 && outer.iter().all(|name| is_id(name));
         let is_expected = for_each.layout.samples || for_each.fields.iter().any(|field| field == VALUE_FIELD);
         return ((is_keyed || (is_expected && outer.len() > 1)) && !has_wanted(object)).then_some(Entries::Rows);
@@ -50,7 +52,8 @@ pub(super) fn find(object: &str, for_each: &ForEach) -> Option<Entries> {
     are_rows.then_some(Entries::Rows)
 }
 
-/// Whether a field of an object has `name` as its value, as `instance_id` has in the predictions for SWE-bench.
+/// Whether any field of `object` has the value `name`. For example, each SWE-bench prediction repeats its name in the
+/// field `instance_id`.
 pub(super) fn is_named_within(name: &str, object: &str) -> bool {
     json_members(object).any(|(_, value)| serde_json::from_str::<String>(value).is_ok_and(|text| text == name))
 }
@@ -64,7 +67,7 @@ pub(super) fn is_integer(name: &str) -> bool {
     name.parse::<i64>().is_ok_and(|number| number.to_string() == name)
 }
 
-/// Whether a name is like `HumanEval/3`, `17` or a hash, and unlike that of a field.
+/// Whether a name looks like a row id (such as `HumanEval/3`, `17` or a hash) rather than a field name.
 fn is_id(name: &str) -> bool {
     let digits = name.bytes().filter(u8::is_ascii_digit).count();
     is_integer(name) || digits > 4 || (digits > 0 && name.contains(['/', '-']))

@@ -25,7 +25,8 @@ pub enum PrepareError {
     /// The pipeline's author is at fault, and gets this message. A retry would not help.
     #[error("{0}")]
     Refused(String),
-    /// The fault of the blob store. The outputs may be [missing](io::ErrorKind::NotFound).
+    /// The blob store failed. This includes the case that the step outputs with the rows are
+    /// [missing](io::ErrorKind::NotFound).
     #[error(transparent)]
     Blobs(#[from] BlobError),
 }
@@ -91,7 +92,8 @@ fn of_range(first: i64, last: i64, for_each: &ForEach, room: Room<'_>) -> Result
 fn of_output(tar: impl Read, path: &Path, for_each: &ForEach, room: Room<'_>) -> Result<Written, RowsError> {
     let mut tar = tar::Archive::new(io::BufReader::new(tar));
     let mut others = Vec::new();
-    // The files of a directory are copied, because they are read in another order than that of the tar.
+    // Copy a directory's files to a temporary file, because they must be read in a different order than they have in
+    // the tar archive.
     let mut copies = room.new_file()?;
     let mut shards = BTreeMap::new();
     for entry in tar.entries().map_err(RowsError::Read)? {

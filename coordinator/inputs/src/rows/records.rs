@@ -6,7 +6,8 @@
 use super::error::{RowsError, WHOLE_ROW_BYTES_MAX};
 use super::text::{BYTE_ORDER_MARK, Text, utf8};
 
-/// The largest row in the file. A row's JSON is longer than its text, unless the table has unnamed columns.
+/// The size limit for a row's text in the file. It equals the limit for the row's JSON, because the JSON is longer than
+/// the text unless the table has unnamed columns.
 const WRITTEN_BYTES_MAX: usize = WHOLE_ROW_BYTES_MAX;
 
 /// The most cells in a row, which equals a spreadsheet's column limit. Each cell takes memory, even an empty one.
@@ -56,7 +57,7 @@ impl Lines for std::slice::Iter<'_, (u64, String)> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dialect {
     pub(super) separator: char,
-    /// Spaces follow each separator, and are no part of the cell.
+    /// Whether each separator is followed by spaces that do not belong to the next cell.
     pub(super) is_padded: bool,
 }
 
@@ -66,7 +67,7 @@ pub(super) struct Record {
     /// The number of the line on which the record begins.
     pub(super) line: u64,
     pub(super) cells: Vec<String>,
-    /// Whether a cell is in quotes, which is how writers tell an empty cell from a blank line.
+    /// Whether any cell is quoted. Programs that write CSV use quotes to distinguish an empty cell from a blank line.
     pub(super) has_quotes: bool,
 }
 

@@ -1,4 +1,5 @@
-//! A data set in several files: which files of a directory are its shards, and what their paths add to their rows.
+//! Handles a data set that is split into several files (shards). Decides which files of a directory are shards, and
+//! which extra columns come from paths such as `lang=c/`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use super::error::{RowsError, listed};
 /// The most shards in a data set. There is a limit because all their names are held in memory.
 pub(crate) const SHARDS_MAX: usize = 100_000;
 
-/// What Hugging Face's libraries write beside the data.
+/// The metadata files that Hugging Face's libraries write next to the data files.
 const METADATA_FILES: [&str; 4] = ["dataset_info.json", "dataset_infos.json", "dataset_dict.json", "state.json"];
 
 /// The usual names of the splits of a data set.
@@ -44,7 +45,8 @@ pub(super) fn extension(path: &Path) -> String {
     name.trim_end_matches(".gz").rsplit_once('.').map_or("", |(_, extension)| extension).to_owned()
 }
 
-/// Refuses a directory whose files are probably not one data set. A score over training and test data would be wrong.
+/// Refuses a directory whose files are probably not one data set. For example, a score that mixes training data and
+/// test data would be wrong.
 pub(crate) fn check_one_data_set(paths: &[PathBuf], hint: &str) -> Result<(), RowsError> {
     let formats: BTreeSet<String> = paths.iter().map(|path| extension(path)).collect();
     let split_of = |path: &PathBuf| {

@@ -19,7 +19,7 @@ const LINE_BYTES_MAX: usize = WHOLE_ROW_BYTES_MAX + 6 * ROW_KEY_BYTES_MAX + 100;
 const FIRST_READ_BYTES: usize = 64 * 1024;
 const READ_BYTES_MAX: usize = 4 << 20;
 
-/// A line of a blob, and its place there.
+/// A line of a blob, with its byte range in the blob.
 #[derive(Debug)]
 pub struct StoredLine {
     /// The offset of the line's first byte.
@@ -46,8 +46,8 @@ pub async fn read_lines(
     read_lines_in_turn(blobs, blob, offset, lines_max, bytes_max, &Mutex::new(())).await.map(|(lines, _)| lines)
 }
 
-/// Like [`read_lines`], but locks `large_rows` before it reads on in a row that is too large for a job message. The
-/// caller keeps the returned guard while it holds the lines, so that only one reader at a time has a large row in
+/// Like [`read_lines`], but locks `large_rows` before it reads the rest of a row that is too large for a job message.
+/// The caller keeps the returned guard while it holds the lines, so that only one reader at a time has a large row in
 /// memory.
 pub async fn read_lines_in_turn<'a>(
     blobs: &Blobs,

@@ -64,7 +64,7 @@ fn read_named_columns(text: &mut Text<'_>, extension: &str, writer: &mut Writer<
         if columns.is_blank_line(&record) {
             continue;
         }
-        // pandas and R write their index without a name.
+        // An empty first cell matches any column name, because pandas and R write their index column without a name.
         let is_name =
             |(at, (cell, name)): (usize, (&str, &str))| cell.eq_ignore_ascii_case(name) || (at, cell) == (0, "");
         let is_header =
@@ -151,7 +151,7 @@ fn is_amount(cell: &str) -> bool {
     cell.contains(|c: char| c.is_ascii_digit()) && !cell.contains(char::is_alphabetic)
 }
 
-/// The lines from the header on.
+/// The remaining lines of a table, starting with the header.
 struct Rest<'t, 'a> {
     sample: VecDeque<(u64, String)>,
     text: &'t mut Text<'a>,
@@ -204,7 +204,8 @@ impl<'a> Columns<'a> {
             let hint = "put a cell in quotes if it contains the separator";
             return wrong(format!("the row has {} cells, and the header only {columns}; {hint}", record.width()));
         }
-        // A short row may be cut off, a footnote, or the rest of a cell whose line break is not in quotes.
+        // Refuse a row with too few cells. It may be a truncated row, a footnote, or the rest of a cell that contains
+        // an unquoted line break.
         if cells.len() < columns {
             return wrong(format!("the row has only {} of the header's {columns} cells", cells.len()));
         }
@@ -215,7 +216,8 @@ impl<'a> Columns<'a> {
         for (at, (name, cell)) in self.names.iter().zip(cells).enumerate() {
             match (name.is_empty(), at) {
                 (true, _) if cell.trim().is_empty() => {}
-                // pandas and R write their index without a name.
+                // Keep every named column. Also keep an unnamed first column, because pandas and R write their index
+                // there.
                 (false, _) | (true, 0) => drop(object.insert((*name).to_owned(), cell.as_str().into())),
                 (true, _) => return wrong(format!("cell {} is in a column that has no name", at + 1)),
             }

@@ -13,8 +13,8 @@ use super::room::Room;
 /// How much is read at a time. The format is detected from the first piece.
 const PIECE_BYTES: u64 = 256 * 1024;
 
-/// The highest accepted compression ratio. Rows that differ only in a counter shrink to about a 300th, and a repeated
-/// byte to a 1000th.
+/// The highest accepted compression ratio. For comparison, rows that differ only in a counter compress about 300:1, and
+/// a single repeated byte compresses 1000:1.
 const EXPANSION_MAX: u64 = 500;
 
 /// Up to this decompressed size, any compression ratio is accepted.
@@ -58,7 +58,7 @@ impl<'a> Text<'a> {
         &self.piece[self.at..]
     }
 
-    /// The line of the next byte.
+    /// The number of the line that contains the next byte.
     pub(super) fn line(&self) -> u64 {
         self.line
     }

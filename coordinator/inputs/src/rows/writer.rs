@@ -31,26 +31,28 @@ pub(super) struct Writer<'a> {
     for_each: &'a ForEach,
     room: Room<'a>,
     lines: BlobFile,
-    /// How many rows there were, and how many of them were selected.
+    /// `number` counts all rows so far, and the next field counts the selected rows.
     number: u64,
     count: u64,
     keys: Keys,
-    /// Whether messages name an earlier row by its line, and not by its number.
+    /// Whether error messages refer to an earlier row by its line in the file, instead of by its row number.
     has_lines: bool,
     /// Maps each key in `only_keys` to whether a row with that key has been seen.
     named: BTreeMap<&'a str, bool>,
     /// How many of `only_keys` have not been seen yet.
     unseen: usize,
-    /// The fields that the path of the current shard gives its rows.
+    /// The fields that are added to each row of the current file. They come from directory names such as `lang=c` in
+    /// the file's path.
     partition: Vec<(String, Value)>,
     has_extended_rows: bool,
     has_named_rows: bool,
     assumptions: Vec<String>,
-    /// The first shard's columns, if its header was recognized only by its position.
+    /// The column names in the data set's first file, if its header line had to be guessed from its position.
     guessed_header: Option<BTreeSet<String>>,
-    /// Each image's rank, in order of first appearance.
+    /// Numbers the rows' container images in order of first appearance. The key is a short hash of the image.
     images: HashMap<Digest, usize>,
-    /// For each selected row: the rank of its image, and the offset of its line. Empty without image fields.
+    /// For each selected row: the number of its container image in `images`, and the offset of its line. Empty if the
+    /// image does not depend on a row's fields.
     places: Vec<(usize, u64)>,
 }
 
@@ -106,8 +108,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Refuses a shard whose columns differ from the first shard's. After `split -l`, later shards begin with a row
-    /// instead of a header.
+    /// Refuses a shard whose columns differ from the first shard's. This catches files that were split with `split -l`,
+    /// where later shards begin with a row instead of a header.
     pub(super) fn check_guessed_header(&mut self, line: u64, names: &[&str]) -> Result<(), RowsError> {
         let names: BTreeSet<String> = names.iter().map(|name| (*name).to_owned()).collect();
         if *self.guessed_header.get_or_insert_with(|| names.clone()) == names {
@@ -164,7 +166,7 @@ impl<'a> Writer<'a> {
         parts.iter().try_for_each(|part| self.lines.write_all(part.as_bytes())).map_err(RowsError::Write)
     }
 
-    /// Whether `only_keys` lets a row run. The key of a task names all its samples.
+    /// Whether `only_keys` selects the row with this key. Listing a task's key selects all samples of that task.
     fn is_named(&mut self, key: &str) -> bool {
         let mut is_named = self.named.is_empty();
         for key in std::iter::once(key).chain(self.for_each.layout.samples.then(|| task_of(key))) {
@@ -177,7 +179,7 @@ impl<'a> Writer<'a> {
         is_named
     }
 
-    /// Checks a row, and returns its key and the digest of its image.
+    /// Validates a row. Returns the row's key, and a short hash of its container image if the image depends on the row.
     fn check(&mut self, line: u64, name: Option<&str>, row: &str) -> Result<(String, Option<Digest>), String> {
         let ForEach { key, layout, fields: used, image_fields, .. } = self.for_each;
         let fields = std::cell::LazyCell::new(|| Fields::of(row));
@@ -221,7 +223,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Copies the lines into a new blob, stably sorted by the rank of their image.
+/// Copies the rows into a new blob, grouped by container image. Rows with the same image keep their order.
 fn grouped(lines: &File, bytes: u64, places: &[(usize, u64)], scratch: &Path) -> io::Result<(Blob, File)> {
     let mut order: Vec<usize> = (0..places.len()).collect();
     order.sort_unstable_by_key(|at| places[*at]);

@@ -1,5 +1,5 @@
-//! A project that somebody has uploaded as a tar. It is unpacked, so that it is packed and hashed as on their own
-//! machine.
+//! Handles a project that was uploaded as a tar archive. The coordinator unpacks the archive, so that it can pack and
+//! hash the sources exactly as the user's own machine would.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -27,8 +27,8 @@ const HEADER_BYTES_MAX: u64 = 1 << 20;
 /// The longest path that Linux accepts.
 const NAME_BYTES_MAX: usize = 4096;
 
-/// The read budget, as a multiple of the project's size. A pipeline can read all files as sources, as build contexts,
-/// and twice for each `cache.files`.
+/// How many bytes may be read while packing a project, as a multiple of the project's size. A pipeline may need to read
+/// every file several times: as a source, as part of a build context, and twice for each `cache.files`.
 const READS_MAX: u64 = 16;
 
 /// The minimum read budget, however small the project is.
@@ -83,7 +83,7 @@ impl Archive {
         Ok(Self { directory: Directory::within(root, Path::new(""), scratch, work)?, _files: None })
     }
 
-    /// Refuses to pack these files, which are only pointers of Git LFS.
+    /// Registers the files that are Git LFS pointers without fetched content. Packing any of these files then fails.
     #[must_use]
     pub fn refusing(mut self, unfetched: Unfetched) -> Self {
         self.directory.unfetched = unfetched;
@@ -104,8 +104,8 @@ impl Archive {
     }
 }
 
-/// What the planner knows of a pipeline file that came over HTTP, or from a commit. The planner does not run Git here,
-/// so the submitter supplies the Git information.
+/// The project files and Git information for planning a pipeline file that came over HTTP or from a commit. The planner
+/// does not run Git in this case, so the submitter supplies the Git information.
 #[derive(Debug)]
 pub struct Uploaded {
     /// The project's files, if there are any.
@@ -212,7 +212,7 @@ fn add(entry: &mut Entry<'_, impl Read>, root: &Path) -> io::Result<()> {
         return io::copy(entry, &mut io::sink()).map(drop);
     }
     let path = root.join(name_of(entry)?);
-    // We must be able to fill and remove a directory.
+    // Give the owner full access to each directory, so that it can be filled now and removed later.
     if entry.unpack_in(root)? && path.symlink_metadata()?.is_dir() {
         fs::set_permissions(path, Permissions::from_mode(0o700))?;
     }

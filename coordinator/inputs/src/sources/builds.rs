@@ -1,4 +1,5 @@
-//! Links each build with the other builds of its pipeline that its Dockerfile names, as in `FROM tools`.
+//! Finds the dependencies between a pipeline's image builds. A Dockerfile can refer to another build by name, as in
+//! `FROM tools`.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,8 @@ pub(super) fn link(pipeline: &mut Pipeline) -> Result<(), SourceError> {
 fn link_one(build: &mut Build, named: &BTreeMap<String, Option<Build>>, count: &mut usize) -> Result<(), SourceError> {
     let mut bases = Vec::new();
     for base in std::mem::take(&mut build.bases) {
-        // A build named `python` may use `FROM python`, which does not refer to the build itself.
+        // Look for another build that has the base image's name. Exclude the current build: in a build named `python`,
+        // `FROM python` does not refer to the build itself.
         let other = named.get_key_value(&base).or_else(|| named.get_key_value(Dockerfile::as_built(&base)));
         let Some((_, other)) = other.filter(|(name, _)| build.name.as_ref() != Some(name)) else {
             bases.push(base);

@@ -1,4 +1,4 @@
-//! Hashes the files that steps name in `cache.files`, and templates in `hash(…)`.
+//! Hashes the files that a step lists in `cache.files`, or that a template passes to `hash(…)`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -41,8 +41,8 @@ pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Directory) -> Result<(), 
     Ok(())
 }
 
-/// The hash of the files that match, and of those in directories that match. A pattern without matches is an error,
-/// because after a typo the step would never run again.
+/// Hashes the files that match a pattern, including all files in matching directories. A pattern without matches is an
+/// error: otherwise a typo would give a constant hash, and the cached step would never run again.
 pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
     let mut hasher = blake3::Hasher::new();
     each_match(pattern, base, |name, file| add_content(base, file, hasher.update(name).update(&[0])))?;
@@ -56,7 +56,8 @@ pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
     }
 }
 
-/// The real paths of the files that a step's patterns match, and of the links through which they match.
+/// Returns the canonical paths of the files that a step's patterns match. If a file matches through a symbolic link,
+/// the link's path is included too.
 pub(super) fn paths(step: &StepName, patterns: &[String], base: &Directory) -> Result<BTreeSet<PathBuf>, SourceError> {
     let mut paths = BTreeSet::new();
     for pattern in patterns {
@@ -71,7 +72,8 @@ pub(super) fn paths(step: &StepName, patterns: &[String], base: &Directory) -> R
     Ok(paths)
 }
 
-/// Calls `found` with each matching file's name as the pattern writes it, and with its path, in the order of the names.
+/// Calls `found` for each matching file, sorted by name. `found` gets the name that matched the pattern, and the file's
+/// path on disk.
 fn each_match(
     pattern: &str,
     base: &Directory,
@@ -104,7 +106,7 @@ fn each_match(
     for entry in WalkDir::new(&root).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_wanted) {
         base.spend(ENTRY_COST).map_err(|error| error.to_string())?;
         let file = match entry {
-            // The error comes from a link that leads outside the project.
+            // In an untrusted project, skip the entry. The error comes from a link that leads outside the project.
             Err(_) if base.is_bounded() => continue,
             Err(error) if error.loop_ancestor().is_some() => continue,
             Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,

@@ -27,7 +27,8 @@ pub(super) fn of_sources(dir: &Path, manifest: &Manifest) -> io::Result<BlobHash
             } else {
                 Some(entry.hash.as_bytes().to_vec())
             };
-            // A file that git has rewritten since it was packed counts like any other source.
+            // `content` is `None` if Git has rewritten the file since it was packed. Such a file is hashed below, like
+            // an ordinary source file.
             if let Some(content) = content {
                 repositories.entry(git).or_default().add(&inside, entry.size, &content[..])?;
                 continue;
@@ -47,8 +48,9 @@ fn read_as_packed(path: &Path, entry: &Entry) -> Option<Vec<u8>> {
     (blake3::hash(&content) == entry.hash).then_some(content)
 }
 
-/// The hash of a build context, which is part of the names of built images. Reads a pack from its start, and rewinds it
-/// afterwards. Root owns the files that a build copies, so the hash includes whether other users may read them.
+/// The hash of a build context, which is part of the names of built images. Reads the context's tar file from its
+/// start, and rewinds it afterwards. Root owns the files that a build copies, so the hash includes whether other users
+/// may read them.
 pub(super) fn of_context(mut pack: &File) -> io::Result<BlobHash> {
     let mut hasher = blake3::Hasher::new();
     let mut repositories = BTreeMap::<PathBuf, Repository>::new();

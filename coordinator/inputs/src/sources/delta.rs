@@ -24,7 +24,7 @@ use super::tar_file::TAR_HEADER_BYTES;
 const BASE_SHARE: u64 = 10;
 
 /// How long a file must be unchanged before its [`FileStatus`] is trusted. Some file systems count time in steps of two
-/// seconds, so a newer file can change again and keep its status.
+/// seconds, so a recently changed file can change again without getting a new timestamp.
 const SETTLED_SECONDS: u64 = 2;
 
 /// Collects each file's [`FileStatus`] for the next index. Call `note` before reading the file.
@@ -55,7 +55,8 @@ pub(super) fn pack(
     deltas_max: usize,
 ) -> Result<Option<(Index, Packed)>, SourceError> {
     let last = index.manifest();
-    // First try a delta on top of all layers. If that makes too many or too large deltas, one delta replaces them all.
+    // First try to add one more delta on top of the existing ones. If the deltas would then be too many or too large,
+    // replace them all with a single delta against the base tar.
     let mut choices = vec![index.layers.len(), 1];
     choices.dedup();
     for kept in choices {

@@ -1,4 +1,5 @@
-//! The directory of a pipeline file, and how far its paths and links may lead.
+//! Gives access to the directory of a pipeline file. For an untrusted project, paths and links must stay inside the
+//! project.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -10,13 +11,13 @@ use longshore_protocol::encoding::decode;
 /// The cost of visiting one directory entry, as the number of bytes that could be read in the same time.
 pub(super) const ENTRY_COST: u64 = 16 * 1024;
 
-/// The cost of parsing a byte of a Dockerfile, and a byte or a line of an ignore file. Each ignore pattern is compiled
-/// into an automaton.
+/// What parsing costs from the read budget: per byte of a Dockerfile, and per byte and per line of an ignore file.
+/// Ignore files are expensive because each pattern is compiled into an automaton.
 pub(super) const PARSED_BYTE_COST: u64 = 256;
 const PATTERN_BYTE_COST: u64 = 4096;
 const PATTERN_COST: u64 = 64 * 1024;
 
-/// What a pointer of Git LFS begins with.
+/// The first bytes of a Git LFS pointer file.
 pub(super) const LFS_POINTER: &[u8] = b"version http";
 
 /// The files that are still Git LFS pointers, by absolute path, each with the reason why it was not fetched.
@@ -26,7 +27,7 @@ pub type Unfetched = BTreeMap<PathBuf, String>;
 #[derive(Debug)]
 pub struct Directory {
     base: PathBuf,
-    /// Where packs are written.
+    /// The directory in which the packed tar files are written.
     scratch: PathBuf,
     /// The limits for an untrusted project. `None` on the submitter's own machine.
     bounds: Option<Bounds>,

@@ -1,8 +1,8 @@
-//! `.dockerignore` leaves files out of a build context. That is the client's job: a Docker Engine uses all that it
-//! gets.
+//! `.dockerignore` leaves files out of a build context. The client must apply these rules, because the Docker Engine
+//! uses every file that it receives.
 //!
-//! Unlike those of `.gitignore`, its patterns start at the context's root, and `!` can bring back a file of an excluded
-//! directory.
+//! Unlike in `.gitignore`, the patterns are anchored at the context's root, and `!` can bring back a file of an
+//! excluded directory.
 
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
@@ -23,7 +23,7 @@ pub(super) struct DockerIgnore {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     In,
-    /// A directory that is packed only if something in it is.
+    /// The entry is a directory that is included only if it contains an included entry.
     InWithContent,
     /// The entry is excluded, with everything below it.
     Out,
@@ -32,7 +32,7 @@ pub(super) enum Verdict {
 #[derive(Debug)]
 struct Rule {
     glob: GlobSet,
-    /// For a line with `!`: the directories before its first wildcard.
+    /// If the rule is an exception (it starts with `!`), the directory part of its pattern before the first wildcard.
     exception_in: Option<PathBuf>,
 }
 

@@ -1,4 +1,4 @@
-//! Why a source directory cannot be packed. All of it is bad input.
+//! The errors from packing a source directory. All of them are treated as bad input from the user.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! Selects the parts of a `.git` directory that go into a cache key. Its logs and packs, and the times in its index,
-//! differ in every clone.
+//! Selects the parts of a `.git` directory that go into a cache key. Reflogs, packfiles and the timestamps in the Git
+//! index are left out, because they differ in every clone.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -27,7 +27,8 @@ pub(super) struct Repository {
 }
 
 impl Repository {
-    /// Whether [`add`](Self::add) needs the real content of this file. For any other, its hash will do.
+    /// Whether [`add`](Self::add) needs the real content of this file. If not, the caller can pass the file's hash
+    /// instead.
     pub(super) fn parses(name: &str, bytes: u64) -> bool {
         let is_wanted = matches!(name, "HEAD" | "index" | "packed-refs" | "shallow") || name.starts_with("refs/");
         is_wanted && (1..=READ_BYTES_MAX).contains(&bytes)
@@ -46,7 +47,7 @@ impl Repository {
             "packed-refs" => {
                 for (target, name) in String::from_utf8_lossy(&content).lines().filter_map(|line| line.split_once(' '))
                 {
-                    // A loose ref is newer than the packed ref of the same name.
+                    // Do not overwrite a loose ref, because it is newer than the packed ref of the same name.
                     self.refs.entry(name.to_owned()).or_insert_with(|| target.to_owned());
                 }
             }
@@ -99,7 +100,7 @@ fn staged(index: &[u8], id_bytes: usize) -> Option<blake3::Hasher> {
         if version != 4 {
             rest.split_off(..(before - rest.len()).next_multiple_of(8) - (before - rest.len()))?;
         }
-        // A split index has entries without paths.
+        // Give up on an empty or overlong path. Empty paths occur in a Git split index, which is not supported.
         if !(1..=4096).contains(&path.len()) {
             return None;
         }

@@ -1,8 +1,8 @@
-//! `.longshoreignore` leaves files out of a pack, in the syntax of `.gitignore`. Every directory may have one. If
-//! several match an entry, the nearest decides.
+//! `.longshoreignore` leaves files out of the packed sources, using the syntax of `.gitignore`. Every directory may
+//! have one. If several match an entry, the nearest decides.
 //!
-//! We read the file ourselves: the crate `ignore` silently stops at the first line that is not UTF-8, and would upload
-//! what the other lines exclude.
+//! This module reads the file itself, because the `ignore` crate silently stops at the first line that is not UTF-8.
+//! Files that the later lines exclude would then be uploaded.
 
 use std::io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
 use std::path::{Path, PathBuf};
@@ -46,7 +46,7 @@ impl IgnoreRules {
             Ok(bytes) => bytes,
             // There is no such file, or it is a directory of that name.
             Err(error) if matches!(error.kind(), NotFound | NotADirectory | IsADirectory) => return Ok(()),
-            // The directory cannot be entered: the walk reports that next.
+            // The directory itself is inaccessible. Ignore the error here, because the directory walk reports it next.
             Err(_) if path.symlink_metadata().is_err() => return Ok(()),
             Err(error) => return Err(IgnoreFileError { path, reason: error.to_string() }),
         };
@@ -81,7 +81,7 @@ fn has_windows_separator(line: &str) -> bool {
             .any(|escaped| escaped.is_some_and(char::is_alphanumeric))
 }
 
-/// The line of an ignore file that excludes this path, which is relative to the file's directory.
+/// Returns an ignore-file pattern that excludes `path`. `path` is relative to the directory of the ignore file.
 pub(super) fn rule_for(path: &Path) -> String {
     let mut rule = "/".to_owned();
     for c in path.to_string_lossy().chars() {

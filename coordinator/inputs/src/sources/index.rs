@@ -1,4 +1,5 @@
-//! Records the content of a directory's last pack, so that the next one reads and stores only what has changed.
+//! An index records what a directory contained when it was last packed. The next time, only the changes need to be read
+//! and stored.
 //!
 //! An index is a cache. If it is missing, damaged or cannot be written, the directory is packed whole.
 
@@ -12,14 +13,16 @@ use std::path::{Path, PathBuf};
 use longshore_protocol::Blob;
 use longshore_protocol::sources::{Decoder, Manifest, Name, encode_bytes};
 
-/// The first part of the checksum's input, so that another version's file counts as damaged.
+/// The format version, which is hashed into an index file's checksum. A file in another format then fails the check and
+/// is treated as damaged.
 const FORMAT: &str = "longshore source index 1";
 
 /// How many indexes are kept: enough for one person's projects, or one repository's source directories. The least
 /// recently written indexes are deleted.
 const FILES_MAX: usize = 128;
 
-/// A directory of indexes, for the packs that went to one blob store and tenant.
+/// A directory of index files. Each index describes the source tars that were uploaded to one blob store for one
+/// tenant.
 #[derive(Clone, Debug)]
 pub struct Indexes {
     dir: PathBuf,
@@ -90,7 +93,7 @@ impl Indexes {
 }
 
 impl Index {
-    /// The directory as it was last packed.
+    /// The list of the directory's entries at the time when it was last packed.
     pub(super) fn manifest(&self) -> Manifest {
         let mut manifest = self.layers[0].manifest.clone();
         for delta in &self.layers[1..] {

@@ -1,7 +1,8 @@
-//! Directories of a project that go into steps: [packed](pack) once, and named by their hash. The command line does
-//! that with the user's own [`Directory`], the API with an uploaded [`archive`].
+//! Prepares the project directories that are copied into steps. Each is [packed](pack) into a tar once, and named by
+//! its hash. The command line packs the user's own [`Directory`], and the API packs an uploaded [`archive`].
 //!
-//! A source directory is a [`tree`]: with the [`index`] of its last pack, only a [`delta`] is packed and stored.
+//! [`tree`] packs one source directory. If an [`index`] records how the directory was last packed, only a [`delta`]
+//! with the changes is packed and stored.
 //!
 //! [`ignore_file`] excludes files, and [`docker_ignore`] excludes more from a build context. [`content`], [`git`] and
 //! [`cache_files`] compute the hashes for cache keys; [`builds`] links images that are built from each other.

@@ -28,10 +28,10 @@ use super::tar_file::{BUFFER_BYTES, FileError, TarFile};
 /// constantly.
 const READS_MAX: u32 = 5;
 
-/// What comparing one name with one pattern costs, in the terms of [`ENTRY_COST`].
+/// The cost of comparing one file name with one ignore pattern. Like [`ENTRY_COST`], it is in bytes of the read budget.
 const COMPARISON_COST: u64 = 32;
 
-/// A packed directory, a manifest, or rows.
+/// A blob in a temporary file. It holds the tar of a directory, a manifest, or data rows.
 #[derive(Debug)]
 pub struct Packed {
     /// The blob, positioned at its start. The file is anonymous, so nothing is left if this process is killed.
@@ -57,7 +57,7 @@ impl Packed {
         (&self.file).rewind().map(|()| manifest)
     }
 
-    /// The blob of a manifest, in a file in `scratch`.
+    /// Writes a manifest as a blob to a temporary file in `scratch`.
     pub(super) fn of_manifest(manifest: &Manifest, scratch: &Path) -> io::Result<Self> {
         let bytes = manifest.encode();
         let file = tempfile::tempfile_in(scratch)?;
@@ -88,7 +88,8 @@ pub(super) fn pack(base: &Directory, dir: &Path, dockerfile: Option<&str>) -> Re
     Ok(Packed { dockerfile, ..packer.finish()? })
 }
 
-/// Gets each entry that is not ignored, with its name in the pack, and returns whether to pack it.
+/// A callback that decides whether to pack an entry. It is called for each entry that is not ignored, with the entry's
+/// path in the tar.
 pub(super) type Filter<'f> = &'f mut dyn FnMut(&Path, &DirEntry) -> bool;
 
 /// Packs the entries that a filter wants, and the directories above them.
@@ -130,7 +131,7 @@ struct Packer<'d> {
     /// The current entry's ancestor directories that are not packed yet. They are packed as soon as something in them
     /// is.
     pending: Vec<PathBuf>,
-    /// The Dockerfile, until it is packed as a plain file.
+    /// The Dockerfile's path. It is reset to `None` once the walk has packed the Dockerfile as a regular file.
     dockerfile: Option<PathBuf>,
     buffer: Vec<u8>,
     entries: u64,
@@ -187,7 +188,8 @@ impl<'d> Packer<'d> {
         if verdict == Verdict::InWithContent || is_unwanted {
             self.pending.extend(is_dir.then(|| entry.path().to_owned()));
         } else if entry.depth() > 0 {
-            // The source directory itself gets no entry, because its target in the container keeps its own mode.
+            // Pack the entry, starting with any parent directories that are not packed yet. The source directory itself
+            // (depth 0) gets no tar entry, so that its target directory in the container keeps its own mode.
             for dir in std::mem::take(&mut self.pending) {
                 self.entries += u64::from(matches!(self.add_path(&dir)?, Added::Directory));
             }
@@ -196,7 +198,8 @@ impl<'d> Packer<'d> {
                 Added::Directory => self.entries += 1,
                 Added::FileOrLink => {
                     self.entries += 1;
-                    // The entry may have replaced a directory since the walk listed it.
+                    // Do not descend into the entry. The walk may have listed it as a directory before a file or link
+                    // replaced it.
                     return Ok(skip);
                 }
                 Added::Special => self.special.push(self.name(entry.path()).to_owned()),
@@ -300,7 +303,7 @@ impl<'d> Packer<'d> {
         Ok(Packed { file, hash, bytes, entries, special, vanished, dockerfile: None })
     }
 
-    /// The path's name in the pack.
+    /// The name that this path gets in the tar.
     fn name<'p>(&self, path: &'p Path) -> &'p Path {
         path.strip_prefix(self.dir).unwrap_or(path)
     }

@@ -72,7 +72,8 @@ impl Sources {
         Ok(sources)
     }
 
-    /// The blobs of earlier packs that the pipeline names. They are not among [`into_packs`](Self::into_packs).
+    /// The blobs that the pipeline refers to but that were packed on an earlier occasion.
+    /// [`into_packs`](Self::into_packs) does not return them.
     pub fn reused(&self) -> Vec<BlobHash> {
         self.trees.values().flat_map(Tree::reused).cloned().collect()
     }
@@ -121,7 +122,7 @@ impl Sources {
         })
     }
 
-    /// Each directory with what was packed of it.
+    /// Iterates over the source directories and build contexts, each with its packed tar.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &Packed)> {
         let trees = self.trees.iter().map(|((path, _), tree)| (path.as_path(), &tree.packed));
         trees.chain(self.contexts.iter().map(|((path, _), (packed, _))| (path.as_path(), packed)))

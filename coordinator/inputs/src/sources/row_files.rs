@@ -83,7 +83,8 @@ fn find_shards(dir: &Path, pattern: Option<&GlobMatcher>, base: &Directory) -> R
     let depth = bounded.map_or(usize::MAX, |pattern| pattern.split('/').count());
     let walk = walkdir::WalkDir::new(&dir).min_depth(1).max_depth(depth).into_iter();
     let mut shards = Vec::new();
-    // A pattern such as `*.jsonl` says by itself which files have rows.
+    // If the pattern selects a file type, as `*.jsonl` does, trust it and do not filter out files that look like
+    // metadata.
     let names_kind = pattern.is_some_and(|pattern| !pattern.glob().glob().ends_with('*'));
     for entry in walk.filter_entry(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")) {
         base.spend(ENTRY_COST).map_err(RowsError::Read)?;
@@ -107,7 +108,8 @@ fn find_shards(dir: &Path, pattern: Option<&GlobMatcher>, base: &Directory) -> R
 }
 
 fn open(path: &Path, base: &Directory) -> Result<File, RowsError> {
-    // A pipe, such as /dev/stdin, has no canonical path.
+    // Resolve links only in an untrusted project. On the user's own machine, the path may be a pipe such as /dev/stdin,
+    // which has no canonical path.
     let real = if base.is_bounded() { base.follow(path) } else { Ok(path.to_owned()) };
     let file = base.spend(ENTRY_COST).and(real).and_then(File::open).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => {

@@ -67,7 +67,7 @@ impl TarFile {
         }
     }
 
-    /// Adds a file that is not on the disk under this name.
+    /// Adds a file to the tar whose content comes from memory instead of from disk.
     pub(super) fn add_text(&mut self, name: &Path, text: &[u8]) -> io::Result<()> {
         let mut header = Header::new_gnu();
         header.set_mode(0o644);
@@ -111,7 +111,7 @@ fn header(metadata: &Metadata, kind: EntryType) -> Header {
     header.set_mode(metadata.mode() & 0o7777);
     header.set_uid(0);
     header.set_gid(0);
-    // Times before 1970 do not fit the field.
+    // Use 0 for times before 1970, because the tar header cannot hold a negative time.
     header.set_mtime(u64::try_from(metadata.mtime()).unwrap_or(0));
     header.set_size(0);
     header
@@ -124,7 +124,8 @@ struct Exactly<R> {
     stopped: Option<Stopped>,
 }
 
-/// Why there were fewer bytes. Kept here because the tar library does not tell errors of the reader from its own.
+/// Why a file yielded fewer bytes than its tar header declares. The reason is recorded separately, because the tar
+/// library does not distinguish the reader's errors from its own.
 #[derive(Debug)]
 enum Stopped {
     TooShort,

@@ -1,4 +1,5 @@
-//! Packs one source directory: whole, as a [`delta`] to its last pack, or only some of its files.
+//! Packs one source directory. The result holds all files, a [`delta`] with the changes since the directory was last
+//! packed, or a selection of files.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,7 +20,7 @@ use super::pack::{self, Packed};
 /// would cost more than its bytes.
 const INDEXED_BYTES_MIN: u64 = 1 << 20;
 
-/// What a pipeline needs of its packs, and what they may build on.
+/// Options for packing a source directory: what the pipeline requires, and which earlier tars may be reused.
 #[derive(Clone, Copy)]
 pub(super) struct Options<'a> {
     pub(super) with_content: bool,
@@ -34,7 +35,8 @@ pub(super) struct Options<'a> {
 pub(super) struct Tree {
     /// The directory's description for the pipeline, with its path and target left empty.
     pub(super) source: SourceDir,
-    /// The tar that was written now. `source` does not name it if nothing has changed.
+    /// The newly written tar. If no file has changed since the directory was last packed, `source` does not refer to
+    /// this tar.
     pub(super) packed: Packed,
     manifests: Vec<Packed>,
 }
@@ -96,7 +98,7 @@ impl Tree {
         Ok(Self { source, packed, manifests })
     }
 
-    /// The tars that an earlier pack has written.
+    /// The hashes of the tars that are reused from an earlier packing of this directory.
     pub(super) fn reused(&self) -> impl Iterator<Item = &BlobHash> {
         let tars = self.source.blob.iter().chain(self.source.deltas.iter().map(|delta| &delta.tar));
         tars.map(|(hash, _)| hash).filter(|hash| **hash != self.packed.hash)

@@ -60,8 +60,8 @@ pub(super) async fn save(from: &Place, to: &Path) -> io::Result<(Copied, BTreeSe
     Ok((copied, names))
 }
 
-/// Restores every intact file of the backup, even if it exists already, because the existing copy may be damaged. Other
-/// files stay until a cleanup finds that nothing refers to them.
+/// Restores every intact file of the backup, even if it exists already, because the existing copy may be damaged.
+/// Existing files that are not in the backup stay until a cleanup finds that nothing refers to them.
 pub(super) async fn restore(from: &Path, to: &Place) -> io::Result<Copied> {
     let mut copied = Copied::default();
     for (name, bytes) in list(from)? {

@@ -167,8 +167,8 @@ fn begin(dir: &Path, state: &Path, source: &Source) -> Result<fs::File, BackupEr
 
 fn lock(dir: &Path, how: fn(&fs::File) -> Result<(), fs::TryLockError>) -> Result<fs::File, BackupError> {
     let unusable = |error| refused(at(dir)(error), "name the directory of `longshore backup`");
-    // Lock a file, not the directory, because NFS only locks what is open for writing. A read-only backup cannot be
-    // changing, so its directory will do.
+    // Lock a file, not the directory, because NFS only locks what is open for writing. If the lock file cannot be
+    // opened, lock the directory instead. That is enough for a read-only backup, which cannot change.
     let file = fs::File::options().read(true).append(true).create(true).open(dir.join(LOCK));
     let file = file.or_else(|_| fs::File::open(dir)).map_err(unusable)?;
     match how(&file) {

@@ -19,8 +19,9 @@ use crate::store::contents::{Adjustment, Contents, Credentials};
 use crate::store::documents::Kind;
 use crate::store::{Store, postgres_dump};
 
-/// How much a restore raises the epoch, because workers ignore a leader with a lower epoch than they have seen (P21).
-/// The restore also adds one for each second since the backup, so that the epoch exceeds that of an earlier restore.
+/// How much a restore raises the leader epoch. It must be raised because workers ignore a leader whose epoch is lower
+/// than one they have seen (P21). The restore adds a further 1 for each second since the backup, so that restoring the
+/// same backup again gives a higher epoch.
 const EPOCHS_SKIPPED: u64 = 1000;
 
 /// The risky actions that the operator allows a restore to take.
@@ -50,7 +51,7 @@ pub struct Restored {
     pub kept_credentials: bool,
     /// Credentials that are valid again, although they may have been revoked or changed since the backup.
     pub revived: Vec<Credential>,
-    /// Credentials in the backup that stay revoked or changed.
+    /// Credentials that are in the backup but were not restored, because they have been revoked or changed since.
     pub not_revived: Vec<Credential>,
     /// Where the replaced SQLite file is now.
     pub replaced: Option<PathBuf>,

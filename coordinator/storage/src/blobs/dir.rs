@@ -20,11 +20,10 @@ pub(crate) const HELD: &str = "held";
 /// The file with the id of the database whose runs refer to the blobs. It is the only file whose content can change.
 pub(crate) const OWNER: &str = "owner";
 
-/// The marker file that ties a directory to the coordinators of one database.
+/// The name of the marker file that shows which database's coordinators share this directory.
 pub const SHARED_BY: &str = "shared-by";
 
-/// The upper limit of the space that uploads of snapshot layers must leave free. Below this limit, they must leave a
-/// tenth of the disk.
+/// Uploads of snapshot layers must leave a tenth of the disk free, or this many bytes if that is less.
 const RESERVE_BYTES_MAX: u64 = 4 << 30;
 
 pub(super) fn has_room(dir: &Path, bytes: u64) -> io::Result<bool> {
@@ -58,7 +57,7 @@ pub(super) fn read_range(dir: &Path, hash: &BlobHash, range: Range<u64>) -> io::
 
 /// Copies a file to a blob. When this returns, the blob, its name and its folder are on disk.
 pub(super) fn place(dir: &Path, hash: &BlobHash, mut file: File) -> io::Result<()> {
-    // As for an upload, the umask decides who may read the file.
+    // Create the file with mode 0666, so that the umask decides who may read it, as it does for uploaded blobs.
     let mut draft =
         tempfile::Builder::new().permissions(Permissions::from_mode(0o666)).tempfile_in(dir.join(INCOMING))?;
     io::copy(&mut file, draft.as_file_mut())?;

@@ -2,8 +2,8 @@
 
 use longshore_protocol::BlobHash;
 
-/// Separates the blob's name from the tenant's hash in the file name of a tenant mark, which is an empty file that
-/// gives a tenant access to a blob.
+/// The separator in the name of a tenant's marker file, between the blob's hash and the tenant's hash. The marker is an
+/// empty file that gives the tenant access to the blob.
 const OF_TENANT: &str = ".of-";
 
 /// A file in a listing. A blob may have several files: its content, a hard link or second copy, and empty marker files.

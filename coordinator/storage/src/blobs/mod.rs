@@ -1,8 +1,9 @@
 //! Blobs: packed source directories and the layers of snapshots, named by the blake3 hash of their bytes, `ab/abcdef…`.
 //!
 //! Blobs are in a directory, or in a [`Bucket`]. With a bucket, the directory holds uploads until their hash is
-//! checked, and what was stored there before is still found. The worker of `longshore run` reads the directory itself.
-//! Other workers use HTTP, and can access only the blobs of their [`tenants`].
+//! checked, and blobs that were stored in the directory before the bucket was configured can still be read. The worker
+//! of `longshore run` reads the directory itself. Other workers use HTTP, and can access only the blobs of their
+//! [`tenants`].
 
 mod bucket;
 mod bucket_http;
@@ -87,7 +88,8 @@ pub struct Blobs {
     dir: PathBuf,
     bucket: Option<Bucket>,
     bytes_max: u64,
-    /// Prevents a blob from being renewed between the check of its age and its removal.
+    /// A lock that prevents a blob's upload time from being refreshed after a cleanup has checked its age but before
+    /// the cleanup deletes it.
     removing: Arc<RwLock<()>>,
 }
 
@@ -113,7 +115,7 @@ impl Blobs {
         Self { dir: dir.to_owned(), bucket: None, bytes_max: 0, removing: Arc::default() }
     }
 
-    /// A directory on the blobs' disk for files of one request.
+    /// The directory for a request's temporary files. It is on the same disk as the blobs.
     pub fn scratch(&self) -> PathBuf {
         self.dir.join(incoming::INCOMING)
     }
@@ -148,11 +150,13 @@ impl Blobs {
         blocking(move || work(&dir, &hash)).await
     }
 
-    /// Counts a blob as uploaded now (P27), and returns its size in bytes; `None` if it does not exist.
+    /// Sets a blob's upload time to now, so that cleanups keep it for longer (P27). Returns its size in bytes, or
+    /// `None` if it does not exist.
     pub async fn renew(&self, hash: &BlobHash) -> Result<Option<u64>, BlobError> {
         let _renewing = self.removing.read().await;
         match &self.bucket {
-            // A blob that is only in the directory is uploaded again: other coordinators may not have it.
+            // Look only in the bucket. A blob that is only in the local directory counts as missing and gets uploaded
+            // again, because other coordinators may not have it.
             Some(bucket) => Ok(bucket.renew(hash).await?),
             None => Ok(self.in_dir(hash, |dir, hash| dir::renew(dir, hash, wall_ms())).await?),
         }

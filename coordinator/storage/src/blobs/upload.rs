@@ -1,4 +1,5 @@
-//! Stores uploads, in constant memory. A blob gets its name once it is complete.
+//! Stores uploads in constant memory. An upload is written to a temporary file, and is stored under its hash once it is
+//! complete.
 
 use std::fmt::Display;
 use std::io;
@@ -19,7 +20,7 @@ use crate::reserve::Room;
 /// Each time this many bytes of a layer have arrived, free space is checked and write-back to the disk starts.
 const CHECK_EVERY_BYTES: u64 = 16 * 1024 * 1024;
 
-/// A complete upload that has no name yet.
+/// A complete upload that is still in its temporary file.
 struct Received {
     incoming: Incoming,
     file: File,
@@ -44,7 +45,8 @@ impl Blobs {
         if bytes > self.bytes_max { Err(BlobError::TooLarge { bytes_max: self.bytes_max }) } else { Ok(()) }
     }
 
-    /// Stores a blob if it has this hash. `false` if it existed before.
+    /// Stores an uploaded blob after checking that its content matches `hash`. Returns `false` if the blob already
+    /// existed.
     pub async fn put<E: Display>(
         &self,
         hash: &BlobHash,
@@ -147,8 +149,8 @@ impl Blobs {
     }
 }
 
-/// Writes what has arrived of a layer while more arrives, so that the last sync is short. The caller must check the
-/// result: the kernel reports a failed write only once.
+/// Flushes the received part of a snapshot layer to disk while the upload continues, so that the final sync is short.
+/// The caller must check the result, because the kernel reports a failed write only once.
 async fn write_back(file: File) -> io::Result<()> {
     file.sync_data().await
 }

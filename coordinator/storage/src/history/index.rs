@@ -30,7 +30,7 @@ pub struct Listing {
     pub is_complete: bool,
 }
 
-/// What this process knows of the stores.
+/// This process's in-memory cache of the run summaries in the machine's stores.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     /// The index entry of each run. `None` until `index.json` is read.

@@ -48,7 +48,7 @@ pub struct History {
 /// The command that writes a run's store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// `longshore run`, or `longshore retry` after it.
+    /// The store is written by `longshore run`, or by a later `longshore retry` of that run.
     Run,
     /// `longshore up`.
     Up,
@@ -81,7 +81,8 @@ impl History {
         self.runs_dir().join(format!("{run}.db"))
     }
 
-    /// The runs of `longshore run`, newest first: their ids begin with their time.
+    /// Lists the runs that `longshore run` has stored, newest first. They are sorted by id, because an id begins with a
+    /// timestamp.
     pub fn runs_with_store(&self) -> io::Result<Vec<RunId>> {
         let mut runs: Vec<RunId> = runs_in(&self.runs_dir(), ".db")?.collect();
         runs.sort_unstable_by(|a, b| b.cmp(a));
@@ -113,7 +114,7 @@ impl History {
         self.up_dir().join("address")
     }
 
-    /// The URL of the `longshore up` that runs now.
+    /// The URL of the currently running `longshore up`, if there is one.
     pub fn up_address(&self) -> Option<String> {
         let file = self.up_address_file();
         is_locked(&file).then(|| fs::read_to_string(&file).ok())?

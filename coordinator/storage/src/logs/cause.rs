@@ -8,7 +8,7 @@ const LINE_CHARS_MAX: usize = 400;
 pub struct Cause {
     /// The number of the error's line, from 1.
     pub line: u64,
-    /// Whether the line is a tool's own error, and not just a line with a word such as `error:`.
+    /// Whether the line matches the error format of a known tool, and does not merely contain a word such as `error:`.
     pub is_certain: bool,
     /// The error's line, with a few lines before and after it.
     pub context: Vec<PlainLine>,

@@ -21,8 +21,8 @@ use crate::store::{Store, StoreError};
 /// thousand chunks.
 pub const CHUNK_BYTES: u64 = 1024 * 1024;
 
-/// How many logs are sealed concurrently. Each task holds the log's unsealed lines in memory, and uses one of the
-/// store's connections while it reads. Hundreds of logs of a fleet may be due at the same time.
+/// How many logs are moved into chunk files concurrently. A limit is needed because hundreds of logs may be due at
+/// once. Each task holds its log's lines in memory, and uses one of the store's connections while it reads them.
 const SEALS_MAX: usize = 2;
 
 /// The folder of all chunks.
@@ -50,7 +50,7 @@ pub struct Sealed {
     pub raw_bytes: u64,
 }
 
-/// Why a chunk cannot be sealed or opened.
+/// Why a log chunk file cannot be written or read.
 #[derive(Debug, thiserror::Error)]
 pub enum ChunkError {
     /// The store failed.
@@ -104,7 +104,8 @@ impl ChunkFiles {
     }
 
     /// Writes as many full chunks as the lines allow. The remaining lines stay in the store. A chunk takes effect once
-    /// its index row is saved. After a crash in between, sealing again writes the same files.
+    /// its index row is saved. If the process crashes before that row is saved, the next call writes the same files
+    /// again.
     pub async fn seal(&self, store: &dyn Store, order: &SealOrder) -> Result<Vec<(ChunkRow, Sealed)>, ChunkError> {
         // Acquiring cannot fail, because the semaphore is never closed. A failure would only let one more task run
         // concurrently.
@@ -158,7 +159,7 @@ impl ChunkFiles {
         self.bucket.as_ref().map_or(self.blob_dir.as_path(), |bucket| Path::new(bucket.url())).join(name)
     }
 
-    /// The output of a chunk.
+    /// Reads a chunk file and unpacks the log output in it.
     pub async fn open(
         &self,
         run: RunId,
@@ -178,8 +179,8 @@ impl ChunkFiles {
         first_line: u64,
         lines: u64,
     ) -> Result<Vec<u8>, ChunkError> {
-        // The client must be able to unpack the chunk. Damage is found here, so that the log can show a gap in its
-        // place.
+        // Check that the chunk can be unpacked before sending it to the client. If damage is found here, the log can
+        // show a gap in place of the chunk.
         let check = move |packed: Vec<u8>| match count(&packed)? {
             found if found == lines => Ok(packed),
             found => Err(StoreError::Unreadable { what: "a log", why: format!("{found} lines, not {lines}") }),

@@ -15,7 +15,8 @@ use super::scan;
 /// How many lines at the end of a log are searched for the error. At 60 bytes per line, one scan covers them.
 const SEARCHED_LINES: u64 = 500_000;
 
-/// If the lines are too long for one scan to reach the end, this many last lines are searched too.
+/// One scan reads a limited number of bytes, and may stop before the end of a log with long lines. In that case, this
+/// many lines at the end of the log are searched too.
 const END_LINES: u64 = 10_000;
 
 /// How many last lines an excerpt shows if no error was found.

@@ -14,7 +14,8 @@ use super::panics::{self, Panics};
 const BEFORE: usize = 3;
 const AFTER: usize = 7;
 
-/// Patterns that a specific tool prints only for errors. A Rust panic ranks equally if [`Panics`] finds it unexpected.
+/// Patterns that a specific tool prints only for errors. A Rust panic also counts as a certain error, if [`Panics`]
+/// finds that no test expected it.
 const CERTAIN: [&str; 19] = [
     r"^\S+:\d+(:\d+)?: (fatal )?error\b",              // gcc, clang, javac, mypy
     r"^\S+\(\d+(,\d+)?\): (fatal )?error\b",           // tsc, the compilers of .NET

@@ -12,8 +12,8 @@ use super::chunks::{CHUNK_BYTES, SealOrder, Sealed};
 use crate::store::batch::{Batch, ChunkRow, LogEnd, LogRow, RowContent};
 use crate::store::recover::OpenLog;
 
-/// The approximate maximum size of a row. Rows are small because readers load a page of rows at once, and a chunk ends
-/// between two rows.
+/// The approximate maximum size of a database row of log output. Rows are kept small because readers load many rows at
+/// once, and because a chunk file can end only at a row boundary.
 const ROW_BYTES: usize = 256 * 1024;
 
 /// How many bytes of a log's last line are kept: enough to tell errors apart.
@@ -35,9 +35,10 @@ pub struct OpenLogs {
     open: BTreeMap<Key, OpenEnd>,
     /// Closed logs that still have enough lines in the store to fill a chunk.
     closed: BTreeMap<Key, OpenEnd>,
-    /// Logs with lines that are in no batch yet.
+    /// The logs with new lines that have not been added to a database batch yet.
     unwritten: BTreeSet<Key>,
-    /// Logs that are long enough for a chunk, until [`OpenLogs::to_seal`] requests their sealing.
+    /// The logs that have enough lines to fill a chunk file. A log stays in this set until [`OpenLogs::to_seal`]
+    /// requests that the chunk be written.
     due: BTreeSet<Key>,
 }
 
@@ -48,7 +49,7 @@ struct OpenEnd {
     /// the store never has more.
     stored: Offsets,
     lines: u64,
-    /// Output that is in no batch yet.
+    /// Output that has not been added to a database batch yet.
     unwritten: Vec<Segment>,
     unwritten_lines: u64,
     /// How many lines are in chunk files.
@@ -57,9 +58,9 @@ struct OpenEnd {
     sealed: Offsets,
     /// The size of the log's rows that are not in a chunk yet.
     open_bytes: u64,
-    /// Whether a task is sealing this log.
+    /// Whether a task is currently moving this log's lines into chunk files.
     sealing: bool,
-    /// The beginning of the line that has not ended, for each stream. INVARIANT: it begins at the stream's `stored`.
+    /// The unfinished last line of each stream. INVARIANT: the line begins at the stream's offset in `stored`.
     partial: Vec<Segment>,
     /// The last non-blank line of stderr, or of stdout if stderr has none. It is lost when the leader changes.
     last_line: Option<(Stream, Vec<u8>)>,
@@ -211,7 +212,8 @@ impl OpenLogs {
         orders
     }
 
-    /// Notes that sealing ended with these chunks on disk. The caller puts them into the batch.
+    /// Records that these chunk files of a log have been written to disk. The caller must add their index rows to the
+    /// batch.
     pub fn sealed(&mut self, claim: &AttemptId, chunks: &[(ChunkRow, Sealed)]) {
         let key = key(claim);
         let Some(end) = self.open.get_mut(&key).or(self.closed.get_mut(&key)) else { return };
@@ -221,7 +223,8 @@ impl OpenLogs {
             end.sealed = sealed.after;
             end.open_bytes = end.open_bytes.saturating_sub(sealed.raw_bytes);
         }
-        // After a failure there are no chunks. Then the next line triggers the retry, which avoids a tight loop.
+        // If enough lines remain, schedule another chunk, unless writing has just failed (`chunks` is empty). After a
+        // failure, the next log line triggers the retry, which avoids a tight loop.
         if !chunks.is_empty() && end.open_bytes >= CHUNK_BYTES {
             self.due.insert(key);
         } else {
@@ -229,7 +232,8 @@ impl OpenLogs {
         }
     }
 
-    /// Forgets a run that is done. Only logs of attempts that nobody claimed can still be open.
+    /// Removes a finished run's logs from memory. At this point, a log can still be open only if no worker ever claimed
+    /// its attempt.
     pub fn forget_run(&mut self, run: RunId) {
         let first = (run, ExecutionId(uuid::Uuid::nil()), Attempt(0));
         let keys: Vec<Key> = self.open.range(first..).map(|(key, _)| *key).take_while(|key| key.0 == run).collect();
@@ -240,7 +244,7 @@ impl OpenLogs {
 }
 
 impl OpenEnd {
-    /// Adds a segment that begins where its stream ends.
+    /// Appends a segment of output. The segment must begin exactly where the accepted output of its stream ends.
     fn add(&mut self, run: Segment) {
         *self.stored.of_mut(run.stream) = run.end();
         self.lines += run.count();

@@ -54,7 +54,8 @@ impl Screen {
             let gone = std::mem::replace(&mut self.rows[self.cursor], n);
             self.hide(gone);
         } else {
-            // This line only moves the cursor past the row, without overwriting it.
+            // Hide this blank line and keep the earlier text. The line only moves the cursor past the terminal row,
+            // without overwriting it.
             self.hide(n);
         }
         if self.rows.len() > HEIGHT {

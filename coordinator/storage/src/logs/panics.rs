@@ -16,9 +16,9 @@ const SUSPECTS_MAX: usize = 200;
 #[derive(Default)]
 pub(super) struct Panics {
     suspects: Vec<Suspect>,
-    /// Whether each test has passed, by its name, which is also that of its thread.
+    /// Whether each test has passed, by test name. A Rust test's thread has the same name as the test.
     verdicts: HashMap<String, bool>,
-    /// The test whose line was interrupted by its own output.
+    /// The running test, if it printed output between its `test NAME ...` prefix and its result.
     running: Option<String>,
     /// The line at which the current test program began.
     program: Option<u64>,
@@ -38,7 +38,8 @@ impl Panics {
         if let Some((thread, _)) = line.strip_prefix("thread '").and_then(|rest| rest.split_once("' ")) {
             let verdict = self.verdicts.get(thread).copied();
             let room = SUSPECTS_MAX + usize::from(verdict == Some(false));
-            // A test of an earlier program may have had the same name, so even a panic of a passed test is kept.
+            // Drop the panics of passed tests only when the list is full. Until then keep them, because the "passed"
+            // result may belong to a test of the same name in an earlier test program.
             if self.suspects.len() >= SUSPECTS_MAX {
                 self.suspects.retain(|it| self.verdicts.get(&it.thread) != Some(&true));
             }

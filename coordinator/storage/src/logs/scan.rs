@@ -1,4 +1,5 @@
-//! Reads through one log, to search it or to outline it. Each call reads a limited part, and says where to go on.
+//! Scans one log to search for text or to build its outline. Each call reads a limited amount, and returns the line at
+//! which the next call should continue.
 
 use longshore_wire::logs::parts::LogPart;
 use longshore_wire::logs::{LogMark, LogMatches, LogOutline};

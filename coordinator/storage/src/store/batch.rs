@@ -28,17 +28,17 @@ pub struct Batch {
     pub runs: Vec<RunRow>,
     /// Steps that changed.
     pub steps: Vec<StepRow>,
-    /// The changed steps of data rows, without duplicates.
+    /// The per-row step results that have changed, without duplicates.
     pub results: Vec<ResultRow>,
     /// Messages to publish.
     pub outbox: Vec<OutboxRow>,
-    /// Messages that were confirmed or returned, and leave the outbox.
+    /// The ids of the messages to delete from the outbox, because the broker has confirmed or returned them.
     pub outbox_done: Vec<i64>,
     /// Logs of new attempts.
     pub logs: Vec<NewLog>,
     /// Lines and gaps of logs.
     pub log_rows: Vec<LogRow>,
-    /// The new ends of logs that grew or were closed. The last one of each log counts.
+    /// The new end positions of logs that grew or were closed. If a log appears several times, its last entry wins.
     pub log_ends: Vec<LogEnd>,
     /// Chunks whose file is on disk.
     pub chunks: Vec<ChunkRow>,
@@ -52,9 +52,9 @@ pub struct Batch {
     pub documents: DocumentChanges,
     /// Deletes a limited number of the documents that have expired by this time, before `documents` is written.
     pub expire_documents: Option<Millis>,
-    /// Runs that are deleted, after all of the above: journal entries, views, results, logs, and the cache records of
-    /// those logs. A very large run may be deleted only in part, cache records first. Repeat the deletion until the run
-    /// is unknown.
+    /// The runs to delete, after the batch's other changes are written. This deletes their journal entries, views,
+    /// results, logs, and the cache records of those logs. A very large run may be deleted only in part, cache records
+    /// first. Repeat the deletion until the run is unknown.
     pub deleted: Vec<RunId>,
 }
 
@@ -78,21 +78,21 @@ pub struct EntryRow {
     pub entry: Entry,
 }
 
-/// A run in the read table.
+/// A run's row in the table that the API reads.
 #[derive(Debug)]
 pub struct RunRow {
     /// The number of this change.
     pub change: u64,
-    /// The run as people see it.
+    /// The run as the API shows it.
     pub summary: RunSummary,
-    /// Hash of the submitted pipeline, which distinguishes a repeated submit from another run. Only the first row of a
-    /// run sets it.
+    /// The hash of the submitted pipeline. It distinguishes a repeated submission from a different run with the same
+    /// id. It is set only the first time that a run is written.
     pub pipeline_hash: String,
     /// Whether the run is settled and all its logs are closed.
     pub done: bool,
 }
 
-/// A step in the read table.
+/// A step's row in the table that the API reads.
 #[derive(Debug)]
 pub struct StepRow {
     /// The number of this change.
@@ -101,7 +101,7 @@ pub struct StepRow {
     pub run: RunId,
     /// The step's index in the pipeline.
     pub index: usize,
-    /// The step as people see it.
+    /// The step as the API shows it.
     pub view: StepView,
 }
 
@@ -110,7 +110,7 @@ pub struct StepRow {
 pub struct ResultRow {
     /// The run.
     pub run: RunId,
-    /// The step as people see it.
+    /// The result as the API shows it.
     pub view: RowView,
     /// The journal entries of the data row. Set only for the step with `for_each`, once the row has finished.
     pub journal: Option<RowJournal>,
@@ -151,11 +151,11 @@ pub enum OutboxAbout {
 pub struct NewLog {
     /// The attempt.
     pub claim: AttemptId,
-    /// The name of the step or rebuild.
+    /// The log's name. This is the step's name, or a separate name if the step runs again to rebuild its snapshot.
     pub step: StepName,
 }
 
-/// Some lines of one log, or the gap at its end.
+/// A database row of a log. It holds either some lines, or a marker for output that is missing at the end of the log.
 #[derive(Debug)]
 pub struct LogRow {
     /// The number of this change.

@@ -8,7 +8,7 @@ use longshore_core::view::RunSummary;
 pub struct Contents {
     /// The database's id, which its backups share.
     pub id: String,
-    /// The last epoch that was taken.
+    /// The epoch number of the database's most recent leader.
     pub epoch: u64,
     /// How many runs the database has.
     pub runs: u64,
@@ -21,7 +21,8 @@ pub struct Contents {
 /// The database rows that hold credentials, exactly as they are stored.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
-    /// Tokens, sessions, webhooks, repositories and the limits of secrets: kind, id, expiry and content.
+    /// The documents for tokens, sessions, webhooks, repositories and secret access rules. Each tuple holds the kind,
+    /// id, expiry time and content.
     pub documents: Vec<(String, String, Option<i64>, String)>,
     /// For each secret: its tenant, its name, when it was set, and its encrypted value.
     pub secrets: Vec<(String, String, i64, String)>,

@@ -69,7 +69,7 @@ pub enum Kind {
     WaitingTrigger,
     /// A commit status that is waiting to be sent to the Git host.
     DueStatus,
-    /// What each ref that points to a commit has reported under one status name.
+    /// The results that different Git refs have reported for the same commit and status name.
     StatusClaims,
     /// The counter that orders a repository's events.
     EventOrder,
@@ -88,7 +88,7 @@ impl Kind {
     }
 }
 
-/// Ties a [`Kind`] to the type of its documents and to the form of their ids.
+/// Ties a [`Kind`] to the type of its documents and to the format of their ids.
 ///
 /// Each kind has exactly one implementation, and all reads and writes go through it.
 pub trait Collection {

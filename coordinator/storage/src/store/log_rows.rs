@@ -8,18 +8,19 @@ use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 pub struct Selection {
     /// Logs of this run.
     pub run: RunId,
-    /// Only the logs of this step, rebuild or data row. `None` selects all steps and their rebuilds, but no data rows.
+    /// Only the logs of this execution, which is a step, a snapshot rebuild or a data row. `None` selects all steps and
+    /// their rebuilds, but no data rows.
     pub execution: Option<ExecutionId>,
     /// Only the log of this attempt.
     pub attempt: Option<Attempt>,
 }
 
-/// A row of a log: some lines, or the gap at its end.
+/// A database row of a log. It holds either some lines, or a marker for output that is missing at the end of the log.
 #[derive(Debug)]
 pub struct StoredRow {
     /// The row's change number, which gives the order in which rows were stored.
     pub change: u64,
-    /// The name of the step or rebuild.
+    /// The log's name. This is the step's name, or a separate name if the step ran again to rebuild its snapshot.
     pub step: StepName,
     /// The execution that wrote the log.
     pub execution: ExecutionId,
@@ -45,13 +46,13 @@ pub enum StoredContent {
     },
     /// Bytes that never arrived.
     Gap(LogGap),
-    /// An empty marker in place of the run's newest log row, when that row belongs to a data row and so is not
-    /// selected. A reader that follows the logs continues after the marker, so it does not scan the same million rows
-    /// at every change.
+    /// An empty marker that only advances the reader's position. It replaces the run's newest stored log output if that
+    /// output is not selected because it comes from a `for_each` data row. Without the marker, a reader that follows
+    /// the logs could scan the same million unselected database rows after every change.
     LeftOut,
 }
 
-/// A row without its lines, to find a position.
+/// The position and line count of a log row, without its content. Used to seek in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowPlace {
     /// The row's change number.

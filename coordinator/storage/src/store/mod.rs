@@ -98,8 +98,8 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The journal's entries about workers, in order.
     fn journal_of_workers(&self) -> Answer<'_, Vec<JournalRow>>;
 
-    /// The entries that would [restore](Self::entries_to_recall) a run, and the run as people see it, both as of one
-    /// moment. `None` if the run is unknown.
+    /// Reads the journal entries that would [restore](Self::entries_to_recall) a run, and the run as the API shows it,
+    /// from one consistent snapshot. Returns `None` if the run is unknown.
     fn journal_and_view(&self, run: RunId) -> Answer<'_, Option<(Vec<JournalRow>, RunState)>>;
 
     /// The last numbers that were assigned to a journal entry, a change and an outbox message.
@@ -118,10 +118,10 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// At most `limit` runs, newest first.
     fn list_runs<'a>(&'a self, filter: &'a RunFilter, limit: u32) -> Answer<'a, Vec<RunSummary>>;
 
-    /// A run with its steps, as of one moment.
+    /// Reads a run and its steps from one consistent snapshot.
     fn run(&self, run: RunId) -> Answer<'_, Option<RunState>>;
 
-    /// What a run was submitted with; `None` if it is unknown.
+    /// The pipeline hash and the tenant with which a run was submitted. `None` if the run is unknown.
     fn submitted(&self, run: RunId) -> Answer<'_, Option<Submitted>>;
 
     /// A run without its steps, and whether it is done.
@@ -138,8 +138,9 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// Both are read from one snapshot.
     fn changes_after(&self, run: RunId, change: u64) -> Answer<'_, (Vec<(u64, Changed)>, bool)>;
 
-    /// At most `limit` rows of logs from change `from` on, in order. If a whole run is selected, the logs of data rows
-    /// are left out, except for a [mark](log_rows::StoredContent::LeftOut) at the end.
+    /// Reads at most `limit` log rows in order, starting at the change number `from`. If a whole run is selected, the
+    /// logs of `for_each` data rows are left out. A [marker](log_rows::StoredContent::LeftOut) at the end lets the
+    /// reader skip past them.
     fn log_rows<'a>(&'a self, of: &'a Selection, from: u64, limit: u32) -> Answer<'a, Vec<StoredRow>>;
 
     /// The row that holds a line of one log. If the log is shorter, its last row.
@@ -158,13 +159,15 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The whole journal of one run, for tests and for people.
     fn entries_of(&self, run: RunId) -> Answer<'_, Vec<Entry>>;
 
-    /// The cache records that exist for these keys, in any order. For the writer, which must not wait for readers.
+    /// The cache records that exist for these keys, in any order. Uses the writer's connection, so that the writer does
+    /// not wait behind other reads.
     fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>>;
 
     /// At most `limit` cache records whose snapshots were pushed, in the order of their keys.
     fn pushed_records<'a>(&'a self, after: Option<&'a CacheKey>, limit: u32) -> Answer<'a, Vec<CacheRecord>>;
 
-    /// A tenant's secret. For the writer, which must not wait for readers.
+    /// Reads a tenant's encrypted secret. Uses the writer's connection, so that the writer does not wait behind other
+    /// reads.
     fn secret<'a>(&'a self, tenant: &'a str, name: &'a str) -> Answer<'a, Option<Sealed>>;
 
     /// The names of a tenant's secrets, each with the time at which it was set.
@@ -207,8 +210,8 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// How many messages are in the outbox.
     fn outbox_rows(&self) -> Answer<'_, u64>;
 
-    /// Who leads: the `holder` of the epoch, or `None` if it was released or has lapsed. Also a cheap check that the
-    /// store answers.
+    /// Returns the current leader, as the `holder` string that it gave when it took the epoch. Returns `None` if the
+    /// epoch was released or has expired. This call also serves as a cheap health check of the store.
     fn leader(&self) -> Answer<'_, Option<String>>;
 
     /// Closes the store. Its methods fail afterwards.
@@ -218,7 +221,7 @@ pub trait Store: std::fmt::Debug + Send + Sync {
 /// Why the store could not do something.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// Another process has taken the epoch. Nothing was written (P21).
+    /// Another process has become the leader. Nothing was written (P21).
     #[error("epoch {0} no longer leads")]
     Deposed(Epoch),
     /// The database's own error: a full disk, a damaged file, a lost connection.

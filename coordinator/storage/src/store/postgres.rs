@@ -20,8 +20,8 @@ use super::migrations::{POSTGRES, migrator};
 type Db = Postgres;
 
 /// Begins a write transaction. Updating the epoch's row locks that row, which fences off a deposed leader (P21) and is
-/// all the isolation that the writer needs. The level is explicit in case the server has a stricter default. There, the
-/// second of two writers would fail instead of seeing the first writer's update.
+/// all the isolation that the writer needs. The level is explicit in case the server has a stricter default. With a
+/// stricter level, the second of two writers would fail instead of seeing the first writer's update.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
 /// Begins a read transaction, in which all queries see the same snapshot.
@@ -30,8 +30,8 @@ const BEGIN_READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY";
 /// The error code `lock_not_available`. It means that another process has locked the epoch's row, and so is the leader.
 const LOCKED: &str = "55P03";
 
-/// How long a leader or a standby waits for an answer. Another coordinator can take over after 3 s without a renewal
-/// (P21). The remaining time is for the largest run, which takes two seconds to write.
+/// How long a leader or a standby waits for the database to respond to a write. The timeout covers the 3 s after which
+/// another coordinator can take over (P21), plus ample time to write the largest run, which takes two seconds.
 const WRITE_MAX: Option<Duration> = Some(Duration::from_secs(10));
 
 /// The timeout for a read. Reading the journal of a million steps takes a fraction of this time. A timeout is needed
@@ -69,9 +69,9 @@ const PING_MAX: Duration = Duration::from_secs(2);
 /// How many times [`check_sessions`] compares two connections. Each comparison takes three round trips.
 const SESSION_ROUNDS: u32 = 3;
 
-/// Settings of the writer's sessions. The server ends a transaction that is idle for 2 s: its client is frozen or gone,
-/// and the epoch lapses after 3 s. A standby waits for the lock as long as the epoch takes to lapse. No statement of
-/// ours takes 10 s.
+/// Timeouts for the writer's database sessions. The server ends a transaction that is idle for 2 s, because its client
+/// must be frozen or gone. That frees the lock before leadership expires after 3 s. A standby waits up to those 3 s for
+/// the lock. No statement should take as long as 10 s.
 const WRITER_SESSION: &str = "SET idle_in_transaction_session_timeout = '2s'; SET lock_timeout = '3s'; \
                               SET statement_timeout = '10s'; SET synchronous_commit = on";
 
@@ -150,8 +150,8 @@ impl PostgresStore {
         Self { writer: pool(address, WRITERS, WRITER_SESSION), readers: pool(address, READERS, READER_SESSION) }
     }
 
-    /// Returns the marker that identifies the directory which this database's coordinators share. If the database has
-    /// no marker yet, stores `mine`.
+    /// Returns the marker that identifies the coordinators' shared directory. If the database has no marker yet, stores
+    /// `mine` as the marker.
     pub async fn shared_marker(&self, mine: &str) -> Result<String, StoreError> {
         sqlx::query("INSERT INTO directory (id, marker) VALUES (1, $1) ON CONFLICT (id) DO NOTHING")
             .bind(mine)

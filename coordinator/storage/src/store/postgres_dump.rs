@@ -1,5 +1,5 @@
-//! Copies our tables of a Postgres database to files and back, by `COPY`. `pg_dump` would have to be installed, and as
-//! new as the server.
+//! Copies Longshore's Postgres tables to files and back, using `COPY`. `pg_dump` is not used, because it would have to
+//! be installed in a version at least as new as the server.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use super::contents::{Adjustment, Contents};
 use super::migrations::{POSTGRES, migrator};
 use super::postgres::{PostgresAddress, PostgresStore};
 
-/// How many migrations the tables have had; `None` if there are none.
+/// How many migrations have been applied. `None` if the database has no Longshore tables.
 pub(crate) async fn version(database: &mut PgConnection) -> Result<Option<usize>, StoreError> {
     let exists = sqlx::query_scalar("SELECT to_regclass('_sqlx_migrations') IS NOT NULL");
     if !exists.fetch_one(&mut *database).await? {
@@ -23,7 +23,7 @@ pub(crate) async fn version(database: &mut PgConnection) -> Result<Option<usize>
     Ok(usize::try_from(taken).ok().filter(|taken| *taken > 0))
 }
 
-/// Writes a file for each table into `dir`, as of one moment. Returns their [`version`].
+/// Writes each table to a file in `dir`, from one consistent snapshot. Returns the schema [`version`].
 pub(crate) async fn dump(address: &PostgresAddress, dir: &Path) -> Result<usize, StoreError> {
     let mut connection = address.connect().await?;
     let mut database = connection.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;

@@ -32,7 +32,7 @@ impl<'a> ResultQuery<'a> {
     }
 }
 
-/// Which rows, and in which order. Keys are ordered by their bytes.
+/// Selects data rows and their sort order. Keys are compared bytewise.
 #[derive(Clone, Copy, Debug)]
 pub enum Rows<'a> {
     /// All rows, or the rows in one state, sorted by number and repeat.
@@ -42,11 +42,12 @@ pub enum Rows<'a> {
     ByDuration(Option<RowState>),
     /// The rows whose key has this prefix, sorted by key and repeat.
     ByKey(&'a str),
-    /// The rows with one of these keys, of all repeats or of one, sorted by key and repeat. At most 1,000 keys.
+    /// The rows that have one of these keys, sorted by key and repeat. At most 1,000 keys are allowed. The second field
+    /// limits the rows to one repeat number.
     WithKeys(&'a [&'a str], Option<u32>),
 }
 
-/// Whether a row is open, or how it counts.
+/// The state of a data row: either unfinished (`open`), or the verdict with which it finished.
 #[derive(
     Clone,
     Copy,
@@ -63,19 +64,19 @@ pub enum Rows<'a> {
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum RowState {
-    /// It passed.
+    /// The row passed.
     Passed,
-    /// It failed by the user's fault.
+    /// The row failed because of the user's code or settings.
     Failed,
-    /// The fleet could not run it.
+    /// The row could not run because of an infrastructure failure.
     Infra,
-    /// It declared itself unscored.
+    /// The row's command reported that its result must not count in the score.
     Unscored,
-    /// Its `when` is false.
+    /// The row was skipped because its `when` condition is false.
     Skipped,
-    /// It was cancelled.
+    /// The row was cancelled.
     Cancelled,
-    /// It has begun, and has no result yet.
+    /// The row has started, and has no result yet.
     Open,
 }
 

@@ -10,7 +10,8 @@ use longshore_protocol::{RunId, StepName};
 use super::recover::JournalRow;
 use super::{Store, StoreError, from_json, to_json};
 
-/// The zstd level. The single writer compresses each row, so speed counts. Higher levels gain little on two kilobytes.
+/// The zstd compression level. It is low because the store's only writer compresses every data row's entries, so speed
+/// matters. Higher levels gain little on about two kilobytes of input.
 const LEVEL: i32 = 1;
 
 /// The compressed journal entries of all steps of one data row, from `RowOpened` up to but excluding `RowClosed`.
@@ -44,11 +45,13 @@ impl RowJournal {
 }
 
 impl dyn Store + '_ {
-    /// The entries that explain a step: those that [restore its run](Store::entries_to_recall). For a finished data
-    /// row, the row's archived entries are added, and all later entries are left out.
+    /// Returns the journal entries that are needed to explain a step's state. These are the entries that [restore its
+    /// run](Store::entries_to_recall). If the step is a finished data row, the row's archived entries are added, and
+    /// entries from after the row finished are left out.
     pub async fn entries_of_step(&self, run: RunId, step: &StepName) -> Result<Vec<(Millis, Entry)>, StoreError> {
         let Some((member, id)) = RowId::of_name(step.as_str()) else { return self.entries_to_recall(run).await };
-        // Read the journal first. A row that closes in between then appears in both reads instead of in neither.
+        // Read the journal before the row's archived entries. If the row finishes between the two reads, its entries
+        // are then seen twice instead of being missed.
         let Some((rows, shown)) = self.journal_and_view(run).await? else { return Ok(Vec::new()) };
         let head = shown.view.steps.into_iter().find(|view| view.step == member).and_then(|view| view.rows);
         let stored = match head {

@@ -30,7 +30,7 @@ impl RunFilter {
     /// The labels in whose values a search looks.
     pub const SEARCHED_LABELS: [&str; 3] = ["branch", "tag", "commit"];
 
-    /// The runs with all of these keys and values.
+    /// A filter for the runs that have all of these labels.
     pub fn labelled<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         Self { labels: labels.into_iter().map(|(key, value)| format!("{key}={value}")).collect(), ..Self::default() }
     }
@@ -58,17 +58,17 @@ impl RunFilter {
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum RunPhase {
-    /// It is not settled.
+    /// The run has not finished.
     Open,
     /// Every step passed.
     Passed,
-    /// A step failed by the user's fault.
+    /// A step failed because of the user's code or settings.
     Failed,
-    /// It took longer than its timeout.
+    /// The run exceeded its timeout.
     TimedOut,
     /// The fleet could not run a step.
     Infra,
-    /// The user cancelled it.
+    /// The user cancelled the run.
     Cancelled,
 }
 
@@ -134,7 +134,7 @@ pub struct RunState {
     pub done: bool,
 }
 
-/// A changed row of the read tables.
+/// The new state of a run or a step that has changed.
 #[derive(Debug)]
 pub enum Changed {
     /// The run itself.
@@ -143,7 +143,8 @@ pub enum Changed {
     Step(StepView),
 }
 
-/// What a known run was submitted with. Distinguishes a repeated submit from another run.
+/// The pipeline hash and tenant of an existing run. They distinguish a repeated submission from a different run with
+/// the same id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Submitted {
     /// Hash of the pipeline.

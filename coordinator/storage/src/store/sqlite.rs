@@ -105,7 +105,8 @@ impl SqliteStore {
         Ok(Self { writer: readers.clone(), readers })
     }
 
-    /// Writes all tables as of one moment to a new file, whatever their version. Others may go on writing.
+    /// Copies a consistent snapshot of all tables to a new file. This works for any schema version, and other processes
+    /// can keep writing meanwhile.
     pub(crate) async fn dump(&self, file: &Path) -> Result<(), StoreError> {
         sqlx::query("VACUUM INTO $1").bind(file.to_string_lossy()).execute(&self.readers).await?;
         Ok(())

@@ -1,4 +1,4 @@
-//! A log line by line, as clients get it.
+//! The events with which a log is streamed to clients, one line at a time.
 
 use longshore_core::view::Missing;
 use longshore_protocol::output::{Ending, LineData, Stream};

@@ -26,7 +26,8 @@ pub struct LogLines {
 pub struct LogExcerpt {
     /// The number of the first line that looks like an error, if any.
     pub cause: Option<u64>,
-    /// Whether the line at `cause` is a tool's own error, and not just a line with a word such as `error:`.
+    /// Whether the line at `cause` matches the error format of a known tool, and does not merely contain a word such as
+    /// `error:`.
     pub is_certain: bool,
     /// The lines around `cause`, followed by the log's last lines.
     pub lines: Vec<ExcerptLine>,
@@ -37,7 +38,7 @@ pub struct LogExcerpt {
 pub struct ExcerptLine {
     /// The line number, from 1. Absent for a note about omitted or lost lines.
     pub n: Option<u64>,
-    /// Its text.
+    /// The line's text.
     pub text: String,
 }
 
@@ -46,7 +47,7 @@ pub struct ExcerptLine {
 pub struct LogMatches {
     /// The line numbers, from 1.
     pub lines: Vec<u64>,
-    /// If the rest of the log was not searched: the `from` of the next request.
+    /// The value to pass as `from` to continue the search. Set only if part of the log has not been searched yet.
     pub next: Option<u64>,
 }
 
@@ -60,7 +61,7 @@ pub struct LogOutline {
     pub overwritten: Vec<[u64; 2]>,
     /// The line after the last one that was read.
     pub end: u64,
-    /// Whether the log has more lines: ask again from `end`.
+    /// Whether the log has more lines. If so, send another request that starts at the line `end`.
     pub more: bool,
 }
 

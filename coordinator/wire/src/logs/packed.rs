@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 const PACKED_BYTES_MIN: usize = 4 * 1024;
 
 /// The zstd compression level. It compresses about 400 MB/s to a fifth of the size. zstd's default level takes twice as
-/// long to save another tenth. The methods of level 4 and above are not compiled (`.cargo/config.toml`): zstd would
-/// silently use a weaker one.
+/// long to save another tenth. Do not use level 4 or above: their algorithms are left out of the build
+/// (`.cargo/config.toml`), so zstd would silently use a weaker algorithm.
 const LEVEL: i32 = 1;
 
 /// The first bytes of a zstd frame. Text never begins with them.

@@ -2,8 +2,9 @@
 //! this format if the client accepts [`MEDIA_TYPE`].
 //!
 //! A part is a line of JSON with its `type`, its `place` and other fields, followed by as many bytes as `bytes` says:
-//! [packed](crate::logs::packed) lines for `lines`, none for other types. An empty line keeps the connection alive. A
-//! client that was cut off continues after a place with `Last-Event-ID`, as with server-sent events.
+//! [packed](crate::logs::packed) lines for `lines`, none for other types. An empty line keeps the connection alive. To
+//! resume after a lost connection, a client sends the last `place` that it received as `Last-Event-ID`, as with
+//! server-sent events.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use longshore_core::view::Missing;
@@ -14,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::event::PartialLine;
 use super::packed::{UnreadableLog, unpack};
 
-/// The media type of parts. A coordinator that does not know it uses another type that the client accepts.
+/// The media type of the log format that sends many lines per part. An older coordinator that does not support it
+/// responds with another type from the client's `Accept` header.
 pub const MEDIA_TYPE: &str = "application/vnd.longshore.log";
 
 /// The size limit for a part's first line. The line holds a few names and numbers, so a coordinator never sends a

@@ -1,4 +1,4 @@
-//! Logs as plain text. The rest of an unfinished line is written where its beginning ended.
+//! Renders logs as plain text. An unfinished line is written at once, and is continued when the rest of it arrives.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ use super::event::PartialLine;
 pub struct Text {
     /// How many bytes of each unfinished line were written.
     begun: BTreeMap<Key, usize>,
-    /// The unfinished line at the end of the text, and the byte offset in the current piece at which that line stops.
+    /// Set if the written text ends in an unfinished line. Holds the key of that line's stream, and the byte offset in
+    /// the output buffer at which the line stops.
     within: Option<(Key, usize)>,
 }
 
@@ -61,7 +62,7 @@ impl Text {
         self.within = Some((key, out.len()));
     }
 
-    /// Begins a new line for text that no step wrote.
+    /// Starts a new line, so that the caller can write a message of its own that is not step output.
     pub fn own_line(&mut self, out: &mut Vec<u8>) {
         self.leave(true, out);
     }
@@ -84,13 +85,14 @@ impl Text {
             return;
         }
         self.leave(prefix.is_some(), out);
-        // If other lines came in between and the line ends without more text, nothing is missing.
+        // Other output has interrupted the unfinished line. Skip the rest of the line if it has no more text, because
+        // it would only print a prefix on an empty line.
         if prefix.is_none() || !matches!(rest, [] | [b'\n']) {
             push_lines(rest, prefix, out);
         }
     }
 
-    /// Whether the text ends within this line.
+    /// Whether the written text ends with the unfinished line that `key` identifies.
     fn is_at_end(&self, key: &Key, out: &[u8]) -> bool {
         self.within.as_ref().is_some_and(|(within, at)| within == key && *at == out.len())
     }

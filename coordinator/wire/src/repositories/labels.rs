@@ -24,7 +24,8 @@ const ORDER: &str = "longshore.order";
 /// A label that is present if the run gets no secrets because its branch is Dependabot's.
 pub const DEPENDABOT: &str = "longshore.dependabot";
 
-/// The run that this run repeats. A repeated run's commit may be older than the commits of earlier runs.
+/// The label that holds the id of the original run, if this run repeats an earlier one. Such a run can have an older
+/// commit than runs that started before it.
 pub const REPEATS: &str = "longshore.repeats";
 /// The kind of event that started the run, such as `push`.
 pub const EVENT: &str = "event";

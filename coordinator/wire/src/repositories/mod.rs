@@ -26,8 +26,8 @@ pub struct Repository {
     /// The value of the label `longshore.repository` on the repository's runs, if it differs from `name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
-    /// How the Git host identifies the repository. A plain Git remote has no identity. A repository that an older
-    /// release added gets one at the first contact with the Git host.
+    /// How the Git host identifies the repository. A plain Git remote has no identity. If an older version of Longshore
+    /// added the repository, the identity is filled in when the Git host is next contacted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Identity>,
     /// The repository's clone URL.
@@ -125,7 +125,8 @@ pub struct Timer {
     pub due_at_ms: Option<Millis>,
 }
 
-/// The `HOST` of `HOST/OWNER/NAME`, with the Git host's path if it has one.
+/// Returns the `HOST` part of `HOST/OWNER/NAME`. If the Git host is served under a URL path, the result includes that
+/// path.
 pub fn forge_of(name: &str) -> &str {
     name.rsplitn(3, '/').last().unwrap_or_default()
 }
@@ -135,7 +136,8 @@ pub fn id_of(name: &str) -> String {
     blake3::hash(name.to_lowercase().as_bytes()).to_hex()[..16].to_owned()
 }
 
-/// Given the tenant of a repository's forks, returns the tenant of the repository itself.
+/// Pull requests from forks run under a separate tenant. Given the name of that tenant, returns the tenant that owns
+/// the repository.
 pub fn tenant_of_repository(tenant: &str) -> Option<&str> {
     Some(tenant.strip_prefix(FORK_TENANTS)?.split_once('/')?.1)
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// How long a note about a one-time problem is shown.
 pub const SHOWN_MS: Millis = 24 * 60 * 60 * 1000;
 
-/// One thing that went wrong.
+/// A problem with a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Note {
     /// What the note is about.

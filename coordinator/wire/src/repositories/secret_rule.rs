@@ -12,7 +12,8 @@ use super::labels::{BRANCH, EVENT, REPOSITORY, TAG};
 /// the secret.
 const PATTERNS_MAX: usize = 20;
 
-/// Which runs get a secret: those that a push, a schedule or a person has started on one of these branches or tags.
+/// Limits a secret to runs on these branches or tags. The run must have been started by a push, by a schedule or
+/// manually.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SecretRule {

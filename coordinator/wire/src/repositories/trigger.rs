@@ -15,8 +15,8 @@ pub struct Trigger {
     pub id: Uuid,
     /// When the coordinator learned of the event, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
-    /// A number that increases with each event of the repository, even if the clock jumps. 0 while a manual start is
-    /// queued.
+    /// A number that increases with each event of the repository, even if the clock jumps. For a manually started
+    /// event, it is 0 while the event is still queued.
     #[serde(default)]
     pub order: u64,
     /// The kind of event.
@@ -30,7 +30,7 @@ pub struct Trigger {
     pub before: Option<String>,
     /// Who wrote the commit, opened the pull request or started the run.
     pub author: String,
-    /// The commit's first line, or the pull request's title.
+    /// The first line of the commit message, or the pull request's title.
     pub title: String,
     /// The event's pull request, if any.
     pub pull: Option<Pull>,
@@ -44,8 +44,8 @@ pub struct Trigger {
     pub started: Vec<Started>,
     /// Why the event matched no pipeline file.
     pub reason: Option<String>,
-    /// Whether the policy has refused a pipeline file of this untrusted pull request. An approval tries that file
-    /// again.
+    /// Whether the policy has refused a pipeline file of this untrusted pull request. If the commit is then approved,
+    /// the coordinator tries to start that pipeline again.
     #[serde(default)]
     pub refused: bool,
 }

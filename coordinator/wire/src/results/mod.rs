@@ -11,10 +11,10 @@ use self::record::Record;
 /// The response to `GET /v1/runs/{run}/steps/{step}/rows`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RowList {
-    /// Rows that have begun. A page that is filtered by both key and verdict may be short or empty even though more
-    /// rows follow.
+    /// The data rows that have started. If the request filters by both key and verdict, a page may be short or empty
+    /// even though more rows follow.
     pub rows: Vec<Record>,
-    /// If more may follow: the `cursor` of the next page.
+    /// The `cursor` of the next page, if more rows may follow.
     pub next_cursor: Option<String>,
 }
 
@@ -52,6 +52,6 @@ pub struct ChangeList {
     pub still_fail: u64,
     /// How many rows fail in one run and are missing or unscored in the other run.
     pub not_compared: u64,
-    /// If more may follow: the `cursor` of the next page.
+    /// The `cursor` of the next page, if more changes may follow.
     pub next_cursor: Option<String>,
 }

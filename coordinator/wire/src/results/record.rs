@@ -1,4 +1,4 @@
-//! The result of one repeat of one row in one step.
+//! The result of running one step once for one data row.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use serde_json::{Number, Value};
 /// The largest integer that is reported as a number. JavaScript and spreadsheets round larger integers.
 const EXACT_INTEGER_MAX: u64 = 1 << 53;
 
-/// The result of one repeat of one row in one step.
+/// The result of running one step once for one data row. A row that is repeated has one record for each repeat.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RowRecord")]
 #[expect(clippy::struct_excessive_bools, reason = "independent fields of the API")]
@@ -24,17 +24,17 @@ pub struct Record {
     pub key: String,
     /// Which repeat of the row this is, from 1.
     pub repeat: u32,
-    /// The row's place in its source, from 1.
+    /// The row's position in its data set, counted from 1.
     pub number: u64,
-    /// The name by which logs, outputs and explanations are asked for, such as `solve#17`.
+    /// The step name to use when requesting this row's logs, outputs or explanation, such as `solve#17`.
     pub name: StepName,
-    /// The `kind` of its outcome, such as `timed_out`. `None` while the row is unfinished.
+    /// The `kind` of the row's outcome, such as `timed_out`. `None` while the row is unfinished.
     pub outcome: Option<String>,
     /// How the result counts in the score. `None` while the row is unfinished.
     pub verdict: Option<Verdict>,
     /// The command's exit code, if the row's outcome is `passed` or `failed`.
     pub exit: Option<u8>,
-    /// Human-readable details beyond the outcome's kind and the exit code.
+    /// A human-readable explanation of the outcome, if there is more to say than its kind and the exit code.
     pub reason: Option<String>,
     /// The last line that the row printed, if the row did not pass.
     pub last_line: Option<String>,
@@ -82,7 +82,7 @@ impl Record {
         } = row;
         let usage = view.attempts.last().and_then(|last| last.usage);
         let observed = view.attempts.last().and_then(|last| last.observed.as_ref());
-        // An outcome without a verdict is not final.
+        // Report the outcome only once the row has a verdict, because the outcome is not final before then.
         let outcome = view.outcome.as_ref().filter(|_| verdict.is_some());
         let mut record = Self {
             outcome: outcome.map(|outcome| outcome.word().to_owned()),
@@ -143,12 +143,12 @@ impl Record {
         }
     }
 
-    /// The name and the JSON of each field of the whole row.
+    /// Iterates over all input fields of the data row, as pairs of name and raw JSON.
     pub fn whole_fields(&self) -> impl Iterator<Item = (String, &str)> {
         json_members(self.whole_row.as_deref().unwrap_or_default())
     }
 
-    /// A value as the row wrote it.
+    /// Returns the output value with this name, spelled exactly as the row's command wrote it.
     pub fn written(&self, name: &str) -> Option<Cow<'_, str>> {
         self.as_written.get(name).map(Cow::from).or_else(|| self.values.get(name).map(text_of))
     }
@@ -165,12 +165,13 @@ impl Record {
     }
 }
 
-/// A field or a value without JSON's quotes.
+/// Formats a JSON value as text. A string is returned without quotes.
 pub fn text_of(value: &Value) -> Cow<'_, str> {
     value.as_str().map_or_else(|| value.to_string().into(), Cow::Borrowed)
 }
 
-/// Parses a value as a number if it is written as in JSON or as `bc` writes fractions (`.5`), and a double can hold it.
+/// Parses an output value as a number. Accepts JSON number syntax, and fractions without a leading zero (`.5`), which
+/// `bc` prints. Returns `None` if a double cannot hold the number.
 pub(super) fn number(text: &str) -> Option<Number> {
     let (sign, unsigned) = text.split_at(usize::from(text.starts_with('-')));
     let is_json =

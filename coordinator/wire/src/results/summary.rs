@@ -1,4 +1,4 @@
-//! The scores of a step with rows.
+//! The scores of a step that runs once for each data row.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,8 @@ pub struct Summary {
     pub pending: u64,
     /// The scores over all rows.
     pub scores: Scores,
-    /// With `by`: the scores for each value of that field, in order of first appearance. At most 1,000 groups.
+    /// If the request names a field in `by`, the scores for each value of that field, in order of first appearance. At
+    /// most 1,000 groups.
     pub groups: Vec<Group>,
     /// How many results are in no group because the limit on groups was reached.
     pub ungrouped: u64,
@@ -59,7 +60,7 @@ pub struct Summary {
     pub out_of_memory: u64,
     /// How many rows reused the cached result of an identical row.
     pub cached: u64,
-    /// The number of results for each way in which a row got its container, such as by reusing one.
+    /// The number of results, grouped by how the row got its container (for example, by reusing an existing one).
     pub containers: BTreeMap<ContainerUse, u64>,
     /// The hosts that ran rows, sorted by name.
     pub hosts: Vec<HostRows>,
@@ -75,7 +76,7 @@ pub struct Group {
     pub scores: Scores,
 }
 
-/// What a host did for a step's rows.
+/// How many of a step's data rows one host ran, and how many infrastructure failures it had.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HostRows {
     /// The host's name.
@@ -94,11 +95,11 @@ pub struct HostRows {
 pub struct Counts {
     /// Rows that passed.
     pub passed: u64,
-    /// Rows that failed by the user's fault.
+    /// Rows that failed because of the user's code or settings.
     pub failed: u64,
     /// Rows that the fleet could not run.
     pub infra: u64,
-    /// Rows that declared themselves unscored.
+    /// Rows whose command reported that the result must not count in the score.
     pub unscored: u64,
     /// Rows that were skipped.
     pub skipped: u64,
@@ -152,8 +153,8 @@ pub struct PassAtK {
     pub k: u32,
     /// The mean over the rows, from 0 to 1.
     pub rate: f64,
-    /// How many rows the estimate covers, or with `samples` how many tasks. Those with fewer than k scored results are
-    /// left out.
+    /// How many rows the estimate covers. If the step uses `samples`, this counts tasks instead. Rows or tasks with
+    /// fewer than k scored results are left out.
     pub rows: u64,
 }
 

@@ -7,8 +7,8 @@ use parquet::file::reader::RowGroupReader;
 
 use super::values::{Decoded, Meaning, WriteJson};
 
-/// The target size of a batch of rows, which keeps its Parquet pages in memory. A batch never has more than
-/// `BATCH_ROWS_MAX` rows.
+/// The target size of a batch of rows. The size is limited because a batch keeps its Parquet pages in memory. A batch
+/// also never has more than `BATCH_ROWS_MAX` rows.
 const BATCH_BYTES: i64 = 256 * 1024;
 const BATCH_ROWS_MAX: usize = 1024;
 
@@ -55,7 +55,7 @@ struct Batches<T: DataType> {
     /// The definition level of an entry that has a value.
     value_level: i16,
     batch_rows: usize,
-    /// The levels of the current batch. A list stays empty if all its levels are 0.
+    /// The definition and repetition levels of the current batch. Each vector stays empty if all its levels are 0.
     definitions: Vec<i16>,
     repetitions: Vec<i16>,
     /// The indices of the batch's entries that are left.

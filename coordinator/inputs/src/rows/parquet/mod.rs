@@ -51,14 +51,14 @@ pub(super) fn read(file: impl Read, room: Room<'_>, writer: &mut Writer<'_>) -> 
     let mut copy = room.new_file()?;
     room.append(file, &mut copy)?;
     let mut messages = room.new_file()?;
-    // This name stays valid when an upgrade replaces the program's file.
+    // Use `/proc/self/exe`, because that path stays valid when an upgrade replaces the program's file.
     let mut command = Command::new("/proc/self/exe");
     command.arg(DECODER_ARGUMENT).env_clear().stdin(copy).stdout(Stdio::piped());
     let mut decoder =
         command.stderr(messages.try_clone().map_err(RowsError::Write)?).spawn().map_err(RowsError::Read)?;
     let added = add_rows(decoder.stdout.take().expect("its output is a pipe"), room, writer);
     if added.is_err() {
-        // The decoder may have exited already.
+        // Only log a failure to kill the decoder, because it may have exited already.
         if let Err(error) = decoder.kill() {
             tracing::debug!(%error, "cannot kill the Parquet decoder");
         }

@@ -21,7 +21,8 @@ impl RangeIndex {
         let number = |field: &str| index[field].as_i64().map(i128::from);
         let start = number("start")?;
         let step = number("step")?;
-        // A slice of a table keeps the whole table's metadata. In that case pandas ignores the index.
+        // Check that the index has as many values as the file has rows. A slice of a table keeps the whole table's
+        // metadata, so the lengths can differ. In that case pandas ignores the index too.
         let length = (number("stop")? - start + step - step.signum()).checked_div(step)?;
         let is_column = file.schema().get_fields().iter().any(|field| field.name() == name);
         (length == i128::from(file.num_rows()) && !is_column).then(|| Self {

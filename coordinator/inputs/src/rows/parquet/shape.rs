@@ -1,4 +1,5 @@
-//! Puts the columns of a Parquet file together as JSON, by its schema and the levels of their entries.
+//! Assembles the columns of a Parquet file into JSON rows, using the file's schema and each entry's definition and
+//! repetition levels.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,7 +27,8 @@ enum Shape {
     },
     /// A struct's fields. Each name is already encoded as JSON and followed by a colon.
     Struct(Vec<(String, Node)>),
-    /// A list, or a map if its item is a `MapEntry`. The levels are those of an item that is not the first.
+    /// A list, or a map if its item is a `MapEntry`. It holds the definition and repetition levels that mark the second
+    /// and later items of the list.
     Repeated {
         levels: Levels,
         item: Box<Node>,

@@ -1,4 +1,4 @@
-//! The single values of a Parquet file as JSON. None of them is rounded.
+//! Converts the scalar values of a Parquet file to JSON, without rounding.
 
 use std::io::Write as _;
 
@@ -44,7 +44,8 @@ impl Meaning {
             Some(LogicalType::Timestamp(it)) => {
                 Self::Timestamp { unit: unit(it.unit), is_utc: it.is_adjusted_to_u_t_c }
             }
-            // Old files have only the converted type. For new ones the library derives it.
+            // Fall back to Parquet's legacy "converted type", which is the only type annotation in old files. For new
+            // files, the library derives it from the logical type.
             _ => match column.converted_type() {
                 ConvertedType::UTF8 | ConvertedType::ENUM | ConvertedType::JSON => Self::Text,
                 ConvertedType::UINT_32 | ConvertedType::UINT_64 => Self::Unsigned,

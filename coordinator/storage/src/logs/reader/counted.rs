@@ -21,7 +21,7 @@ impl CountedRuns {
         Self { runs: counted.collect(), count }
     }
 
-    /// `count` lines after the first `skip`, as segments.
+    /// Skips `skip` lines, and returns the next `count` lines as segments.
     pub(super) fn part(&self, skip: u64, count: u64) -> Vec<Segment> {
         let wanted = self.runs.iter().skip(self.index_of(skip)).take_while(|(before, _)| *before < skip + count);
         let part = |(before, run): &(u64, Segment)| {
@@ -31,7 +31,7 @@ impl CountedRuns {
         wanted.filter_map(part).collect()
     }
 
-    /// The lines after the first `skip`.
+    /// Iterates over the lines, skipping the first `skip` of them.
     pub(super) fn lines_after(&self, skip: u64) -> impl Iterator<Item = Line> {
         let at = self.index_of(skip);
         let within = skip - self.runs.get(at).map_or(skip, |(before, _)| *before);

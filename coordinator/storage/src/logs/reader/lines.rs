@@ -9,8 +9,8 @@ use super::{LogName, LogReader, PAGE_ROWS, Position};
 use crate::logs::chunks::ChunkError;
 use crate::store::log_rows::{RowPlace, StoredContent, StoredRow};
 
-/// The approximate maximum number of lines in a page. A row may hold some hundred thousand empty lines, and each takes
-/// a hundred bytes as an event.
+/// The approximate maximum number of lines in a page. A limit is needed because one database row can hold several
+/// hundred thousand empty lines, and each line becomes an event of a hundred bytes.
 const PAGE_LINES: usize = 8 * 1024;
 
 type Page = Vec<(Position, LogEvent)>;
@@ -34,7 +34,7 @@ impl LogReader {
         Ok(page)
     }
 
-    /// Adds the lines of a row after its first `skip`.
+    /// Adds the lines of a database row to the page, skipping the first `skip` lines.
     async fn push_row(&mut self, row: StoredRow, skip: u64, page: &mut Page) -> Result<(), ChunkError> {
         if skip >= row.lines.max(1) {
             return Ok(());
@@ -68,7 +68,8 @@ impl LogReader {
     }
 }
 
-/// Adds the lines of a row after its first `skip`. In `runs`, `before` lines of other rows come first.
+/// Adds the lines of a database row to the page, skipping the first `skip` lines. The row's lines are in `runs`, where
+/// they follow `before` lines that belong to other rows.
 fn push_lines(
     row: RowPlace,
     LogName { step, attempt }: LogName<'_>,
@@ -94,7 +95,8 @@ fn push_lines(
     }
 }
 
-/// Adds a gap for the lines of a row after its first `skip`. Joins it with a gap that ends right before them.
+/// Adds a gap to the page in place of a row's lost lines, not counting the first `skip` lines. If the page ends with an
+/// adjacent gap, the two gaps are merged.
 fn push_lost(row: RowPlace, log: LogName<'_>, skip: u64, page: &mut Page) {
     let mut first = row.first_line + skip;
     let mut count = row.lines - skip;

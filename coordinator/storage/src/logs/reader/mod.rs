@@ -1,4 +1,5 @@
-//! Reads logs in the order in which their lines were stored, which is one order for all logs of a run.
+//! Reads log lines in the order in which they were stored. The lines of all logs of a run are interleaved in that
+//! order.
 
 mod counted;
 mod lines;
@@ -19,17 +20,18 @@ use crate::store::{Store, StoreError};
 /// How many rows are read for one page. With up to 256 KiB each, a reader holds a few MiB.
 const PAGE_ROWS: u32 = 16;
 
-/// Rows read at a time to find the last lines, without their bytes.
+/// How many database rows are read at a time when searching for a log's last lines. The rows' content is not read.
 const TAIL_ROWS: u32 = 256;
 
 /// How many unpacked chunks a reader caches, because the lines of a run's logs are interleaved. Any other chunk is
 /// unpacked again, which takes a few milliseconds.
 const CHUNKS_CACHED: usize = 8;
 
-/// A position in the order in which lines were stored: the id of an SSE event. The client has everything up to it.
+/// A position in a run's log stream, which is sent as the id of an SSE event. The client has received all lines up to
+/// this position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// The change number of the row.
+    /// The sequence number of the database change that stored the log row.
     pub change: u64,
     /// How many of the row's lines the client has. A gap counts as one.
     pub lines: u64,
@@ -111,7 +113,8 @@ impl LogReader {
     pub async fn tail(mut self, lines: u64) -> Result<Self, StoreError> {
         let mut found = 0;
         let mut before = i64::MAX as u64;
-        // Rows that are added during this search are newer, so the reader returns them afterwards.
+        // Search backwards through the rows. Rows that are added meanwhile are not missed: they come after the position
+        // that is found, so the reader returns them later.
         loop {
             let rows = self.store.rows_before(&self.selection, before, TAIL_ROWS).await?;
             for row in &rows {
@@ -132,7 +135,8 @@ impl LogReader {
         }
     }
 
-    /// The output of the chunk that begins with this line. A lost chunk has no lines: reading it again would not help.
+    /// Returns the output in the chunk that begins with this line. A missing or damaged chunk is treated as empty,
+    /// because retrying would not help.
     async fn chunk(
         &mut self,
         execution: ExecutionId,
@@ -163,7 +167,7 @@ fn log_lost_chunk(error: &ChunkError) {
     tracing::error!(%error, "lines of a log are lost");
 }
 
-/// The log that a row belongs to, as readers name it.
+/// The step name and attempt by which clients identify a log.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct LogName<'a> {
     step: &'a StepName,

@@ -35,7 +35,8 @@ impl LogReader {
         Ok(page)
     }
 
-    /// The chunk that begins with this row. `None` if other selected logs have lines in between.
+    /// Returns the whole chunk that begins with this row as one part. Returns `None` if that is not possible, for
+    /// example because lines of other selected logs were stored between the chunk's lines.
     async fn whole_chunk(&mut self, row: &StoredRow, skip: u64) -> Result<Option<(Position, LogPart)>, ChunkError> {
         let first = row.first_line;
         if skip > 0 || !matches!(row.content, StoredContent::Sealed { chunk } if chunk == first) {
@@ -84,7 +85,7 @@ impl LogReader {
         Ok(lines)
     }
 
-    /// Adds what a row holds after its first `skip` lines.
+    /// Adds the content of a database row to the page, skipping the first `skip` lines.
     async fn push_part(&mut self, row: StoredRow, skip: u64, page: &mut Page) -> Result<(), ChunkError> {
         let log = LogName { step: &row.step, attempt: row.attempt };
         let first = row.first_line + skip;

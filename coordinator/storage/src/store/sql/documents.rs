@@ -9,8 +9,8 @@ use crate::store::batch::Batch;
 use crate::store::documents::{DocumentRange, Kind};
 use crate::store::{StoreError, sql};
 
-/// Deletes a limited number of expired documents, so that the transaction stays short (P21). No batch adds more
-/// documents than this limit, unless it settles a huge run.
+/// Deletes a limited number of expired documents, so that the transaction stays short (P21). Deletion still keeps up,
+/// because no batch adds more documents than this limit unless it finishes a huge run.
 const DELETE_EXPIRED: &str = "DELETE FROM documents WHERE (kind, id) IN \
                               (SELECT kind, id FROM documents WHERE expires_at_ms < $1 LIMIT 5000)";
 

@@ -15,8 +15,8 @@ pub(super) const ROWS: usize = 500;
 /// a connection's cache of 100 statements.
 pub(super) const ROWS_PREPARED: usize = 8;
 
-/// Inserts many rows with one statement. A statement for each row means a round trip to the database's thread for each,
-/// which took most of the seven seconds for a run of ten thousand steps.
+/// Inserts many rows with one statement. Separate statements would each need a round trip to the database's thread.
+/// With separate statements, saving a run of ten thousand steps took seven seconds, mostly in those round trips.
 pub(super) async fn insert<T>(
     to: &mut Connection,
     head: &'static str,

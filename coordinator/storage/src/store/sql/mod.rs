@@ -54,7 +54,7 @@ pub struct SqlStore {
 }
 
 impl SqlStore {
-    /// A transaction whose reads all see the same moment.
+    /// Begins a transaction in which all reads see the same snapshot.
     async fn reading(&self) -> Result<Transaction<'static, Db>, StoreError> {
         Ok(self.readers.begin_with(BEGIN_READING).await?)
     }

@@ -1,4 +1,4 @@
-//! Writes the results of rows, and reads them for the coordinator itself (P32).
+//! Writes the results of data rows, and reads them back for the coordinator's internal use (P32).
 
 use longshore_core::journal::Verdict;
 use longshore_core::view::StepView;

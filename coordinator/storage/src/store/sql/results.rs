@@ -17,8 +17,8 @@ impl SqlStore {
         }
         let mut query = QueryBuilder::<Db>::new("");
         if let Rows::ByDuration(None) = wanted.rows {
-            // The index starts with the verdict, so that it also serves queries for one verdict. This query merges one
-            // page for each verdict.
+            // To sort all rows by duration, read one page for each verdict and merge the pages. This is needed because
+            // the index has the verdict before the duration, so that it also serves queries for one verdict.
             query.push("SELECT view FROM (");
             for (at, state) in RowState::VARIANTS.iter().enumerate() {
                 query.push(if at == 0 { "" } else { " UNION ALL " }).push("SELECT * FROM (");
@@ -58,8 +58,8 @@ fn select(query: &mut QueryBuilder<Db>, columns: &'static str, run: RunId, wante
             query.push(" AND verdict = ").push_bind(state.word());
         }
         Rows::ByKey(prefix) => {
-            // SQLite uses only one bound to start an index scan, so leave out the prefix's bound if the cursor is
-            // tighter.
+            // SQLite uses only one bound to start an index scan. So if the cursor narrows the range more than the key
+            // prefix does, leave out the bound for the prefix.
             let after = wanted.after.map(|after| after.key.as_str());
             let end = format!("{prefix}{}", char::MAX);
             if wanted.descending || after.is_none_or(|after| after < prefix) {
@@ -81,8 +81,8 @@ fn select(query: &mut QueryBuilder<Db>, columns: &'static str, run: RunId, wante
         }
     }
     if let Some(after) = wanted.after {
-        // The expression keeps SQLite from using the index for the cursor. Otherwise it would scan from the cursor
-        // instead of looking up the keys.
+        // The expression `key || ''` keeps SQLite from using the index for the cursor. Otherwise SQLite would scan from
+        // the cursor instead of looking up the keys.
         let columns = if let Rows::WithKeys(..) = wanted.rows { &["key || ''", "repeat"] } else { order(wanted.rows) };
         query.push(" AND (").push(columns.join(", ")).push(if wanted.descending { ") < (" } else { ") > (" });
         let mut values = query.separated(", ");

@@ -152,8 +152,8 @@ async fn delete(to: &mut Connection, statement: &'static str, ids: &[i64]) -> Re
     Ok(())
 }
 
-/// Deletes the `EventsProcessed` entries that a newer one replaces, since a fleet adds some with every batch. Older
-/// versions left many behind, so each call deletes only a part.
+/// Deletes `EventsProcessed` journal entries that a newer entry has superseded. They would otherwise pile up, because
+/// every batch adds some. Each call deletes a limited number, because older versions left many such entries behind.
 async fn delete_older_heard(batch: &Batch, to: &mut Connection) -> Result<(), StoreError> {
     let mut newest = BTreeMap::new();
     for row in &batch.entries {
