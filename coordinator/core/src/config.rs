@@ -22,8 +22,9 @@ pub struct CoreConfig {
     /// How many workers may be lost while running one step before the step is blamed and ends as `poison` (promise 5).
     /// The default is 3, because two losses may be bad luck.
     pub lost_max: u32,
-    /// How often one step's files may be rebuilt (P20). The default is 3, like `infra_retries`. Each failure of a child
-    /// in a parked container costs one rebuild, and more frequent losses point to a lasting problem.
+    /// How often one step's files may be rebuilt (P20). The default is 3, like `infra_retries`. A child step that fails
+    /// in its parent's container spoils the parent's files, which costs one rebuild. Files that are lost more often
+    /// point to a lasting problem.
     pub rebuilds_max: u32,
     /// The delay before the first retry, in ms. It doubles with each retry. The default is 1 s, because a daemon needs
     /// at least that long to restart.
@@ -33,10 +34,11 @@ pub struct CoreConfig {
     /// Ticks without progress after which missing events or output are requested (again). The default of 10 covers two
     /// heartbeats, because under load the answer to the last request may take that long.
     pub resend_ticks: u32,
-    /// Each tenant's share of slot-time. While two tenants have steps waiting, a tenant with weight 3 gets three times
-    /// as much as a tenant with weight 1. Tenants that are not listed have weight 1.
+    /// Each tenant's share of the time on workers' slots. While two tenants have steps waiting, a tenant with weight 3
+    /// gets three times as much as a tenant with weight 1. Tenants that are not listed have weight 1.
     pub weights: BTreeMap<String, u32>,
-    /// Whether further workers may join. If not, a step does not wait for a worker with more GPUs.
+    /// Whether more workers can join the fleet. If not, a step that needs more GPUs than any worker has does not wait
+    /// for a larger worker.
     pub may_grow: bool,
 }
 

@@ -9,7 +9,7 @@
 //! | folder | holds |
 //! |---|---|
 //! | `journal` | plain data: inputs, entries, effects |
-//! | `state` | what the journal adds up to; `apply` changes it by one entry, or rejects the entry |
+//! | `state` | the state built from the journal; `apply` changes it by one entry, or rejects the entry |
 //! | `fleet` | what heartbeats report and the journal does not hold: silence, free slots, open queues and logs |
 //! | `schedule` | which ready step goes next: lanes, fair shares, slots, concurrency groups |
 //! | `decide` | [`Core`]: an input becomes entries, and these lead to more until nothing is left to decide |

@@ -20,8 +20,8 @@ pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Res
     if run.has_uncompared_sources(index) {
         step.snapshot = None;
     }
-    // P36: a cache hit that was made with other sources is opened through an extra child step, which only updates the
-    // sources.
+    // P36: if the step's cached snapshot has outdated source files, add an extra child step that only updates those
+    // files. The debug session opens that child.
     if let Some(survey) = run.survey_of_outdated_files(index) {
         ancestors.push(index);
         step.snapshot = None;
@@ -79,8 +79,8 @@ fn find(state: &JournalState, id: RunId, step: ExecutionId) -> Result<(&Run, usi
 fn past_step(run: &Run, index: usize) -> Result<PastStep, String> {
     let step = &run.steps[index];
     let last = step.attempts.last();
-    // A rebuild or an eviction may have committed a passed step's files after its attempt ended. A failed step's files
-    // come from its last attempt.
+    // For a passed step, use its current files rather than its attempt's result, because a rebuild or an eviction may
+    // have created the snapshot later. For a failed step, use the files of its last attempt.
     let of_pass = step.files.as_deref().filter(|_| step.has_passed()).map(StepFiles::name);
     Ok(PastStep {
         name: run.planned(index).name.clone(),

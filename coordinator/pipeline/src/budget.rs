@@ -1,6 +1,6 @@
-//! Limits the work that one [`Scope`](super::Scope) may do, because that work runs on the coordinator's single writer
-//! task, which makes all decisions. A unit of work is roughly a nanosecond. No clock is read, because a replay must
-//! give the same result.
+//! Limits the work of evaluating one step's expressions in a [`Scope`](super::Scope), because that work runs on the
+//! coordinator's single writer task, which makes all decisions. A unit of work is roughly a nanosecond. No clock is
+//! read, because a replay must give the same result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,7 +60,8 @@ impl Budget {
         for (at, token) in tokens.iter().enumerate() {
             let Word(word) = token else { continue };
             let Some(root) = context.get(word.as_str()) else { continue };
-            // The tokenizer does not decode escapes, so a key that contains an escape could be any key.
+            // If the code contains a backslash, charge for the whole value rather than only the accessed key. The
+            // tokenizer does not decode escapes, so it cannot tell which key is meant.
             let path = if code.contains('\\') { &[] } else { &tokens[at + 1..] };
             self.spend(bytes(&follow(root.clone(), path)).saturating_mul(per_byte))?;
         }
@@ -73,7 +74,8 @@ impl Budget {
         name: &str,
         filter: Value,
     ) -> impl Fn(&mut State<'_, '_>, Rest<ValueOrKwargs>) -> Result<Value, Error> + use<> {
-        // `trim` compares each character of its input with each character of its argument.
+        // `trim` is charged for the product of two lengths, because it compares each character of its input with each
+        // character of its argument.
         let budget = Arc::clone(self);
         let is_product = name == "trim";
         move |state, arguments| {

@@ -15,8 +15,8 @@ use super::row_limits::Limit;
 use super::row_value::{used_paths, uses_row};
 use super::tokens::{Token, tokens};
 
-/// The maximum length of a deferred expression. The coordinator's single writer evaluates expressions, and their cost
-/// grows with their length.
+/// The maximum length of an expression that is evaluated during the run. Longer expressions cost more, and they run on
+/// the single task that makes all of the coordinator's decisions.
 const CODE_CHARS_MAX: usize = 1000;
 
 /// The parts of a step that are evaluated only when the step is ready.
@@ -26,11 +26,11 @@ pub struct Deferred {
     /// The step is skipped if this expression is false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
-    /// Set if the step is skipped because of `paths`. It names a commit with the same files at which the step is known
-    /// to pass.
+    /// Set if the step is skipped because none of the files in its `paths` have changed. Holds the earlier commit at
+    /// which the step passed with the same files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unchanged_since: Option<String>,
-    /// The steps whose outcome the condition asks for. They need not pass.
+    /// The steps whose outcomes the `when` condition reads. This step can run even if they fail.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_fail: Vec<StepName>,
     /// Templates that replace the step's script, or each word of its command.
@@ -61,7 +61,7 @@ pub struct Deferred {
 /// Values keyed by group and then by name. In `matrix.cc`, the group is `matrix` and the name is `cc`.
 pub type Known = BTreeMap<String, BTreeMap<String, serde_json::Value>>;
 
-/// A matrix with a list that a step computes.
+/// A matrix in which at least one list of values is computed during the run, from another step's results.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ComputedMatrix {

@@ -133,8 +133,8 @@ impl Diagnostics {
         }
     }
 
-    /// Ends the stage that reads keys and values. If the stage found errors, all errors that may be mere consequences
-    /// of others are dropped, both now and in later stages.
+    /// Marks the end of the schema check. If that check found errors, any error about something missing is dropped, now
+    /// and later, because it may be a mere consequence of those errors.
     pub(super) fn end_of_shape(&mut self) {
         self.incomplete = self.found.iter().any(|diagnostic| !diagnostic.may_follow);
         if self.incomplete {

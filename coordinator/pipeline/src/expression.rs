@@ -77,7 +77,8 @@ pub(super) struct Reference {
     pub(super) is_outcome: bool,
 }
 
-/// The steps that an expression refers to. They become dependencies, so their names must be literals.
+/// The steps that an expression refers to. Step names must be literals, because the steps become dependencies before
+/// the expression is evaluated.
 pub(super) fn references(code: &str) -> Result<Vec<Reference>, &'static str> {
     use Token::{Quoted, Sign, Word};
     let tokens = tokens(code);
@@ -101,7 +102,7 @@ pub(super) fn references(code: &str) -> Result<Vec<Reference>, &'static str> {
 pub(super) enum Failure {
     /// The expression uses a value that does not exist.
     Undefined,
-    /// Any other failure. The string completes a sentence whose subject is the expression.
+    /// Any other failure. The string is the rest of an error message that begins with the expression.
     Other(String),
 }
 
@@ -204,7 +205,7 @@ pub(super) fn with_dashed_names(code: &str, has: impl Fn(&str, &str) -> bool) ->
             let whole = name_at(tail);
             let mut names = [whole].into_iter().chain(whole.rmatch_indices('-').map(|(at, _)| &whole[..at]));
             let name = names.find(|name| has(group, name)).unwrap_or(whole);
-            // If the matrix value is an object, a field name may follow.
+            // Also handle `matrix.KEY.FIELD`, because a matrix value can be an object whose field names contain dashes.
             let field =
                 tail[name.len()..].strip_prefix('.').filter(|_| group == "matrix").map(name_at).unwrap_or_default();
             if name.contains('-') || field.contains('-') {
@@ -229,13 +230,13 @@ pub(super) fn with_dashed_names(code: &str, has: impl Fn(&str, &str) -> bool) ->
     written
 }
 
-/// The name with which a text begins.
+/// Returns the name at the start of `text`.
 fn name_at(text: &str) -> &str {
     let name = text.split(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '-')).next();
     name.unwrap_or_default().trim_end_matches('-')
 }
 
-/// The beginning of a result, for a message.
+/// Formats a value for an error message, truncating it if it is long.
 fn shown(value: &Value) -> String {
     let text = value.to_string();
     let end = text.floor_char_boundary(60);

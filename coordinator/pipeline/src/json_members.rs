@@ -8,7 +8,7 @@ pub fn json_members(object: &str) -> impl Iterator<Item = (String, &str)> {
     let mut parts = parts(object.strip_prefix('{').unwrap_or_default());
     std::iter::from_fn(move || {
         let name = parts.next()?;
-        // A name with half a surrogate pair keeps its escapes.
+        // If a name cannot be decoded because it has half a surrogate pair, use it with its escapes left in.
         let name = serde_json::from_str(name).unwrap_or_else(|_| name.trim_matches('"').to_owned());
         Some((name, parts.next()?))
     })
@@ -19,7 +19,7 @@ pub fn json_items(list: &str) -> impl Iterator<Item = &str> {
     parts(list.strip_prefix('[').unwrap_or_default())
 }
 
-/// The values that stand between commas and colons, up to the closing bracket.
+/// Splits the inside of a JSON object or list at its top-level commas and colons, up to the closing bracket.
 fn parts(mut rest: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let mut values = serde_json::Deserializer::from_str(rest).into_iter::<&RawValue>();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::normalize::is_invisible;
 
-/// The maximum number of labels of a run. Every entry in a list of runs includes all its labels.
+/// The maximum number of labels of a run. It is small because run listings include all labels of every run.
 const LABELS_MAX: usize = 32;
 const KEY_BYTES_MAX: usize = 63;
 /// The maximum length of a label's value, which is enough for a branch name.

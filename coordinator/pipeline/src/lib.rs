@@ -157,7 +157,7 @@ fn read(submission: &Submission, texts: &mut Texts, diagnostics: &mut Diagnostic
     if diagnostics.is_empty()
         && let Err(message) = validate(&pipeline)
     {
-        // Rendering the templates may have made some strings too long.
+        // Validation can still fail here, because rendering the templates may have made some strings too long.
         diagnostics.add(Diagnostic::new(message).at(root.place("steps"), "in these steps"));
     }
     let warnings = [triggers::unmatchable::warnings(&root), warnings::of(&raw, &pipeline)].concat();

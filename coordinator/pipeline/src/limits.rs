@@ -14,11 +14,11 @@ use super::retry::{Retry, RetryOn};
 pub const FILE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The maximum number of steps in a pipeline, after its matrices are expanded. That is enough for the commands of one
-/// batch evaluation. A run's state is in memory, and is journalled step by step.
+/// batch evaluation. A limit is needed because every step takes memory and journal entries.
 pub const STEPS_MAX: usize = 10_000;
 
-/// The maximum number of dependencies between steps. If half of the steps each waited for the other half, there would
-/// be 25 million; with one step in between, there are 10,000.
+/// The maximum number of dependencies between steps. Without a limit, 5,000 steps that each depend on 5,000 others
+/// would make 25 million. Adding one intermediate step reduces that to 10,000.
 pub(super) const EDGES_MAX: usize = 200_000;
 
 /// The maximum total size of scripts, arguments and environments, after expansion. This text is submitted, journalled
@@ -97,8 +97,8 @@ const PATH_BYTES_MAX: usize = 4096;
 pub(super) type Check = Result<(), String>;
 
 /// Characters that names must not contain, because they have a special meaning where names are typed or shown. `/` and
-/// `\` separate parts of an address, `[` and `]` enclose matrix values, `*` and `?` are patterns, `~` numbers rebuilds
-/// (`build~1`), `|` ends the name in a log, and `$` suggests a variable.
+/// `\` separate parts of a path or URL, `[` and `]` enclose matrix values, `*` and `?` are patterns, `~` numbers
+/// rebuilds (`build~1`), `|` ends the name in a log, and `$` suggests a variable.
 const RESERVED: [char; 9] = ['/', '\\', '[', ']', '*', '?', '~', '|', '$'];
 
 /// Checks the name of a pipeline or a step, without matrix values.
@@ -121,7 +121,7 @@ pub(super) fn name(text: &str) -> Check {
         return Err(format!("{}: it has {count} characters, the limit is {NAME_CHARS_MAX}", is_invalid()));
     }
     if normalized(text) != text {
-        // Names from a file are normalized already.
+        // A pipeline file cannot cause this error, because its names are normalized when it is read.
         return Err(format!("{}: it must be in Unicode NFC, with single spaces between words", is_invalid()));
     }
     Ok(())
@@ -142,8 +142,8 @@ pub(super) fn instance_name(text: &str) -> Check {
     }
 }
 
-/// Checks the name of an environment variable. Linux and programs accept any variable name without `=`, such as
-/// `discovery.type`. The other characters that are rejected here are certainly typos.
+/// Checks the name of an environment variable. The check is lenient, because Linux accepts any name without `=`, such
+/// as `discovery.type`. Besides `=`, it rejects only characters that are certainly typos.
 pub(super) fn env_name(name: &str) -> Check {
     let what = match name.chars().find(|&c| c == '=' || c == '$' || c.is_whitespace() || is_invisible(c)) {
         None if name.is_empty() => return Err("the name of an environment variable is empty".to_owned()),
@@ -164,7 +164,8 @@ pub(super) fn env<'a>(env: impl IntoIterator<Item = (&'a String, &'a String)>) -
     env.into_iter().try_for_each(|(name, value)| env_name(name).and_then(|()| env_value(name, value)))
 }
 
-/// Checks an argument or a variable's value. `before` is the number of bytes that precede `text` in the same entry.
+/// Checks a command argument or an environment variable's value. `before` is the length of a prefix, such as `NAME=`,
+/// that counts towards the same size limit.
 pub(super) fn arg(what: &str, text: &str, before: usize) -> Check {
     if text.contains('\0') {
         return Err(format!("{what} contains a NUL character, which arguments and variables cannot have"));
@@ -237,7 +238,7 @@ pub(super) fn image(reference: &str) -> Check {
     if reference.contains(char::is_whitespace) {
         return Err(format!("the image `{reference}` contains a space"));
     }
-    // Docker Hub has two host names, and both mean the same as a reference without a host.
+    // Strip Docker Hub's two host names, because a reference means the same image with or without them.
     let name = ["docker.io/", "index.docker.io/"].iter().find_map(|host| reference.strip_prefix(host));
     if name.unwrap_or(reference).starts_with(SNAPSHOTS) {
         return Err(format!(

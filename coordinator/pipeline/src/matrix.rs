@@ -45,7 +45,7 @@ fn mark(text: &str) -> String {
     format!("…{}", &blake3::hash(text.as_bytes()).to_hex()[..MARK_CHARS])
 }
 
-/// The directory in which the outputs of one instance are kept apart from the others': `cc=gcc,opt=2`.
+/// The name of the subdirectory for one matrix instance's outputs, such as `cc=gcc,opt=2`.
 pub fn instance_dir(instance: &str) -> String {
     let values = instance.split_once('[').and_then(|(_, values)| values.strip_suffix(']'));
     let dir = match values.unwrap_or(instance) {
@@ -60,7 +60,8 @@ pub fn instance_dir(instance: &str) -> String {
     dir[..dir.floor_char_boundary(DIR_BYTES_MAX - mark.len())].to_owned() + &mark
 }
 
-/// Where one instance's outputs are put when a step takes those of a whole matrix into `target`.
+/// The directory under `target` that receives one instance's outputs, when a step takes the outputs of a whole matrix
+/// as inputs.
 pub fn instance_target(target: &str, instance: &str) -> String {
     format!("{}/{}", target.trim_end_matches('/'), instance_dir(instance))
 }

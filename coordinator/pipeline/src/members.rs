@@ -1,5 +1,5 @@
-//! The rules for dependencies between steps with rows and other steps. The planner reports each violation with its
-//! location in the file. [`validate`](super::validate) reports only the first.
+//! The rules for dependencies between steps that run once per data set row and other steps. The planner reports each
+//! violation with its location in the file. [`validate`](super::validate) reports only the first.
 
 use std::collections::HashMap;
 
@@ -26,19 +26,21 @@ pub(super) enum Cause<'a> {
     Link(&'a StepName),
 }
 
-/// The steps of a pipeline with rows. References to anything but an earlier step are ignored, because other checks
-/// report them.
+/// An analysis of which pipeline steps run once per data set row. It ignores references to later or unknown steps,
+/// because other checks report those.
 pub(super) struct Members<'a> {
     steps: &'a [PlannedStep],
     by_name: HashMap<&'a StepName, usize>,
-    /// For each step that runs once per row (a member), the index of the step with its `for_each` (its head).
+    /// For each step, the index of the `for_each` step that supplies its rows, or `None` if it does not run once per
+    /// row.
     heads: Vec<Option<usize>>,
     /// For each step, a bit set of the steps that it waits for, directly or indirectly. Searching from each `for_each`
     /// step instead would take seconds in the largest pipeline.
     earlier: Vec<Vec<u64>>,
 }
 
-/// For each step that runs once per row (a member), the index of the step with its `for_each` (its head).
+/// For each step, returns the index of the `for_each` step that supplies its rows, or `None` if it does not run once
+/// per row.
 pub(super) fn heads_of(steps: &[PlannedStep]) -> Vec<Option<usize>> {
     Members::of(steps).map_or_else(|| vec![None; steps.len()], Members::into_heads)
 }
@@ -62,7 +64,7 @@ impl<'a> Members<'a> {
         Some(all)
     }
 
-    /// Returns the same list as [`heads_of`].
+    /// For each step, the index of the `for_each` step that supplies its rows, as in [`heads_of`].
     pub(super) fn into_heads(self) -> Vec<Option<usize>> {
         self.heads
     }
@@ -128,8 +130,8 @@ impl<'a> Members<'a> {
         None
     }
 
-    /// Checks what a per-row step waits for. Rows start when the `for_each` step is ready, and after that each row can
-    /// wait only for its own steps.
+    /// Checks the dependencies of a step that runs once per row. Rows start as soon as the `for_each` step is ready, so
+    /// from then on a row's step can wait only for other steps of the same row.
     fn waiting(&self, at: usize) -> Option<(Cause<'a>, String, String)> {
         let head = self.heads[at].filter(|head| *head != at)?;
         let is_earlier =

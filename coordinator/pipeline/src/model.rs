@@ -57,14 +57,14 @@ pub struct PlannedStep {
     /// The rule for retrying a failed command. Infrastructure failures are retried regardless.
     #[serde(default)]
     pub retry: Retry,
-    /// The user's part of the name under which a Docker Engine caches the step's files. The rest of the name is derived
-    /// from what the step runs, and on which files. The key is unique in the pipeline.
+    /// The value of `cache.key`, which is unique in the pipeline. The name of the step's cached snapshot is derived
+    /// from this key, from what the step runs, and from the files that it starts with.
     #[serde(default)]
     pub cache_key: Option<String>,
     /// The step's other `cache` settings. `None` if the step has no `cache`, or only a key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheRule>,
-    /// When the step's container is committed.
+    /// When the step's container is saved as a snapshot.
     #[serde(default)]
     pub snapshot: SnapshotRule,
     /// Whether the step runs even if another step failed. The steps that it waits for must still pass.
@@ -114,13 +114,13 @@ pub enum When {
 }
 
 impl When {
-    /// Whether the step is not a clean-up step.
+    /// Whether the step runs only if all its dependencies passed, which means that it is not a clean-up step.
     pub fn is_passed(&self) -> bool {
         *self == Self::Passed
     }
 }
 
-/// Outputs of one step that another one gets.
+/// An input of a step, taken from the outputs of another step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlannedInput {
     /// The step that produces the outputs.
@@ -145,14 +145,15 @@ pub struct RunGroup {
     pub kind: Option<String>,
 }
 
-/// How a step is cached, beside its [key](PlannedStep::cache_key). The default is `cache: true`.
+/// A step's cache settings other than its [key](PlannedStep::cache_key). The default value corresponds to
+/// `cache: true`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CacheRule {
     /// How old a cached result may be, in milliseconds. `None`: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// Patterns of the submitter's files, relative to the pipeline file. Their content replaces the content of the
-    /// sources in the cache key.
+    /// Patterns of the submitter's files, relative to the pipeline file. The cache key depends on the matching files
+    /// instead of on all of the step's sources.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
     /// The hash of the files that match `files`. `None` until the submitter has read them.
@@ -197,14 +198,16 @@ pub struct SourceDir {
     /// The packed directory. `None` until the submitter has uploaded it.
     #[serde(default)]
     pub blob: Option<Blob>,
-    /// The hash of the directory's files without their timestamps, which differ in every checkout. Set only with cached
-    /// steps or deltas.
+    /// The hash of the directory's files without their timestamps, which differ in every checkout. Set only if the
+    /// pipeline has cached steps or the directory is uploaded incrementally.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<BlobHash>,
-    /// The manifest of `blob`. Without it, a snapshot that was cached with other sources is a cache miss.
+    /// The list of files in `blob`. It is needed to update a cached snapshot that has different source files. Without
+    /// it, such a snapshot is a cache miss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Blob>,
-    /// The changes since `blob` was packed, oldest first. If there are any, `content` is required and covers them.
+    /// Incremental uploads with the changes since `blob` was packed, oldest first. If there are any, `content` must be
+    /// set to the hash of the files after these changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deltas: Vec<Delta>,
 }
@@ -214,13 +217,13 @@ impl SourceDir {
     /// each step of a pipeline lists all of them.
     pub const DELTAS_MAX: usize = 8;
 
-    /// The tars and manifests of the source's base and deltas.
+    /// The tar archives and manifests of the directory's full upload and of its incremental uploads.
     pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
         let deltas = self.deltas.iter().flat_map(|delta| [&delta.tar, &delta.manifest]);
         self.blob.iter().chain(&self.manifest).chain(deltas)
     }
 
-    /// The source in the form that a job carries. `None` until the directory is packed.
+    /// Converts the directory to the [`Source`] that is sent to workers in a job. `None` until the directory is packed.
     pub fn packed(&self) -> Option<Source> {
         let whole = Source::whole(self.blob.clone()?, &self.target);
         Some(Source { manifest: self.manifest.clone(), deltas: self.deltas.clone(), ..whole })
@@ -281,7 +284,7 @@ impl Pipeline {
         self.steps.iter().fold(of_run, |needs, step| needs.union(step.spec.features.needs()))
     }
 
-    /// Whether one of the pipeline's sources is packed as changes to an earlier pack.
+    /// Whether any source directory is uploaded incrementally, as changes to an earlier upload.
     pub fn has_deltas(&self) -> bool {
         self.steps.iter().flat_map(|step| &step.sources).any(|source| !source.deltas.is_empty())
     }

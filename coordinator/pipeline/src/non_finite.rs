@@ -1,8 +1,8 @@
 //! `NaN`, `Infinity` and `-Infinity` in rows. Python writes and reads them, but they are not JSON.
 //!
-//! A stored row must be valid JSON, so each of these numbers is stored as a string whose first character is escaped. A
-//! JSON parser then sees the number's original spelling as a string, which is how templates see all numbers. The row's
-//! command gets the unquoted word again.
+//! A stored row must be valid JSON, so each of these numbers is stored as a string. The string's first character is
+//! escaped, to distinguish it from a real string. A JSON parser then sees the number's original spelling as a string,
+//! which is how templates see all numbers. The row's command gets the unquoted word again.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,8 @@ use std::borrow::Cow;
 pub struct NonFinite {
     /// The number as Python writes it.
     pub word: &'static str,
-    /// The number's form in a stored row. INVARIANT: the data file reader never encodes a real string like this.
+    /// The JSON string that represents the number in a stored row. INVARIANT: the data file reader never encodes a real
+    /// string like this.
     pub stored: &'static str,
 }
 
@@ -23,12 +24,14 @@ impl NonFinite {
         Self { word: "-Infinity", stored: r#""\u002dInfinity""# },
     ];
 
-    /// Turns the stored forms within an object or a list back into bare words. Borrows `json` if it has none.
+    /// Replaces the strings that represent `NaN`, `Infinity` and `-Infinity` in a stored object or list with the
+    /// unquoted words. Borrows `json` if there is nothing to replace.
     pub fn restore(json: &str) -> Cow<'_, str> {
         let mut restored = String::new();
         let mut copied = 0;
         for (at, _) in json.match_indices(r#""\u00"#) {
-            // This cannot match inside a string, because a quote there follows a backslash.
+            // Replace only where a JSON value begins. A quote inside a string cannot pass this check, because it is
+            // preceded by a backslash.
             let begins_value = json[..at].ends_with([':', ',', '[']);
             if begins_value && let Some(number) = Self::ALL.iter().find(|it| json[at..].starts_with(it.stored)) {
                 restored.extend([&json[copied..at], number.word]);

@@ -64,7 +64,7 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
     policy.ok()
 }
 
-/// The first policy violations in a tenant's pipeline.
+/// Checks a tenant's pipeline against the policy, and returns up to `BREACHES_MAX` violations.
 pub fn breaches(policy: &Policy, tenant: &str, pipeline: &Pipeline) -> Vec<StepBreach> {
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
@@ -72,7 +72,8 @@ pub fn breaches(policy: &Policy, tenant: &str, pipeline: &Pipeline) -> Vec<StepB
     // A pool without rules allows everything, except to pull requests from forks.
     let closed = tenant.starts_with(FORK_TENANTS).then(PoolRules::default);
     for step in &pipeline.steps {
-        // Track each step's root image, because files inherited from another pool also started from an image.
+        // Find the ancestor whose image this step's files are based on. That image must satisfy this pool's policy too,
+        // even if the ancestor ran in another pool.
         let root = match &step.parent {
             Parent::Step(parent) => roots.get(parent).copied().unwrap_or(step),
             Parent::Image(_) => step,

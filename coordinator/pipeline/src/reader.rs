@@ -15,10 +15,11 @@ use crate::units;
 /// What a [feature](crate::features) needs in order to render and check its values. The resolver, which is in a higher
 /// layer, implements this trait. A method returns `None` only after an error was reported.
 pub(crate) trait Reader {
-    /// Renders a text that must be known at submission.
+    /// Renders a template string. All values that it uses must be known when the run is submitted.
     fn render(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<String>;
 
-    /// Renders a string whose expressions may depend on the row, but on nothing else that is unknown at submission.
+    /// Renders a template string that can use a data set row's fields. All other values that it uses must be known when
+    /// the run is submitted.
     fn by_row(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<Template>;
 
     /// If `result` is an error, reports it at the location of `place`.
@@ -26,7 +27,7 @@ pub(crate) trait Reader {
 
     fn report(&mut self, error: Diagnostic);
 
-    /// The entries of the list under a key, unless there are too many.
+    /// Returns the entries of the list under `key`. Reports an error if there are too many.
     fn list<'n>(&mut self, key: &str, place: Option<&'n Node>) -> Option<&'n [Node]> {
         let items = place.map(Node::items).unwrap_or_default();
         self.check(limits::count(key, items.len()), place).map(|()| items)
@@ -56,7 +57,7 @@ pub(crate) trait Reader {
         self.check(check(&text), place).map(|()| text)
     }
 
-    /// Renders the whole number under a key.
+    /// Renders the value of `key` and parses it as an integer.
     fn whole<T: FromStr>(&mut self, key: &str, text: &str, place: Option<&Node>, values: &Values) -> Option<T> {
         let text = self.render(text, place, values)?;
         self.check(units::whole(key, &text), place)

@@ -22,7 +22,7 @@ pub struct Retry {
     pub backoff_ms: u64,
 }
 
-/// A failure of a command that is retried.
+/// A kind of command failure that a `retry` rule can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RetryOn {
@@ -42,7 +42,7 @@ pub enum RetryOn {
 #[derive(Deserialize, JsonSchema)]
 #[serde(untagged)]
 enum StoredRetry {
-    /// This many retries after every failure.
+    /// The maximum number of retries, for any kind of failure.
     Times(u32),
     /// A full retry rule.
     Rule {
@@ -69,7 +69,7 @@ impl From<StoredRetry> for Retry {
 }
 
 impl Retry {
-    /// This many retries after every failure, without a wait.
+    /// Creates a rule that retries any failure up to `max` times, without a backoff.
     pub fn times(max: u32) -> Self {
         Self { max, ..Self::default() }
     }

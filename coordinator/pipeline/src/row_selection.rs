@@ -8,8 +8,9 @@ use super::model::Pipeline;
 use super::rows::{RowData, RowSource};
 
 impl Pipeline {
-    /// Lets each step with `for_each` run only the rows with these keys, if any are given, and only the first `limit`
-    /// of those. Call it before the rows are read. The call fails if something is selected and no step has rows.
+    /// Restricts which rows each `for_each` step runs. If `keys` is not empty, only rows with those keys run. If
+    /// `limit` is set, only the first `limit` selected rows run. Call this before the rows are read. Fails if a
+    /// restriction is given but no step has `for_each`.
     pub fn select_rows(&mut self, limit: Option<u64>, keys: &[String]) -> Result<(), String> {
         if limit.is_none() && keys.is_empty() {
             return Ok(());

@@ -16,8 +16,8 @@ use super::tokens::{Token, tokens};
 /// The name of the variable that holds the row in expressions.
 pub(super) const ROW: &str = "row";
 
-/// The maximum depth to which a row is parsed. Values that are nested deeper than this stay JSON strings. Each level
-/// parses its JSON again, and comparisons recurse.
+/// The maximum depth to which a row is parsed. Values that are nested deeper than this stay JSON strings. The depth is
+/// limited because each level parses its JSON again, and because comparisons are recursive.
 const DEPTH_MAX: usize = 16;
 
 /// An object or a list within a row. It renders as its original JSON, and is parsed only when an expression accesses
@@ -35,8 +35,8 @@ pub(super) struct RowValue {
 
 impl RowValue {
     pub(super) fn of_row(json: &str) -> Result<Value, String> {
-        // Each value that is accessed takes memory in the coordinator. A row within `ROW_BYTES_MAX` never reaches this
-        // limit.
+        // Limit the number of values, estimated by counting commas, because each takes memory in the coordinator. Only
+        // a row larger than `ROW_BYTES_MAX` can reach this limit.
         if json.matches(',').nth(ROW_BYTES_MAX).is_some() {
             return Err("templates name more than a million values of the row; read it from $LONGSHORE_ROW".to_owned());
         }
@@ -59,7 +59,7 @@ impl RowValue {
         }
     }
 
-    /// The JSON of a value that is an object or a list of a row.
+    /// If `value` is an object or a list from a data set row, returns its original JSON.
     pub(super) fn json_of(value: &Value) -> Option<&str> {
         value.downcast_object_ref::<Self>().map(|own| &*own.json)
     }
@@ -116,12 +116,13 @@ pub(super) fn uses_row(code: &str) -> bool {
     code.contains(ROW) && !uses(code).is_empty()
 }
 
-/// The fields that an expression names, nested ones as `meta.id`.
+/// The row fields that an expression uses. A nested field is written as `meta.id`.
 pub(super) fn named_fields(code: &str) -> Vec<String> {
     uses(code).into_iter().filter(|used| !used.path.is_empty()).map(|used| used.path.join(".")).collect()
 }
 
-/// The names that follow each `row` in an expression. An empty path stands for the whole row.
+/// The field path of each use of `row` in an expression, such as `["meta", "id"]` for `row.meta.id`. An empty path
+/// stands for the whole row.
 pub(super) fn used_paths(code: &str) -> Vec<Vec<String>> {
     if code.contains(ROW) { uses(code).into_iter().map(|used| used.path).collect() } else { Vec::new() }
 }
@@ -136,7 +137,7 @@ pub(super) fn required_fields(code: &str) -> Vec<String> {
         return Vec::new();
     }
     let required = uses(code).into_iter().map(|Use { mut path, has_default }| {
-        // A default covers a missing field, but the object that contains the field is still required.
+        // With `| default`, the last field of the path can be missing, so require only the object that contains it.
         path.truncate(path.len().saturating_sub(usize::from(has_default)));
         path
     });

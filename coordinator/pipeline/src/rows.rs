@@ -18,10 +18,10 @@ pub const REPEAT_MAX: u32 = 1000;
 /// The longest key of a row. The key is stored in each result, and passed in an environment variable.
 pub const ROW_KEY_BYTES_MAX: usize = 256;
 
-/// The one field of the rows of a [range](RowSource::Range).
+/// The name of the only field in a row that is generated from a [range](RowSource::Range).
 pub const RANGE_FIELD: &str = "n";
 
-/// The rows of a step.
+/// A step's `for_each` settings, which make it run once for each row of a data set.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ForEach {
     /// Where the rows come from.
@@ -37,12 +37,13 @@ pub struct ForEach {
     /// How many rows may be in progress at once. `None`: as many as the pool can take.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parallel: Option<u32>,
-    /// The percentage of scored rows that must pass, 0 to 100. It applies to each step that runs for these rows.
+    /// The percentage of rows that must pass, 0 to 100, counting only rows that passed or failed. It applies to each
+    /// step that runs for these rows.
     pub min_passed_percent: f64,
     /// The fields that every row must have, because templates use them. A nested field is written as `meta.id`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
-    /// The fields that decide a row's image. A row may lack those that have a default.
+    /// The row fields that the step's `image` template uses. A row can omit a field if the template gives it a default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_fields: Vec<String>,
     /// Only the rows with these keys run. If the list is empty, all rows run.
@@ -51,7 +52,8 @@ pub struct ForEach {
     /// If set, only the first `limit` of the selected rows run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
-    /// The rows of a [file](RowSource::File), once the submitter has read it. The coordinator reads the other sources.
+    /// The stored rows, if they come from a [file](RowSource::File) and the submitter has read it. Rows from a range or
+    /// from a step's output are prepared by the coordinator instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<RowData>,
 }
@@ -103,7 +105,7 @@ impl ForEach {
     }
 }
 
-/// Checks a row's key. The error completes a sentence whose subject is the key.
+/// Checks a row's key. The error is the rest of a message that begins with the key.
 pub fn check_row_key(key: &str) -> Result<(), String> {
     match key.len() {
         _ if key.trim().is_empty() => Err("is empty".to_owned()),
@@ -151,13 +153,14 @@ pub struct RowData {
     /// `lines` already has that order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_image: Option<Blob>,
-    /// Set if the rows are samples of tasks. A row's key is then its task's key, `#`, and its number within the task.
+    /// Set if the data set has several rows (samples) for each task. A row's key then has the form `TASK#N`, where `N`
+    /// numbers the samples of one task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub samples: Option<SampleCounts>,
-    /// Whether a row is larger than a job can carry, or has `NaN` or `Infinity`.
+    /// Whether any row is too large for a job message, or contains `NaN` or `Infinity`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_extended_rows: bool,
-    /// Whether the file names its rows, so that they have keys without a `key`.
+    /// Whether the data file itself gives each row a name. The rows then have keys even without `for_each.key`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_named_rows: bool,
     /// Notes for the file's author on what was assumed while reading the file, such as which line is the header.
@@ -165,7 +168,7 @@ pub struct RowData {
     pub assumptions: Vec<String>,
 }
 
-/// How the rows of a step are divided among tasks. Repeats are not counted.
+/// Statistics for a data set that has several rows (samples) for each task. Repeats are not counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SampleCounts {
     /// How many tasks there are.
@@ -177,7 +180,8 @@ pub struct SampleCounts {
 }
 
 impl RowData {
-    /// The maximum number of [`assumptions`](Self::assumptions). Every view of the step includes them.
+    /// The maximum number of [`assumptions`](Self::assumptions). It is small because every API response about the step
+    /// includes them.
     pub const ASSUMPTIONS_MAX: usize = 4;
 
     /// Ordinary rows that run in the order of their numbers.
@@ -193,7 +197,7 @@ impl RowData {
         }
     }
 
-    /// The lines in the order in which they run.
+    /// The blob that lists the rows in the order in which they run.
     pub fn in_running_order(&self) -> &Blob {
         self.by_image.as_ref().unwrap_or(&self.lines)
     }
@@ -215,7 +219,7 @@ pub struct RowLine {
     pub row: Box<serde_json::value::RawValue>,
 }
 
-/// One repeat of one row. Results are listed in this order.
+/// Identifies one repeat of one data set row. Results are sorted by this id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct RowId {
     /// The row's position in its source, counted from 1.

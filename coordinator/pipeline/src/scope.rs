@@ -82,7 +82,7 @@ fn replace(text: &str, from: &str, to: &str) -> Result<String, minijinja::Error>
     Ok(text.replace(from, to))
 }
 
-/// What expressions see of a settled step, or of all instances of a matrix.
+/// The result of a finished step as expressions can read it. For a matrix step, this combines all instances.
 #[derive(Debug)]
 pub struct StepResult<'a> {
     /// `passed`, `failed`, `infra`, `cancelled` or `skipped`.
@@ -173,8 +173,8 @@ impl<'a> Scope<'a> {
 
     /// Binds `matrix` to the values of this instance for later evaluations.
     pub fn enter(&mut self, instance: &Instance) {
-        // Start from the values known at submission, because the instance's own values do not include those of the
-        // named matrix cases that it inherits.
+        // Start from the matrix values known at submission. They include the values of named cases inherited from the
+        // parent step, which the instance itself does not store.
         let known = self.deferred.known.get("matrix").into_iter().flatten();
         let mut matrix: IndexMap<&str, Value> = known.map(|(key, it)| (&**key, Value::from(Serde(it)))).collect();
         let mut objects: IndexMap<&str, Vec<(&str, &str)>> = IndexMap::new();
@@ -274,7 +274,8 @@ impl<'a> Scope<'a> {
         let mut translated = self.translated.borrow_mut();
         let translated = match translated.entry((code.to_owned(), is_condition)) {
             Entry::Occupied(known) => known.into_mut(),
-            // Translation can fail here, because the planner of 0.2.0 did not reject ambiguous expressions.
+            // Translation can fail even at run time, because clients of version 0.2.0 submitted ambiguous expressions
+            // without rejecting them.
             Entry::Vacant(new) => new.insert(
                 operators::translate(code, &context, is_condition)
                     .map_err(|Refusal { message, hint }| format!("{message}; {hint}"))?,
@@ -287,7 +288,8 @@ impl<'a> Scope<'a> {
         })
     }
 
-    /// Lists the values of the steps that an expression names, and the fields of its row.
+    /// Lists what an expression could have used, for an error message: the values of the steps that it refers to, and
+    /// the fields of the current row.
     fn what_exists(&self, code: &str) -> String {
         let named = expression::references(code).unwrap_or_default().into_iter().filter(|named| !named.is_outcome);
         let describe = |step: String| {

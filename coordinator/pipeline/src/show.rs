@@ -16,8 +16,8 @@ use super::units::duration_text;
 /// The maximum number of step names in one table cell. More would push the next column off the screen.
 const NEEDS_SHOWN: usize = 3;
 
-/// The maximum number of tree levels that are shown. Deeper ones are cut on the left, since the order of the lines
-/// already shows a chain.
+/// The maximum number of tree levels that are shown. For deeper steps, the leftmost levels of indentation are omitted.
+/// The order of the lines still shows the chain.
 const LEVELS_SHOWN: usize = 12;
 
 /// A table of the steps. A step is indented under the one whose files it continues with. Roots are in the order in

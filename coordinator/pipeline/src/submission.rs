@@ -7,7 +7,7 @@ use longshore_protocol::{BlobHash, RunId};
 
 use crate::triggers::Event;
 
-/// The run that a file is read for.
+/// Information about the run being submitted, which templates in the pipeline file can use.
 #[derive(Clone, Debug, Default)]
 pub struct Submission {
     /// The run's id. `None` if the file is only being inspected.

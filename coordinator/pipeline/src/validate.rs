@@ -35,7 +35,8 @@ pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
     for step in &pipeline.steps {
         let in_step = |message| format!("step `{}`: {message}", step.name);
         for needed in step.waits_for() {
-            // Steps may only wait for earlier ones. So there are no cycles, and no steps that do not exist.
+            // Require each dependency to be an earlier step. This rules out both cycles and references to steps that do
+            // not exist.
             if !names.contains(needed) {
                 return Err(in_step(format!("it waits for `{needed}`, which is not an earlier step")));
             }
@@ -143,7 +144,7 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     step.cache_key.as_deref().map_or(Ok(()), limits::cache_key)
 }
 
-/// Checks that a step waits for every step whose results the core must read to evaluate it.
+/// Checks a step's inputs and run-time expressions. Every step whose results they use must be one of its dependencies.
 fn evaluated(step: &PlannedStep) -> Result<(), String> {
     if !step.is_evaluated() {
         return Ok(());

@@ -15,7 +15,7 @@ use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, SourceDir};
 use super::row_value::uses_row;
 use super::rows::RowSource;
 
-/// Returns the warnings. Each appears once for each step of the file, however many instances it has.
+/// Returns the pipeline's warnings. A warning about a matrix step appears only once, not once per instance.
 pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
     let by_name: HashMap<_, _> = pipeline.steps.iter().map(|step| (&step.name, step)).collect();
     let with_pool: HashSet<&str> =
@@ -34,7 +34,8 @@ pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
         ];
         warnings.extend(found.into_iter().flatten().map(|warning| format!("step `{name}`: {warning}")));
     }
-    // Warn only about the first such step, because the pipeline's own `env` is repeated in every step.
+    // Warn only about the first step whose shell would drop an environment variable. A variable in the pipeline's
+    // top-level `env` would otherwise cause a warning for every step.
     let lost = |step: &PlannedStep| Some(format!("step `{}`: {}", step.name.base(), lost_variable(step)?));
     warnings.extend(pipeline.steps.iter().find_map(lost));
     warnings.into_iter().collect()
@@ -60,7 +61,7 @@ fn image_for_each_row(member: &PlannedStep) -> Option<String> {
 }
 
 /// Warns if the data file is among the sources of a cached per-row step. The sources of a step and its ancestors are
-/// part of each row's cache key.
+/// part of each row's cache key, so editing one row would rerun all rows.
 fn rows_in_key(member: &PlannedStep, head: &PlannedStep, by_name: &HashMap<&StepName, &PlannedStep>) -> Option<String> {
     let RowSource::File { path } = &head.for_each.as_ref().filter(|_| member.is_cached())?.source else { return None };
     let parent = |step: &&PlannedStep| match &step.parent {
@@ -113,7 +114,8 @@ fn value_in_script(step: &PlannedStep) -> Option<String> {
         Command::Script { .. } => ("run", &deferred.command[..]),
         Command::Argv(_) => ("command", std::slice::from_ref(shell_script(&deferred.command)?)),
     };
-    // An outcome is safe in shell code, because it is one of five known words.
+    // Do not warn about expressions that only use `outcome(…)`. An outcome is one of five fixed words, so it is safe in
+    // shell code.
     let is_value = |code: &&str| {
         uses_row(code) || references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome))
     };

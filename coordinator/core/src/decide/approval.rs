@@ -1,5 +1,5 @@
-//! A step with `approval` waits for a person once it is otherwise ready. To refuse approval, the person cancels the
-//! step.
+//! Makes a step with `approval` wait for a person's approval once the step is otherwise ready. To refuse approval, the
+//! person cancels the step.
 
 use longshore_protocol::{ExecutionId, RunId};
 

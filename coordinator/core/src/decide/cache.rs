@@ -10,8 +10,8 @@ use super::{Core, Decision};
 use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis, Verdict};
 use crate::state::{AttemptKey, Stage, is_of_row};
 
-/// How long heartbeats can take to list a new snapshot. A heartbeat that arrives within this time after a record was
-/// made may have been written before the snapshot was committed.
+/// The longest time until a new snapshot appears in its worker's heartbeats. During this time, a heartbeat that omits
+/// the snapshot does not prove that the snapshot is gone.
 const LISTING_DELAY_MS: Millis = 2000;
 
 impl Core {
@@ -67,15 +67,15 @@ impl Core {
         let planned = run.planned(index);
         let has_children = run.steps[index].children > 0;
         let has_failed = !record.shared.result.outcome.is_passed();
-        // Treat the record as a miss if a row must pass on its files even when it fails. Cache records never hold the
-        // files of a failed step. If only the passing rows were cache hits, only failures would run again, and each run
-        // would raise the score.
+        // Ignore the cache if a later step needs this row's files even after a failure. The cache never holds the files
+        // of a failed step, so passed rows would be cache hits while failed rows ran again. The pass rate would then
+        // rise with each run.
         let needs_failed_files = is_of_row(index) && run.hands_over_failed_files(index);
         if needs_failed_files || (has_failed && run.retries_failure(index)) {
             return false;
         }
-        // A row's cached result stays valid without its snapshot. Otherwise an eviction would make only the passing
-        // rows run again.
+        // Accept a data set row's cached result even if its snapshot was evicted. Otherwise passed rows would run again
+        // while failed rows, which have no snapshot, stayed cached.
         let keeps_snapshot = planned.snapshot == SnapshotRule::Always && !is_of_row(index);
         let has_files = if keeps_snapshot || (has_children && planned.runs_once()) {
             self.has_snapshot(record) // nothing would rebuild it
@@ -101,15 +101,15 @@ impl Core {
             || self.slots.beside(&record.shared.engine).any(unlisted)
     }
 
-    /// Called when an attempt's log is complete. Updates the cache record if the attempt passed under a cache key or is
-    /// a row's final failure.
+    /// Updates the cache once an attempt's log is complete. Two kinds of results are cached: the pass of a step that
+    /// has a cache key, and the final failure of a data set row.
     pub(super) fn update_record(&self, key: AttemptKey, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&key.run];
         let attempt = self.state.attempt(key);
         let passed = attempt.result().is_some_and(|result| result.outcome.is_passed());
         let is_result = passed || self.is_final_failure_of_row(key);
-        // Check whether this attempt is outdated. The user may have retried the step meanwhile, and other inputs give
-        // it another key.
+        // Check whether this attempt is outdated. The user may have retried the step meanwhile, and the step's cache
+        // key changes if its inputs do.
         let step = &run.steps[key.step];
         let is_outdated =
             run.pipeline.is_extended && (step.last() != key.attempt || matches!(step.stage, Stage::Waiting { .. }));

@@ -30,7 +30,7 @@ impl Core {
                 self.append(Entry::StepCancelAsked { run: id, execution: step.execution }, now, out);
             }
         }
-        // Cancelling a step with rows cancels its open rows too.
+        // Cancelling a `for_each` step also cancels its rows that are in progress.
         if self.state.runs[&id].rows.open() > 0 {
             self.look_at_unsettled(id);
         }
@@ -42,7 +42,7 @@ impl Core {
         let cancels = run.pipeline.group.as_ref().is_some_and(|group| group.cancel);
         let Some(name) = run_group(run).filter(|_| cancels) else { return };
         let kind_of = |run: &RunId| self.state.runs.get(run)?.pipeline.group.as_ref()?.kind.as_ref();
-        // A run without a kind, as earlier releases stored it, matches every kind.
+        // Earlier releases did not record a run's kind. Treat such a run as having the same kind as the new run.
         let is_alike = |other: &RunId| kind_of(other).is_none() || kind_of(other) == kind_of(&id);
         for older in self.run_groups.runs(&name).filter(|other| *other != id && is_alike(other)).collect::<Vec<_>>() {
             self.cancel(older, &CancelledBy::NewerRun, now, out);

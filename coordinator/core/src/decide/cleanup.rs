@@ -11,8 +11,8 @@ use super::{Core, Decision};
 use crate::state::{AttemptKey, Worker};
 
 impl Core {
-    /// Notes that a step's files are in use, if it has children. A rebuild may need the files after the children have
-    /// settled.
+    /// Marks a step's snapshot as in use by the run, if other steps start from it. The mark outlasts those steps,
+    /// because they might have to run again to rebuild lost files.
     pub(super) fn use_files(&mut self, id: RunId, step: usize) {
         let run = &self.state.runs[&id];
         if let Some(files) = run.available_files(step).filter(|_| run.graph.children[run.node(step)] > 0) {
@@ -41,7 +41,7 @@ impl Core {
         })
     }
 
-    /// The blobs of the snapshots that open runs have pushed.
+    /// The blobs that must be kept because they hold snapshots that unfinished runs have uploaded.
     pub fn blobs_in_use(&self) -> BTreeSet<BlobHash> {
         self.fleet.transfers.pushed().flat_map(Location::blobs).collect()
     }
@@ -67,8 +67,9 @@ impl Core {
         }
     }
 
-    /// The snapshot names that unfinished attempts on a worker's Engine might commit. A heartbeat can list such a
-    /// snapshot before `finished` arrives, and even before `accepted`.
+    /// Returns the names of the snapshots that running attempts on this worker's Docker Engine might create. A
+    /// heartbeat can list such a snapshot before the coordinator has received the attempt's `finished` event, or even
+    /// its `accepted` event.
     fn being_committed(&self, heartbeat: &Heartbeat) -> Vec<SnapshotId> {
         let beside = self.slots.beside(&self.state.workers[&heartbeat.worker].hello.engine);
         let owned = beside.flat_map(|worker| self.state.workers[worker].owned.keys().map(move |key| (worker, *key)));

@@ -2,8 +2,8 @@
 //! a worker. The worker enforces a command's timeout.
 //!
 //! Both deadlines follow from the journal: a run's time counts from its submission or last retry, a step's from when it
-//! was ready. A row opens long before its turn, so its time counts from when a row of its run last had a worker. Time
-//! that the clock skips does not count.
+//! was ready. A data set row becomes ready long before it can run, so its time counts from when a worker last ran any
+//! row of the same run. Time that the clock skips does not count.
 
 use longshore_pipeline::duration_text;
 use longshore_protocol::RunId;
@@ -15,7 +15,7 @@ use crate::state::{AttemptKey, Run, Stage, Step, is_of_row};
 use crate::view::WaitsFor;
 
 impl Run {
-    /// What the clock shows when `duration_ms` have really passed since `start`.
+    /// Returns the timestamp `duration_ms` after `start`, extended by any forward jumps of the clock in between.
     fn time_after(&self, start: Millis, duration_ms: u64) -> Millis {
         let skipped: u64 = self.clock_jumps.range(start + 1..).map(|(_, by_ms)| by_ms).sum();
         start + duration_ms + skipped
@@ -56,8 +56,8 @@ impl Core {
         }
     }
 
-    /// Sets a run's timers anew after a jump of the clock. A step's old timer is harmless: `expire` checks the
-    /// deadline.
+    /// Resets a run's timers after the clock has jumped. The steps' old timers can stay, because `expire` checks the
+    /// deadline again when a timer fires.
     pub(super) fn postpone_timeouts(&mut self, id: RunId, by_ms: u64) {
         let run = &self.state.runs[&id];
         if let Some(at) = run.deadline()
@@ -68,7 +68,7 @@ impl Core {
         self.timers.extend(run.unsettled().filter_map(|step| Some((run.queue_deadline(step)?, id, step))));
     }
 
-    /// Looks at a step again when its `queue_timeout` is over, if it is ready and has one.
+    /// Starts the timer for a step's `queue_timeout`, if the step is ready and has such a timeout.
     pub(super) fn start_queue_timeout(&mut self, id: RunId, step: usize) {
         self.timers.extend(self.state.runs[&id].queue_deadline(step).map(|at| (at, id, step)));
     }
@@ -80,15 +80,16 @@ impl Core {
         }
     }
 
-    /// A row's queue deadline, extended because other rows of its run have had a worker.
+    /// The queue deadline of a data set row, counted from when a worker last ran any row of the same run. So a row does
+    /// not time out while the rows ahead of it are making progress.
     fn deadline_behind_rows(&self, run: &Run, index: usize, now: Millis) -> Option<Millis> {
         let is_claimed = |step: &Step| step.attempts.last().is_some_and(|it| it.owner.is_some() && it.end.is_none());
         let last = if run.steps.of_rows.values().any(is_claimed) { now } else { *self.row_ended_at.get(&run.id)? };
         Some(run.time_after(last, run.planned(index).queue_timeout_ms?))
     }
 
-    /// A step's queue deadline, extended because a worker was pulling its images. Pulling counts as work, but waiting
-    /// for a rate limit does not.
+    /// A step's queue deadline, extended because a worker was pulling its images. Time spent waiting for a registry's
+    /// rate limit does not extend the deadline.
     fn deadline_after_pulls(&self, run: &Run, index: usize, now: Millis) -> Option<Millis> {
         let is_pulling = self.awaited_image(run.id, index).is_some() && self.awaited_registry(run, index).is_none();
         let resolved = run.pulled_images(index).filter_map(|name| Some(run.image_named(index, &name)?.resolved_at));
@@ -106,7 +107,7 @@ impl Core {
         }
     }
 
-    /// Ends an unclaimed step that has exceeded its `queue_timeout`. Returns whether it did.
+    /// Ends a step if no worker has accepted it within its `queue_timeout`. Returns whether the step was ended.
     pub(super) fn expire(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> bool {
         let run = &self.state.runs[&id];
         let step = &run.steps[index];

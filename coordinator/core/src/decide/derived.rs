@@ -1,5 +1,5 @@
-//! Updates the data that is derived from journal entries: timers, queues, lanes, fair shares, and the steps to look at
-//! next.
+//! Updates the data that is derived from journal entries: timers, queues, waiting steps, fair shares, and the steps
+//! that need a decision.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use super::{Core, Decision};
 use crate::journal::{End, Entry, JobQueue, JournaledBase, Millis};
 use crate::state::{AttemptKey, Run, Stage, is_of_row, member_of};
 
-/// The maximum number of `for_each` steps that are checked again when another one settles. Any one of them can use up
-/// the run's allowance of open rows. A matrix can have thousands of such steps, and without a limit each one that ends
-/// would wake all the others.
+/// When a `for_each` step finishes, at most this many other `for_each` steps are woken to load more rows. A few are
+/// enough, because each can load as many rows as the run allows. Waking all of them would be slow, since a matrix can
+/// have thousands.
 const HEADS_WOKEN: usize = 8;
 
 /// Which user-visible views a journal entry has changed.
@@ -46,8 +46,8 @@ impl Shown {
 }
 
 impl Core {
-    /// Updates the derived data after the state has accepted an entry, live or on replay. This is the one place that
-    /// knows what an entry leads to.
+    /// Updates timers, queues and other derived data after a journal entry was applied, either live or during replay.
+    /// All consequences of an entry are handled here.
     pub(super) fn update_derived(&mut self, entry: &Entry, at: Millis) -> Shown {
         match entry {
             Entry::Submitted { run, .. } => self.submitted(*run),
@@ -175,8 +175,8 @@ impl Core {
         self.shown_with_run(id, steps)
     }
 
-    /// The views of these steps and of their run. For the steps of rows, the run's summary is left out, because it does
-    /// not count rows.
+    /// Returns the views to refresh when these steps change: the steps' own views and the run's summary. The summary is
+    /// left out if a step belongs to a data set row, because the summary does not count rows.
     fn shown_with_run(&self, id: RunId, steps: Vec<usize>) -> Shown {
         let run = &self.state.runs[&id];
         let members = |step: &usize| run.rows.sets.get(step).into_iter().flat_map(|set| set.members.clone());
@@ -187,8 +187,8 @@ impl Core {
         }
     }
 
-    /// Called when the rows of a step with `for_each` have changed. `row` is the first step of the row that opened or
-    /// closed.
+    /// Updates the derived data after the rows of the `for_each` step `head` have changed. If a row was loaded or has
+    /// finished, `row` identifies that row's first step.
     fn rows_changed(&mut self, id: RunId, head: &ExecutionId, row: Option<&ExecutionId>) -> Shown {
         let run = &self.state.runs[&id];
         let head = run.index(head);
@@ -197,8 +197,8 @@ impl Core {
         let shown = run.rows.sets[&head].members.iter().copied().chain(of_row).collect();
         self.changed.insert((id, head));
         if let Some(first) = first.filter(|first| self.state.step(id, *first).outcome.is_none()) {
-            // Include the steps that wait for the row's first step, because their pipeline step may have been
-            // cancelled.
+            // Check all of the row's steps, not only the first, because the user may already have cancelled a later
+            // step for all rows.
             self.changed.extend(run.steps_of_row(first).map(|step| (id, step)));
             self.start_queue_timeout(id, first);
         }
@@ -287,8 +287,8 @@ impl Core {
         self.sources_checks.remove(&(id, step));
     }
 
-    /// P25: repeats a parent's cache lookup after its last child has settled. The parent's files are no longer needed,
-    /// so a cached result without files is now a hit.
+    /// P25: looks up a parent step in the cache again after its last child has finished. No step needs the parent's
+    /// files any more, so a cached result can now be used even if its snapshot is gone.
     fn look_up_parent_again(&mut self, id: RunId, child: usize) {
         let run = &self.state.runs[&id];
         let Some(parent) = run.parent(child).filter(|parent| run.steps[*parent].children == 0) else { return };
@@ -316,7 +316,8 @@ impl Core {
         self.add_load(key, worker);
         self.shares.accepted(key.run, key.step, at);
         if is_of_row(key.step) {
-            // Check whether more rows can open, because the pool might have grown since rows were last opened.
+            // Check whether more data set rows can be loaded, because the pool might have gained workers since the last
+            // check.
             self.changed.insert((key.run, member_of(self.state.runs[&key.run].rows.row_index(key.step))));
         }
         self.update_slots(worker);
@@ -402,7 +403,8 @@ impl Core {
         self.changed.extend(is_of_row(step).then_some((id, step)));
         let run = &self.state.runs[&id];
         if run.rows.sets.contains_key(&step) && run.rows.open() > 0 {
-            // The other steps with `for_each` can now use this step's share of the run's limit on open rows.
+            // Wake other `for_each` steps. A run can have only a limited number of rows in progress, and this step no
+            // longer uses any of that allowance.
             self.changed.extend(
                 run.rows.sets.iter().filter(|(_, set)| set.open > 0).take(HEADS_WOKEN).map(|(head, _)| (id, *head)),
             );
@@ -426,7 +428,7 @@ impl Core {
     }
 }
 
-/// The steps that wait for nothing but a step's files.
+/// The steps that are ready to run as soon as the files of `step` are available.
 fn waiting_for_files(run: &Run, step: usize) -> impl Iterator<Item = usize> {
     run.children_of(step).filter(|child| {
         let child = &run.steps[*child];
@@ -434,7 +436,8 @@ fn waiting_for_files(run: &Run, step: usize) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The rebuild of a settled step's parent, if no other step is waiting for the rebuilt files.
+/// Returns the rebuild of the parent's lost files if it has become unnecessary: `step` has finished, and no other step
+/// is waiting for those files.
 fn unneeded_rebuild(run: &Run, step: usize) -> Option<usize> {
     let parent = run.parent(step)?;
     if run.steps[parent].children > 0 { None } else { run.open_rebuild(parent) }

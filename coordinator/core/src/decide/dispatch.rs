@@ -16,8 +16,8 @@ use crate::journal::{CacheLook, Effect, Entry, JobQueue, JournaledBase, LARGE_RO
 use crate::state::{Run, Stage, is_of_row};
 
 impl Core {
-    /// Dispatches the next step of a lane. If no queue has room for it any more, takes it out of the lane and decides
-    /// again where it can run.
+    /// Dispatches the first step of a waiting line (a lane). If no job queue can take the step any more, removes the
+    /// step from the lane and decides again where it can run.
     pub(super) fn dispatch(
         &mut self,
         id: RunId,
@@ -126,8 +126,8 @@ fn handover_of(run: &Run, index: usize) -> Handover {
         (None, SnapshotRule::Always) => Handover::Always,
         (None, SnapshotRule::Auto) => match run.steps[of].children {
             0 => Handover::Nothing,
-            // P18: always commit the files of a step that must run only once. Files in a parked container can be lost,
-            // and nothing would rebuild them.
+            // P18: always save a snapshot of a step that must run only once. If its files were only kept in a
+            // container, they could be lost, and the step must not run again to rebuild them.
             _ if planned.runs_once() => Handover::Snapshot,
             1 if only_child_can_continue(run, of) => Handover::Live,
             _ => Handover::Snapshot,
@@ -135,9 +135,9 @@ fn handover_of(run: &Run, index: usize) -> Handover {
     }
 }
 
-/// Whether a step's only child can continue in the step's parked container. The child cannot if it belongs to another
-/// pool, needs other container settings, or expands to several steps. Nor can it if its `retry` rule might need the
-/// files again. Other limits are changed in the existing container.
+/// Whether a step's only child can run in the step's own container, without a snapshot. It cannot if the child uses
+/// another pool, needs different container settings, expands to several steps, or has a `retry` rule (a retry needs the
+/// unchanged files). Different limits are no obstacle if they can be changed on the existing container.
 fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
     let Some(child) = children.next() else { return false };
@@ -146,8 +146,8 @@ fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
     let misfit = MadeWith::of(&run.tenant, &from.spec).misfit(&run.tenant, &to.spec);
     let fits = from.spec.features.shares_containers() && misfit.is_none();
-    // After a cache hit or an eviction, a row's step starts from a snapshot. Its result must not depend on that, so it
-    // always starts from one.
+    // Always start a data set row's step from a snapshot. It has to do so after a cache hit or an eviction anyway, and
+    // its result must be the same whether or not those happened.
     let needs_snapshot = to.is_placeholder() || run.rows.head_of(child).is_some() || is_of_row(child);
     once && fits && !needs_snapshot && from.spec.pool == to.spec.pool
 }
@@ -174,7 +174,8 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     let is_unmounted = |path: &&String| planned.spec.features.shape.mount_points().all(|own| own != *path);
     spec.features.unmounted = of_parent.filter(is_unmounted).cloned().collect();
     if run.steps[index].rebuild_of.is_some() {
-        // P20: a rebuild does not replace the step's outputs. A row may still declare itself unscored.
+        // P20: a rebuild only restores files, so do not collect its outputs or test reports. Values stay enabled for a
+        // data set row, which may still declare itself unscored.
         spec.features.outputs.clear();
         spec.features.junit.clear();
         spec.features.values &= spec.features.row.is_some();
@@ -182,8 +183,8 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     Ok(spec)
 }
 
-/// Adds the step's row, if it has one. A large row is passed as an input file, which every worker that supports rows
-/// can fetch.
+/// Adds the step's data set row to `spec`, if the step has one. A large row is passed as an input file, which works
+/// with every worker version that supports rows.
 fn give_row(run: &Run, index: usize, spec: &mut StepSpec) {
     let Some(open) = run.rows.row_of(index) else { return };
     let json = if let Some(files) = open.file.clone() {

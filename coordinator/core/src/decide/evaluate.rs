@@ -67,7 +67,8 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     if let Some(open) = row {
         scope.enter_row(&open.row.json)?;
     }
-    // The condition of a step with `for_each` was decided once, for all its rows.
+    // Do not evaluate the condition again for a row's first step. The `for_each` step's condition was already evaluated
+    // once for all rows.
     let is_decided = row.is_some() && run.rows.row_index(index) == index;
     let mut awaited = run.graph.awaited.get(&run.node(index)).into_iter().flatten();
     let mut follows_failure = || awaited.any(|step| run.went_wrong(run.seen_from(index, *step)));
@@ -77,8 +78,8 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     if let Some(parent) = run.parent(index)
         && !run.steps[parent].has_passed()
         && run.available_files(parent).is_none()
-        // A step that is skipped after an allowed failure would count as passed. So if the parent's files are lost, the
-        // step is not skipped here, and ends as `infra` later.
+        // Do not skip the step if its parent failed with `allow_failure` and the parent's files were then lost. The
+        // skip would count as a pass and hide the loss. The step ends with an `infra` outcome later instead.
         && !(run.is_allowed_failure(parent) && run.steps[parent].files.is_some())
     {
         return Err(Refusal::Skipped(run.planned(parent).name.to_string()));
@@ -112,7 +113,7 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     Ok(Evaluation { inputs, runs })
 }
 
-/// Renders a step's command and environment. `room` is the number of bytes of rendered text that the run has left.
+/// Renders a step's command and environment. `room` is how many more bytes the run is allowed to render.
 fn render(run: &Run, index: usize, scope: &Scope<'_>, room: &mut usize) -> Result<Rendered, String> {
     let (command, env) = scope.command_and_env(&run.planned(index).whole_spec())?;
     let rendered = Rendered { command, env };
@@ -168,8 +169,8 @@ fn add_inputs(
     Ok(())
 }
 
-/// The steps that a name refers to, seen from the step at `index`: the named step, the instances of its computed
-/// matrix, or its instance in the same row.
+/// Resolves a step name that the step at `index` uses. The result is the named step, all its instances if it has a
+/// computed matrix, or its instance for the same data set row.
 fn ran_for(run: &Run, index: usize, name: &StepName) -> std::ops::Range<usize> {
     let named = run.named(name).map(|node| run.seen_from(index, node));
     named.map_or(0..0, |step| run.graph.instances.get(&step).cloned().unwrap_or(step..step + 1))

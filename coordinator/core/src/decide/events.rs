@@ -1,5 +1,5 @@
-//! Handles workers' events: checks their numbers (P9) and incarnations (P10), processes claims (P5) and results (P11),
-//! and drops stale events (P12).
+//! Handles workers' events. Checks their sequence numbers (P9) and which worker process sent them (P10), records
+//! accepted jobs (P5) and results (P11), and drops stale events (P12).
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,8 @@ impl Core {
         }
     }
 
-    /// P10: refuses a worker that reports a known start number with a different nonce.
+    /// P10: refuses a worker whose state directory was copied from another worker. Both report the same start number,
+    /// but different nonces.
     pub(super) fn refuse(sender: Sender, out: &mut Decision) {
         out.fenced.push(Fenced::Incarnation);
         Self::reply(sender, Control::Refused { reason: COPIED.to_owned() }, out);
@@ -93,8 +94,8 @@ impl Core {
         let hello = Hello { records: Vec::new(), ..hello.clone() };
         self.append(Entry::Joined { worker: worker.clone(), incarnation, hello }, now, out);
         self.append_heard(sender, now, out);
-        // P28: give up the queued jobs that the worker can no longer run, in case it has restarted with an older
-        // version. Its claim of such a job is then stale.
+        // P28: withdraw the queued jobs that the worker can no longer run because it has restarted with an older
+        // version. If the worker still accepts such a job, its message is rejected as stale.
         for key in self.fleet.queues.of_worker(worker) {
             if !self.can_run(worker, self.needs(&self.state.runs[&key.run], key.step).at_least()) {
                 self.job_gone(key, "its worker was replaced by one that cannot run it", now, out);
@@ -124,7 +125,8 @@ impl Core {
         })
     }
 
-    /// P9: asks the worker for its records because an event is missing. Repeats the request after some ticks.
+    /// P9: asks the worker to report the state of all its attempts, because an event is missing. Repeats the request
+    /// after some ticks.
     pub(super) fn ask_sync(&mut self, worker: &WorkerId, out: &mut Decision) {
         let tick = self.fleet.tick;
         let resend_ticks = self.config.resend_ticks;
@@ -133,8 +135,8 @@ impl Core {
         }
     }
 
-    /// P9: asks a worker whose `hello` is missing for its records. The `hello` may just be late, because heartbeats can
-    /// overtake events.
+    /// P9: asks a worker to report all its attempts, because its `hello` has not arrived. The `hello` may just be late,
+    /// because heartbeats can overtake events.
     pub(super) fn ask_hello(&mut self, sender: Sender, out: &mut Decision) {
         let tick = self.fleet.tick;
         let resend_ticks = self.config.resend_ticks;
@@ -143,7 +145,8 @@ impl Core {
         }
     }
 
-    /// The record of a worker process that has not joined yet. A later start of the worker replaces the earlier record.
+    /// Returns the entry that tracks a worker process whose `hello` has not arrived yet. The entry is replaced if the
+    /// worker has restarted since.
     pub(super) fn unjoined(&mut self, sender: Sender) -> &mut Unjoined {
         let since = self.fleet.tick;
         let new = || Unjoined { incarnation: sender.incarnation, heartbeat: None, since, sync_asked: None };
@@ -178,8 +181,8 @@ impl Core {
         }
         let AttemptId { run, execution, attempt } = self.state.attempt_id(key);
         let worker = sender.worker.clone();
-        // A claim from a heartbeat has no event number, so use the next one. The heartbeat was sent after all processed
-        // events and before the next event.
+        // If the worker reported the attempt in a heartbeat, there is no event number (it is 0). Use the number of the
+        // worker's next event, because the heartbeat was sent between the last processed event and that one.
         let number = if sender.number == 0 { self.state.workers[&worker].number + 1 } else { sender.number };
         self.append(Entry::Accepted { run, execution, attempt, worker, number }, now, out);
         true
@@ -201,7 +204,8 @@ impl Core {
         }
     }
 
-    /// P11: the owner's `finished` fixes the attempt's outcome.
+    /// P11: handles a `finished` event. If it comes from the worker that owns the attempt, it determines the attempt's
+    /// outcome.
     fn on_finished(&mut self, sender: Sender, finished: &Finished, now: Millis, out: &mut Decision) {
         let claim = &finished.claim;
         match self.state.ownership(sender.worker, claim) {
@@ -217,7 +221,8 @@ impl Core {
         }
     }
 
-    /// P9: handles the full list of a worker's records. An attempt that the worker owns but does not list is lost.
+    /// P9: handles a worker's complete list of its attempts. An attempt that the worker owns but does not list counts
+    /// as lost.
     fn on_all_records(&mut self, sender: Sender, records: &[AttemptRecord], now: Millis, out: &mut Decision) {
         for record in records {
             self.on_record(sender, record, now, out);
@@ -258,7 +263,8 @@ impl Core {
         }
     }
 
-    /// Ends the attempts and logs that a worker had at event `number` and does not list now.
+    /// Marks as lost the attempts and unfinished logs that a worker should have but omits from `records`. Those that
+    /// the worker got after its event `number` are ignored.
     pub(super) fn end_unlisted(
         &mut self,
         sender: Sender,
@@ -281,8 +287,8 @@ impl Core {
         }
     }
 
-    /// Appends a result. A result becomes `infra` if it is impossible: cancelled without a request, skipped, or passed
-    /// without the files that a child needs.
+    /// Writes an attempt's result to the journal. An impossible result is recorded as an `infra` failure instead: a
+    /// cancellation that nobody requested, a skip, or a pass without the files that a child step needs.
     fn end_finished(&mut self, key: AttemptKey, result: &AttemptResult, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&key.run];
         let needed = run.steps[run.original(key.step)].children > 0;
@@ -304,8 +310,8 @@ impl Core {
         self.close_complete_log(key, now, out);
     }
 
-    /// Repeats `settled` for a result that is already in the journal. The worker may delete its record only once the
-    /// log is closed too.
+    /// Acknowledges again (with `settled`) a result that is already in the journal. This waits until the log is closed
+    /// too, because the worker then deletes its record of the attempt.
     fn repeat_settled(&self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         if self.state.attempt(key).log.is_some() {
             Self::reply(sender, Control::Settled { claim: self.state.attempt_id(key) }, out);
@@ -314,7 +320,7 @@ impl Core {
 
     /// Cancels an attempt that is running again although its result and log are stored. This happens if the job is
     /// delivered a second time (P3) after the worker has deleted its record. The command is `cancel` rather than
-    /// `abandon`, because the second run's files have the same name as the first run's.
+    /// `abandon`, because `abandon` would delete the second run's files, which have the same name as the first run's.
     fn cancel_second_run(&self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         if self.state.attempt(key).log.is_some() {
             let control = Control::Cancel { claim: self.state.attempt_id(key), by: CancelledBy::User, at_once: true };

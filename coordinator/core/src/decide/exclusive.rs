@@ -1,5 +1,6 @@
-//! Exclusive steps (P18): when their owners may start them, and how long their leases last. Two more rules are
-//! implemented elsewhere: their files are always committed (`dispatch`), and never rebuilt (`rebuild`).
+//! Handles exclusive steps (P18): gives workers permission to start them, and confirms those workers' leases. Two
+//! related rules are implemented elsewhere: an exclusive step's files are always saved as a snapshot (`dispatch`), and
+//! are never rebuilt (`rebuild`).
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Phase;

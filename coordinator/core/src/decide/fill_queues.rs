@@ -23,8 +23,8 @@ impl Core {
             return;
         }
         self.demands.remove(id, index);
-        // P26: an earlier attempt may be detached: its step was cancelled, but it still runs for other steps that will
-        // reuse its result. The step waits until that attempt has ended.
+        // P26: among other things, wait for an earlier attempt of this step that is still running. A cancelled step's
+        // attempt keeps running if other steps are waiting to reuse its result.
         if self.waits_for_images(id, index, out)
             || self.tries_cache(id, index, now, out)
             || self.state.step(id, index).runs_detached()
@@ -48,7 +48,8 @@ impl Core {
         self.ready.put(lane, &step, self.state.step(id, index).ready_at);
     }
 
-    /// Fills the queues that have room, fairest first. Returns `false` once nothing is left to do.
+    /// Dispatches waiting steps to the job queues that have room, in fair-share order. Returns `false` once nothing is
+    /// left to do.
     pub(super) fn fill_queues(&mut self, now: Millis, out: &mut Decision) -> bool {
         let admitted = self.groups.admit();
         if !admitted.is_empty() {
@@ -78,8 +79,8 @@ impl Core {
             dispatched = true;
             self.dispatch(step.run, step.step, sized.as_ref(), now, out);
         }
-        // Release the lane's reserved room last, so that a lane fills all available room in its turn before it moves to
-        // the end of the line.
+        // Release the resources reserved for this lane only now, after it has dispatched every step that fits.
+        // Releasing them earlier would let other lanes' reservations go first.
         if dispatched {
             self.release_room(&lane);
         }
@@ -95,15 +96,16 @@ impl Core {
         true
     }
 
-    /// Called when a pool-wide lane has advanced. The lanes that yielded to it are checked again.
+    /// Checks again the lanes (waiting lines) that were letting a step of a pool-wide lane go first. Called when that
+    /// pool-wide lane has advanced.
     pub(super) fn stop_yielding(&mut self, pool: &PoolName) {
         for lane in self.yielding.remove(pool).unwrap_or_default() {
             self.ready.mark_changed(lane);
         }
     }
 
-    /// Whether a step lets a step from another lane go first. Both want the same slots, and a worker takes jobs from
-    /// its own queue first, so the fair order must be kept here.
+    /// Whether `step` must wait so that a step from another lane (waiting line) can have the slot. Fairness between
+    /// lanes must be enforced here, because a worker always prefers its own job queue to the pool's queue.
     fn yields(&mut self, lane: &Lane, step: &ReadyStep) -> bool {
         let pool = lane.pool();
         if self.ready.able_lanes(pool).iter().any(|able| able != lane && self.leaves_slot_to(able, lane, step)) {
@@ -124,7 +126,8 @@ impl Core {
             || self.shares.less_is_queued(pool, &step.tenant, step.run)
     }
 
-    /// Whether another lane for the same host can dispatch a step that would go first if both steps were in one lane.
+    /// Whether `other`, another waiting line for the same host, has a step that can be dispatched and comes before
+    /// `step` in the fair order.
     fn has_turn_before(&mut self, other: &Lane, step: &ReadyStep) -> bool {
         self.ready.first(other, &self.shares).is_some_and(|first| {
             first.turn(other.pool(), &self.shares) < step.turn(other.pool(), &self.shares)
@@ -132,9 +135,9 @@ impl Core {
         })
     }
 
-    /// Whether `step` must leave a slot to the first step of the lane `able` (P28). Steps that need extra capabilities
-    /// or resources take only free slots. While it is their turn, no other lane takes a free slot or queues a job in
-    /// advance, because otherwise no slot would ever be free.
+    /// Whether `step` must leave a slot free for the first step of `able`, a waiting line for steps that need special
+    /// capabilities or resources (P28). Such steps are dispatched only to free slots. So while one of them is next in
+    /// the fair order, other steps must not take a free slot or be queued in advance, or no slot would ever be free.
     fn leaves_slot_to(&mut self, able: &Lane, lane: &Lane, step: &ReadyStep) -> bool {
         let Lane::Able(pool, needs, _) = able else { return false };
         let is_ahead = match lane {
@@ -144,7 +147,8 @@ impl Core {
         let competes = if is_ahead {
             self.slots.able(pool, *needs).any(|(_, slots)| slots.slots > 0)
         } else {
-            // The pool's lane is checked after the lanes that need further capabilities.
+            // The pool's general lane need not leave a free slot, because the lanes with special needs were checked
+            // before it and have had their chance.
             !matches!(lane, Lane::Pool(_)) && self.lane_has_room(able, None)
         };
         let Some(first) = competes.then(|| self.ready.first(able, &self.shares)).flatten() else { return false };
@@ -162,7 +166,7 @@ impl Core {
         }
     }
 
-    /// Whether one step has its turn before another.
+    /// Whether `first` comes before `step` in the fair-share order.
     pub(super) fn goes_before(&self, pool: &PoolName, first: &ReadyStep, step: &ReadyStep) -> bool {
         if first.tenant != step.tenant {
             return self.shares.of_tenant(pool, &first.tenant) < self.shares.of_tenant(pool, &step.tenant);
@@ -182,12 +186,14 @@ impl Core {
         }
     }
 
-    /// Whether a lane has room for the `sized` step. Without such a step, only slots are considered.
+    /// Whether a step from this waiting line can be dispatched now. If `sized` is given, its memory, CPUs and GPUs must
+    /// fit too. Otherwise only slots are checked.
     fn lane_has_room(&self, lane: &Lane, sized: Option<&SizedStep>) -> bool {
         match lane {
             Lane::Pool(pool) => self.pool_has_room(pool),
             Lane::Able(pool, needs, _) => self.open_anywhere(pool, *needs, sized).next().is_some(),
-            // P23: a queued job cannot move any more. So steps that idle hosts could take are not queued ahead.
+            // P23: do not queue steps on a busy host if idle hosts could run them. Once a job is queued, it cannot move
+            // to another host.
             Lane::Engine(pool, _, _)
                 if self.slots.idle(pool).next().is_some()
                     && self.ready.len(lane) <= self.slots.of_pool(pool).spare
@@ -202,8 +208,8 @@ impl Core {
         }
     }
 
-    /// The unclaimed jobs in a pool's queues. P28: jobs for newer workers count only up to these workers' slots, so
-    /// that they do not keep older workers idle.
+    /// Counts the jobs that are waiting in a pool's two shared queues. P28: only newer workers read the second queue,
+    /// so its count is capped at their number of slots. Otherwise a backlog there would keep older workers idle.
     pub(crate) fn queued_in(&self, pool: &PoolName) -> usize {
         let second = self.fleet.queues.len(&JobQueue::Pool2(pool.clone())).min(self.slots.of_pool(pool).pool2_slots);
         second + self.fleet.queues.len(&JobQueue::Pool(pool.clone()))
@@ -218,7 +224,7 @@ impl Core {
         slots.has_room(self.slots.of_pool(pool), self.queued_in(pool)) && self.may_queue(worker, sized)
     }
 
-    /// The older run of its concurrency group that a run waits for.
+    /// Returns the older run in the same concurrency group that must finish before this run can start.
     pub(crate) fn run_before(&self, id: RunId) -> Option<RunId> {
         self.run_groups.runs(&run_group(&self.state.runs[&id])?).next().filter(|first| *first != id)
     }
@@ -234,7 +240,7 @@ impl Core {
         }
     }
 
-    /// Called when a step no longer waits for room.
+    /// Removes a step from the line in which it was waiting to be dispatched.
     pub(super) fn leave_lane(&mut self, id: RunId, index: usize) {
         self.demands.remove(id, index);
         if self.ready.lane_of(id, index).is_none() {
@@ -248,8 +254,8 @@ impl Core {
         }
     }
 
-    /// Decides again where the steps of a lane can run, including the steps of other sizes that wait for the same
-    /// workers.
+    /// Decides again where each step of a waiting line can run. This also covers the lines that wait for the same
+    /// workers with different resource needs.
     pub(super) fn place_again(&mut self, lane: &Lane) {
         let steps: Vec<_> = self.ready.alike(lane).iter().flat_map(|lane| self.ready.steps_in(lane)).collect();
         for (run, step) in steps {
@@ -266,7 +272,7 @@ impl Core {
         }
     }
 
-    /// Counts a worker's slots again.
+    /// Recomputes how many of a worker's slots are in use and how many are free.
     pub(super) fn update_slots(&mut self, id: &WorkerId) {
         let Some(worker) = self.state.workers.get(id) else { return };
         let closed = self.fleet.workers.get(id).is_some_and(|status| status.closed);
@@ -291,8 +297,8 @@ impl Core {
         if let Some((pool, engine)) = before.as_ref().map(place)
             && (closes || is_resized || now.as_ref().map(place) != Some((pool.clone(), engine.clone())))
         {
-            // The worker has left, moved, changed its capacity or stopped taking steps, so the steps that wait for it
-            // are placed again.
+            // The worker has left, changed its pool or Docker Engine, changed its capacity or stopped taking steps, so
+            // the steps that wait for it are placed again.
             self.drop_reservations(id);
             self.pulls.release(id);
             self.place_again(&Lane::Worker(pool.clone(), id.clone(), Size::NONE));
@@ -306,7 +312,7 @@ impl Core {
         self.look_at_lanes_of(id);
     }
 
-    /// Marks the lanes whose steps can go to this worker, so that they are checked again.
+    /// Marks every waiting line whose steps could run on this worker, so that the scheduler checks those lines again.
     pub(super) fn look_at_lanes_of(&mut self, id: &WorkerId) {
         if let Some(WorkerSlots { pool, engine, .. }) = self.slots.of_worker(id) {
             self.ready.mark_alike_changed(&Lane::Worker(pool.clone(), id.clone(), Size::NONE));

@@ -22,16 +22,17 @@ impl Core {
         out: &mut Decision,
     ) -> bool {
         let Some(leader) = self.equal.running(key) else { return false };
-        // P36: do not wait for a running step that has other sources. Whether its snapshot can be updated is known only
-        // when it ends, and it might fail because of those sources.
+        // P36: do not wait for the result of a running step that has different source files. That step might fail
+        // because of its sources. Also, whether its snapshot can be updated to this step's sources is unknown until it
+        // ends.
         let sources = self.state.runs[&id].required_sources(index);
         if sources.is_some() && sources != self.state.runs[&leader.run].required_sources(leader.step) {
             return false;
         }
         let attempt = self.state.attempt(leader);
         let origin = self.state.runs[&leader.run].origin(leader.run, leader.step, attempt);
-        // Other steps can reuse an attempt with a cacheable result until its log is complete and its cache record
-        // exists.
+        // An attempt that has already ended with a cacheable result can still be reused here. This covers the time
+        // until its log is complete and its cache record is written.
         let shared = self.shared_result(leader);
         let goes_on = attempt.end.is_none() && self.attempt_cancelled_by(leader).is_none();
         let run = &self.state.runs[&id];
@@ -76,7 +77,8 @@ impl Core {
     pub(super) fn shared_result(&self, key: AttemptKey) -> Option<SharedResult> {
         self.result_for_key(key).filter(|shared| match shared.result.outcome {
             Outcome::Passed | Outcome::Failed { .. } => true,
-            // A row's cache key includes its resource limits, so these outcomes can be shared too.
+            // For a data set row, timeouts and kills can be reused too, because a row's cache key includes its resource
+            // limits.
             Outcome::TimedOut | Outcome::OomKilled | Outcome::Signaled { .. } => is_of_row(key.step),
             Outcome::Error { .. } | Outcome::Cancelled { .. } | Outcome::Skipped { .. } | Outcome::Infra { .. } => {
                 false
@@ -84,14 +86,15 @@ impl Core {
         })
     }
 
-    /// An attempt's result as other steps would get it. `None` if it ran on other images than its cache key says.
+    /// Converts an attempt's result for reuse by other steps. Returns `None` if the attempt did not run on the images
+    /// that its cache key was computed from.
     pub(super) fn result_for_key(&self, key: AttemptKey) -> Option<SharedResult> {
         let attempt = self.state.attempt(key);
         let result = attempt.result()?;
         let worker = attempt.owner.clone()?;
         let run = &self.state.runs[&key.run];
-        // Share the result only if the attempt ran on the run's image. A worker of 0.1.0 takes whatever its Engine has
-        // under the image's name.
+        // Share the result only if the attempt ran on the image that the run pinned. A worker of 0.1.0 takes whatever
+        // its Engine has under the image's name.
         let on_image = run.build(key.step).is_some() || result.image == Some(run.resolved_image(key.step)?.image);
         (on_image && run.had_other_images(key.step, result)).then(|| SharedResult {
             result: AttemptResult {
@@ -127,8 +130,8 @@ impl Core {
         }
     }
 
-    /// Called when an attempt has stopped waiting for another attempt's result. If the other attempt was running only
-    /// for such waiting steps and none is left, it is cancelled.
+    /// Called when `follower` stops waiting to reuse another attempt's result. That other attempt is cancelled if its
+    /// own step is already cancelled and no other step is waiting for it.
     pub(super) fn leave_leader(&mut self, follower: AttemptKey, now: Millis, out: &mut Decision) {
         let Some(key) = self.leader_of(follower) else { return };
         let leader = self.state.attempt(key);
@@ -137,8 +140,8 @@ impl Core {
         {
             self.tell(owner, self.cancel_message(key, by), out);
         }
-        // The copy of the log stays open for the remaining output only if the command that writes the original log has
-        // ended.
+        // Close the follower's copy of the log now, unless the original command has already ended on a worker. In that
+        // case the rest of the output is still copied.
         if leader.end.is_none() || leader.owner.is_none() {
             self.close_log(follower, LogGap::None, now, out);
         }

@@ -98,14 +98,14 @@ impl Core {
             for key in self.fleet.queues.of_worker(worker) {
                 self.job_gone(key, &reason, now, out);
             }
-            // Place the steps that wait for this worker again. Another host may now have room to rebuild the files that
-            // are in this worker's parked containers.
+            // Decide again where the steps that are waiting for this worker can run. They need files from its
+            // containers, but another host may now have room to rebuild those files.
             self.place_again(&Lane::Worker(heartbeat.pool.clone(), worker.clone(), Size::NONE));
         }
     }
 
-    /// P8: a tick came back through the heartbeat queue. Ends the leases of silent workers, gives up jobs that no
-    /// worker claimed (P6), and asks for missing output.
+    /// P8: handles a tick, which the coordinator sends to itself through the heartbeat queue. Expires the leases of
+    /// silent workers, gives up on jobs that no worker has accepted (P6), and requests missing output.
     pub(super) fn on_tick(&mut self, epoch: Epoch, now: Millis, out: &mut Decision) {
         if epoch != self.epoch {
             return; // sent by an earlier leader

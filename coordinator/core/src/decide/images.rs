@@ -1,4 +1,4 @@
-//! Resolves an image's name once for a run, or for a row that names it (P24).
+//! Pins each image name to one exact image for a whole run, or for one data set row if the row chooses the image (P24).
 //!
 //! One worker is asked, and pulls the image if it must. The same worker is always asked for a given name, so that cache
 //! keys do not depend on which host is free. If that worker fails or is slow, the other workers are asked for their
@@ -45,9 +45,10 @@ pub(super) struct Resolving {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pulling {
     Allowed,
-    /// The registry limits the rate of pulls. The request stays open if no host has the image.
+    /// No pull is allowed now, because the registry is rate-limiting pulls. If no host has the image, the request
+    /// waits.
     Held,
-    /// The pull shows whether the registry's limit has ended.
+    /// The worker makes a trial pull, to find out whether the registry's rate limit has ended.
     Probing,
 }
 
@@ -57,20 +58,21 @@ impl Resolving {
         Self { steps: BTreeSet::new(), first, since, asked_others: false, silent, rules, pulling: Pulling::Allowed }
     }
 
-    /// A resolve request that only a later pull by this worker can answer.
+    /// Creates a request to resolve an image that waits for a registry's rate limit. Only `worker` will be asked, and
+    /// it must pull the image.
     pub(super) fn held_for(worker: WorkerId, rules: ImageRules, since: u64) -> Self {
         Self { asked_others: true, silent: BTreeSet::new(), pulling: Pulling::Held, ..Self::new(worker, rules, since) }
     }
 
-    /// Records that the registry gave no fresh copy. Any host's copy is then accepted, unless the pipeline requires a
-    /// fresh one.
+    /// Records that the image could not be pulled. Any host's local copy is then accepted, unless the pipeline requires
+    /// a fresh one.
     pub(super) fn note_no_pull(&mut self) {
         if !self.rules.required && self.wants_fresh_copy() {
             self.rules.policy = Some(PullPolicy::Missing);
         }
     }
 
-    /// Whether a copy that a host happens to have could be too old.
+    /// Whether the image should be pulled, because a host's local copy could be out of date.
     fn wants_fresh_copy(&self) -> bool {
         self.rules.policy.is_some_and(|policy| policy != PullPolicy::Missing)
     }
@@ -91,8 +93,8 @@ impl Core {
             None => self.is_rate_limited(&name.reference) || self.must_pin(run, index, name),
         };
         let mut open: BTreeSet<_> = run.pulled_images(index).map(|name| (id, name)).filter(is_open).collect();
-        // Also resolve the step's images that the run's state marks as unresolved, such as a built image, or a
-        // service's image that a row names too.
+        // Also resolve any of the step's images that the run has marked as unresolved. Examples are an image that a
+        // step builds, and an image that both a service and a data set row use.
         let own = run.parent(index).is_none() && run.image(index).is_some_and(|image| !image.resolved);
         let others = run.other_images(index).filter(|name| run.images.get(name).is_some_and(|image| !image.resolved));
         open.extend(own.then(|| run.image_name(index)).into_iter().chain(others).map(|name| (id, name)));
@@ -131,7 +133,8 @@ impl Core {
         let workers = || self.slots.transferring(pool).filter(|(_, slots)| !needs_policy || knows_policy(slots));
         let mut open = workers().filter(|(_, slots)| slots.slots > 0);
         let open = if run.has_image_of_row(index) {
-            // Spread the rows' images over the workers by hash, because one host could not hold them all.
+            // Choose the worker by hash, so that a data set's images are spread over the workers. One host could not
+            // hold them all.
             let able = open.filter(|(worker, _)| self.could_get(worker, run, index));
             able.max_by_key(|(worker, _)| BlobHash::of(format!("{worker} {}", question.1.reference).as_bytes()))
         } else {
@@ -160,7 +163,7 @@ impl Core {
         }
     }
 
-    /// Asks the other workers what they have, unless their copies could be too old.
+    /// Asks the other workers whether they have a local copy of the image, unless a fresh pull is required.
     pub(super) fn ask_others(&mut self, question: &Question, out: &mut Decision) {
         let Some(resolving) = self.resolving.get_mut(question) else { return };
         if resolving.asked_others || resolving.wants_fresh_copy() {
@@ -177,7 +180,7 @@ impl Core {
         (run, ImageName { reference: reference.to_owned(), pool: self.state.workers[worker].hello.pool.clone() })
     }
 
-    /// Handles a worker's answer to `resolve`. The first worker that has the image determines its content.
+    /// Handles a worker's answer to `resolve`. The name is pinned to the image of the first worker that reports one.
     pub(super) fn on_resolved(
         &mut self,
         worker: &WorkerId,
@@ -204,7 +207,8 @@ impl Core {
         }
         if found.is_some() || (!is_held && self.resolving[&question].silent.is_empty()) {
             let mut askers = self.askers(&question);
-            // P32: only the first answer without an image is journaled, however many rows ask again.
+            // P32: if the image was missing earlier and has now been found, record that for the whole run too. The
+            // journal records only once that the image is missing, however many rows ask for it.
             if found.is_some() && self.state.runs[&run].found_none(&question.1) {
                 askers.insert(None);
                 self.decide_ready_steps_again(run);
@@ -229,7 +233,8 @@ impl Core {
         self.look_at_unsettled(id);
     }
 
-    /// After an attempt that could not start, the run asks again for those of its images that no host had.
+    /// Called when an attempt could not start. Marks the step's images that no host had, so that they are resolved
+    /// again.
     pub(super) fn note_unresolved_images(&mut self, key: AttemptKey) {
         let run = &self.state.runs[&key.run];
         let attempt = self.state.attempt(key);
@@ -256,7 +261,8 @@ impl Core {
         self.changed.insert((id, index));
     }
 
-    /// The rows that name the image and still need an answer. `None` in the set stands for the run itself.
+    /// Returns the data set rows that are still waiting for this image name to be resolved. The set includes `None` if
+    /// the run as a whole is waiting too.
     fn askers(&self, question @ (id, name): &Question) -> BTreeSet<Option<ExecutionId>> {
         let run = &self.state.runs[id];
         let steps = self.resolving[question].steps.iter().copied().filter(|step| run.steps.get(*step).is_some());

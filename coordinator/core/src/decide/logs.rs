@@ -19,7 +19,7 @@ impl Core {
         self.tell_stored(key, if grown { StoredNotice::Grown } else { StoredNotice::Repeat }, out);
     }
 
-    /// Called when output arrived that does not continue what is stored.
+    /// Called when output has arrived but some output before it is missing.
     pub(super) fn on_gap(&mut self, claim: &AttemptId, stored: Offsets, now: Millis, out: &mut Decision) {
         let Some(key) = self.state.key(claim) else { return };
         self.fleet.logs.stored(key, stored, self.fleet.tick);
@@ -27,7 +27,7 @@ impl Core {
         self.ask_resend(key, out);
     }
 
-    /// P15: tells the owner of an open log how much is stored, if that is due.
+    /// P15: tells a worker how much of an attempt's log the coordinator has stored, if such a notice is due.
     fn tell_stored(&mut self, key: AttemptKey, notice: StoredNotice, out: &mut Decision) {
         let attempt = self.state.attempt(key);
         let Some(owner) = attempt.owner.clone().filter(|_| attempt.log.is_none()) else { return };
@@ -47,8 +47,8 @@ impl Core {
         }
     }
 
-    /// P14: closes a log that has every byte that `finished` counted. The worker is then allowed to delete its local
-    /// copy of the output.
+    /// P14: closes a log once it has reached the length that the worker reported in its `finished` event. The worker is
+    /// then allowed to delete its local copy of the output.
     pub(super) fn close_complete_log(&mut self, key: AttemptKey, now: Millis, out: &mut Decision) {
         let attempt = self.state.attempt(key);
         let Some(End::Finished(AttemptResult { output, .. })) = &attempt.end else { return };
@@ -103,7 +103,7 @@ impl Core {
         }
     }
 
-    /// Asks the owner for everything after what is stored.
+    /// Asks the attempt's worker to resend all output after the part that is already stored.
     fn ask_resend(&mut self, key: AttemptKey, out: &mut Decision) {
         let attempt = self.state.attempt(key);
         let Some(owner) = attempt.owner.clone().filter(|_| attempt.log.is_none()) else { return };
@@ -114,7 +114,7 @@ impl Core {
     }
 }
 
-/// How much of each stream is not stored.
+/// The number of bytes of stdout and stderr that have not been stored yet.
 pub(super) fn missing(output: Offsets, stored: Offsets) -> Offsets {
     Offsets { stdout: output.stdout.saturating_sub(stored.stdout), stderr: output.stderr.saturating_sub(stored.stderr) }
 }

@@ -2,20 +2,21 @@
 //! to publish.
 //!
 //! [`Core::apply`] hands each input to one file: `events` and `heartbeats` handle workers' messages, `cancel` and
-//! `deadlines` end steps, and `retry` reopens a run for the user. They append entries. `derived` says what each entry
-//! changes beside the state, and `next` looks at every step that changed, until nothing is left to decide.
+//! `deadlines` end steps, and `retry` reopens a run for the user. They append entries. `derived` updates timers and
+//! queues after each entry, and `next` looks at every step that changed, until nothing is left to decide.
 //!
 //! `evaluate` looks at the results that a ready step uses, `approval` lets it wait for a person, `secrets` says which
 //! worker may read which secrets (P29).
 //!
-//! `fill_queues` chooses whose turn it is, `placement` where a step can run, `room` where it fits, and `dispatch`
-//! writes the job. `settle` retries, settles and skips. `rebuild` restores lost files (P20), `logs` closes logs (P14),
-//! `exclusive` starts exclusive steps (P18).
+//! `fill_queues` chooses which step is dispatched next, `placement` where a step can run, `room` where it fits, and
+//! `dispatch` writes the job. `settle` retries, settles and skips. `rebuild` restores lost files (P20), `logs` closes
+//! logs (P14), `exclusive` starts exclusive steps (P18).
 //!
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
 //! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32), and
-//! `pull_ahead` has their images pulled in time. `sources` says whether a snapshot with other sources is a hit (P36).
-//! `pull_policy` says which copy of an image a run accepts, and `rate_limits` waits for a registry that answers 429.
+//! `pull_ahead` has their images pulled in time. `sources` decides whether a snapshot made from different source files
+//! is a cache hit (P36). `pull_policy` says which copy of an image a run accepts, and `rate_limits` waits for a
+//! registry that answers 429.
 
 mod approval;
 mod cache;
@@ -71,14 +72,15 @@ use super::schedule::{
 };
 use super::state::{AttemptKey, Graph, Illegal, JournalState, Ownership};
 
-/// The state, and whatever is derived from it and from heartbeats.
+/// The coordinator's decision logic. Holds the state built from the journal, and the scheduling data derived from that
+/// state and from heartbeats.
 #[derive(Debug)]
 pub struct Core {
     pub(super) config: CoreConfig,
     epoch: Epoch,
     pub(super) state: JournalState,
     pub(super) fleet: Fleet,
-    /// Steps that changed and must be looked at. INVARIANT: empty between two inputs.
+    /// The steps that have changed and need a new decision. INVARIANT: empty once an input has been fully handled.
     changed: BTreeSet<(RunId, usize)>,
     /// Steps to look at again at a given moment.
     timers: BTreeSet<(Millis, RunId, usize)>,
@@ -96,27 +98,28 @@ pub struct Core {
     pub(super) reservations: Reservations,
     pub(super) demands: Demands,
     equal: EqualSteps,
-    /// The waiting steps whose cache record was made with other sources (P36).
+    /// The progress of comparing source files, for each waiting step whose cached result was made from different
+    /// sources (P36).
     sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
     pulls: Pulls,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
     /// The image names that a run could not resolve, and will resolve again before the next attempt. The value is a
-    /// worker that has since reported having the image, if any. A new leader starts without this map. The next attempt
-    /// then fails, because it is not allowed to use an unresolved image (P24), and that failure refills the map.
+    /// worker that has since reported having the image, if any. This map is lost when the leader changes. That is safe:
+    /// the next attempt fails on the unresolved image (P24), which adds the name again.
     to_resolve_again: BTreeMap<(RunId, ImageName), Option<WorkerId>>,
     /// The registries that refuse pulls with status 429, by host.
     rate_limits: BTreeMap<String, RateLimit>,
-    /// For each pool, the lanes of a worker or an Engine that have a free slot and still wait, because a step in the
-    /// pool's lane goes first.
+    /// For each pool, the host-specific waiting lines that are leaving a slot free, because a step in the pool-wide
+    /// line comes first in the fair order.
     yielding: BTreeMap<PoolName, BTreeSet<Lane>>,
     /// The steps that wait for the answer to a [`RowsWanted`].
     reading_rows: BTreeSet<(RunId, ExecutionId)>,
-    /// For each open run, the time when a worker last ended an attempt of one of its rows. A new leader cannot know
-    /// that, and uses the time at which it became the leader.
+    /// For each unfinished run, when an attempt of one of its data set rows last ended on a worker. After a change of
+    /// leader, this starts at the time of that change.
     row_ended_at: BTreeMap<RunId, Millis>,
 }
 
-/// What one input led to.
+/// Everything that the core decided in response to one input, such as journal entries to save and messages to publish.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Decision {
     /// The journal entries to save, in this order. The core's state includes them already.
@@ -137,7 +140,7 @@ pub struct Decision {
     pub touched: BTreeSet<(RunId, usize)>,
     /// Stale messages, or parts of messages, that were dropped (P12).
     pub fenced: Vec<Fenced>,
-    /// Events that had been processed before (P9).
+    /// The number of duplicate events, which had already been processed (P9).
     pub repeats: u32,
 }
 
@@ -145,13 +148,13 @@ pub struct Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub enum Fenced {
-    /// A claim of an attempt that has another owner or has ended (P5).
+    /// A worker accepted an attempt that belongs to another worker or has already ended (P5).
     Accepted,
     /// The start of an attempt that the sender does not own.
     Started,
     /// The result of an attempt that the sender does not own (P11).
     Finished,
-    /// A record of an attempt that the sender does not own, in a heartbeat, a hello or a sync.
+    /// A worker listed an attempt that it does not own, in a heartbeat, a `hello` or a response to `sync`.
     Record,
     /// A message from a worker process other than the worker's latest one (P10).
     Incarnation,
@@ -169,7 +172,8 @@ impl Fenced {
 pub enum OutputCheck {
     /// The owner sent the output, and the log is open: store it.
     Current,
-    /// The output overtook its `accepted`, so the attempt has no owner yet: drop it. It is requested again later.
+    /// The output arrived before the worker's `accepted` event, so the attempt has no owner yet. The output is dropped,
+    /// and requested again later.
     Early,
     /// Another worker owns the attempt, or the log is closed: drop it.
     Stale,
@@ -184,7 +188,7 @@ struct Sender<'a> {
     number: u64,
 }
 
-/// How the worker process that sent a message relates to the process that the state knows for that worker (P10).
+/// Whether a message comes from the worker's current process, a newer one, an older one, or a copy (P10).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
     Current,
@@ -240,8 +244,8 @@ impl Core {
         Ok(())
     }
 
-    /// Decides what an input leads to. The state includes the decision when this returns: the caller must save the
-    /// entries before it publishes the effects, or stop.
+    /// Handles one input and returns the resulting decision. The core's state already reflects the decision, so the
+    /// caller must either save its journal entries or stop. Effects must be published only after the entries are saved.
     pub fn apply(&mut self, input: &Input, now: Millis) -> Decision {
         let mut out = Decision::default();
         // Handle a clock jump before any timer sees the new time.
@@ -294,7 +298,7 @@ impl Core {
         out
     }
 
-    /// Appends an entry to the journal: the state takes it, and what depends on it is updated.
+    /// Adds a journal entry to the decision, applies it to the state, and updates the derived data.
     fn append(&mut self, entry: Entry, now: Millis, out: &mut Decision) {
         if let Err(illegal) = self.state.apply(&entry, now) {
             panic!("the core decided what its own rules reject: {illegal}");
@@ -335,7 +339,7 @@ impl Core {
         out.effects.push(Effect::Tell { worker: to.worker.clone(), incarnation: to.incarnation, control });
     }
 
-    /// Sends a command to a worker's current incarnation.
+    /// Sends a command to a worker's current process (its incarnation).
     fn tell(&self, worker: &WorkerId, control: Control, out: &mut Decision) {
         if let Some(known) = self.state.workers.get(worker) {
             let incarnation = known.incarnation;
@@ -369,7 +373,7 @@ impl Core {
         }
     }
 
-    /// When [`Input::WakeUp`] is due, if no other input comes before.
+    /// The time at which the caller must send [`Input::WakeUp`], unless another input arrives first.
     pub fn next_wakeup(&self) -> Option<Millis> {
         let timer = self.timers.first().map(|(at, ..)| *at);
         timer.into_iter().chain(self.deadlines.first().map(|(at, _)| *at)).min()
@@ -386,8 +390,8 @@ impl Core {
         self.fleet.queues.pools()
     }
 
-    /// The attempts with an open log. A new leader feeds [`Input::Stored`] for each from its store, before anything
-    /// else.
+    /// The attempts whose logs are unfinished. Before any other input, a new leader must report how much of each log is
+    /// stored, with [`Input::Stored`].
     pub fn open_logs(&self) -> Vec<AttemptId> {
         let workers = self.state.workers.values();
         let keys = workers.flat_map(|worker| worker.owned.keys().chain(worker.spooled.keys()));
@@ -399,8 +403,8 @@ impl Core {
         self.state.runs.get(&run).is_some_and(super::state::Run::is_done)
     }
 
-    /// Removes a run that [is done](Self::is_done) from memory. The caller answers from its store from now on, and must
-    /// look there before it submits a run: the core no longer knows it.
+    /// Removes a run that [is done](Self::is_done) from memory. The caller must then answer queries about the run from
+    /// the database. It must also check the database for duplicate submissions, which the core can no longer detect.
     pub fn forget(&mut self, run: RunId) {
         if self.is_done(run) {
             self.state.runs.remove(&run);

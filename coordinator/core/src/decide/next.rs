@@ -8,7 +8,7 @@ use crate::journal::Millis;
 use crate::state::{AttemptKey, Stage};
 
 impl Core {
-    /// Decides until nothing is left to decide.
+    /// Keeps making decisions about changed steps until none needs a decision.
     pub(super) fn decide_rest(&mut self, now: Millis, out: &mut Decision) {
         loop {
             while let Some((run, step)) = self.changed.pop_first() {
@@ -30,7 +30,7 @@ impl Core {
             return self.decide_member(id, index, now, out);
         }
         if run.graph.instances.contains_key(&index) {
-            // Whatever happens to the run, a step with a computed matrix ends only when its instances have ended.
+            // A step with a computed matrix ends only after all its instances have ended, even if the run is cancelled.
             if step.blockers == 0 {
                 self.settle_placeholder(id, index, now, out);
             }

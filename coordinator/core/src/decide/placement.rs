@@ -17,24 +17,24 @@ use crate::state::{Run, StartSnapshot, StepFiles};
 
 /// Where a step's next attempt can go.
 pub(super) enum Placement {
-    /// The attempt can go to any worker of its pool that has what the run needs.
+    /// The attempt can go to any worker of its pool that has the capabilities that the run needs.
     Pool(Base),
-    /// The attempt can go to workers whose Engines have the files.
+    /// The attempt can go only to workers whose Docker Engines have the files that it starts from.
     Beside(Beside),
     /// The step must wait, because a host of its pool must fetch the files or an image first (P23).
     Transfer {
         snapshot: SnapshotId,
-        /// The workers that are allowed to receive the snapshot, because they already have the snapshots that come
-        /// earlier in the step's list. `None` allows any worker.
+        /// The workers that can receive this snapshot, or `None` for any worker. If a step needs several snapshots,
+        /// this limits the transfer to workers that already have the previous ones.
         to: Option<Vec<WorkerId>>,
     },
-    /// No host can get the content that this name was resolved to, and the name is allowed to be resolved to other
-    /// content (P24).
+    /// No host can get the exact image that this name is pinned to, but the name is allowed to be pinned to another
+    /// image (P24).
     ImageLost(ImageName),
     /// The step must wait for a suitable worker. Either only offline workers have its files and no live worker could
     /// rebuild them, or the pool's workers lack the capabilities (P28) or GPUs that it needs.
     Stranded,
-    /// The parent's files are lost. Holds the reason if the state still lists them as available.
+    /// The parent step's files are lost. Holds the reason if the loss has not been recorded in the journal yet.
     FilesLost(Option<String>),
     /// The step cannot run anywhere, and a rebuild would not help.
     Impossible(InfraReason),
@@ -43,15 +43,15 @@ pub(super) enum Placement {
 #[derive(Clone)]
 pub(super) struct Beside {
     pub(super) workers: Vec<WorkerId>,
-    /// The worker in `workers` that has the parent's parked container.
+    /// The worker in `workers` that has kept the parent step's container for reuse, if any.
     pub(super) owner: Option<WorkerId>,
     lane: Lane,
     pub(super) base: Base,
 }
 
 impl Core {
-    /// The lane in which a step waits for room. If the step cannot run now, this returns `None` and starts a remedy,
-    /// such as a transfer or a rebuild.
+    /// Chooses the lane (waiting line) in which a step waits to be dispatched. If no worker can run the step yet,
+    /// returns `None` and starts whatever is needed first, such as a transfer or a rebuild.
     pub(super) fn lane(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> Option<Lane> {
         let run = &self.state.runs[&id];
         match self.place(run, index) {
@@ -86,8 +86,8 @@ impl Core {
         self.slots.of_worker(worker).map_or(needs_nothing, |slots| slots.meets(needs))
     }
 
-    /// P28: the queue for a step that may run on any host, if one has room. A shared queue cannot filter, so a job that
-    /// needs more capabilities than a shared queue guarantees goes to a worker's own queue.
+    /// P28: the queue for a step that may run on any host, if one has room. Any reader of a shared queue can take any
+    /// job, so a job that needs special capabilities goes to a suitable worker's own queue.
     pub(super) fn queue_anywhere(&self, run: &Run, index: usize, sized: Option<&SizedStep>) -> Option<JobQueue> {
         let pool = &run.planned(index).spec.pool;
         let needs = run.pipeline.needs;
@@ -102,7 +102,7 @@ impl Core {
         open.take(2).map(|worker| JobQueue::Worker(worker.clone())).min_by_key(|queue| Some(queue) == before)
     }
 
-    /// The workers on which a step that may run anywhere would start at once, the least loaded first.
+    /// The workers that could start this step at once, least loaded first. Used for steps that are not tied to a host.
     pub(super) fn open_anywhere(
         &self,
         pool: &PoolName,
@@ -173,8 +173,8 @@ impl Core {
                 Placement::Beside(Beside { workers: vec![owner.clone()], owner: Some(owner), lane, base })
             }),
         };
-        // P27, P30: a disk can stay full and a worker can stay drained for a long time, so the files are rebuilt
-        // elsewhere.
+        // P27, P30: if possible, rebuild the files on another worker instead of waiting. A worker with a full disk, or
+        // a drained one, can be unavailable for a long time.
         let may_rebuild = || !run.planned(parent).runs_once() && !files.failed && self.slots.of_pool(pool).slots > 0;
         match placed {
             Some(Placement::Beside(Beside { workers, .. }))
@@ -197,8 +197,8 @@ impl Core {
         base: Base,
     ) -> Option<Placement> {
         let mut workers = self.workers_beside(pool, self.engines_with(start));
-        // Lower the step's needs if no host that meets them can get the snapshot. Running alone on a host that is too
-        // small is better than not running at all.
+        // If no host with enough memory and CPUs can get the snapshot, accept a smaller host. Running alone on a host
+        // that is too small is better than not running at all.
         if needs != needs.at_least()
             && !workers.iter().any(|worker| self.can_run(worker, needs))
             && !self.can_transfer(pool, needs, start)
@@ -223,8 +223,8 @@ impl Core {
         owner: Option<WorkerId>,
         base: Base,
     ) -> Option<Placement> {
-        // An Engine's lane counts as having room when any of its workers has room. So use that lane only if all of
-        // those workers can run the step.
+        // Let the step wait for any worker on this Docker Engine only if all of them can run it. Otherwise wait for one
+        // specific worker, so that a free slot on an unsuitable worker is not mistaken for room.
         let freest = self.freest(workers.iter())?;
         let engine = &self.slots.of_worker(&freest)?.engine;
         let lane = if self.all_can_run(pool, engine, needs) {
@@ -260,14 +260,14 @@ impl Core {
             .collect()
     }
 
-    /// The lane of the Engine with the least loaded of these workers.
+    /// Finds the least loaded of these workers, and returns the waiting line for its Docker Engine.
     fn lane_beside(&self, pool: &PoolName, workers: &[WorkerId]) -> Option<Lane> {
         let freest = self.freest(workers.iter())?;
         Some(Lane::Engine(pool.clone(), self.slots.of_worker(&freest)?.engine.clone(), Size::NONE))
     }
 
-    /// The worker to send a step to, among those with room. Prefers the one with the parked container, unless it has no
-    /// free slot and another worker has one.
+    /// The worker to send a step to, among those with room. Prefers the worker that has kept the parent step's
+    /// container, unless it has no free slot and another worker has one.
     pub(super) fn choose(&self, pool: &PoolName, beside: &Beside, sized: Option<&SizedStep>) -> Option<WorkerId> {
         let has_room = |worker: &&WorkerId| self.worker_has_room(pool, worker, sized);
         let freest = self.freest(beside.workers.iter().filter(has_room))?;
@@ -276,8 +276,8 @@ impl Core {
         Some(owner.unwrap_or(freest))
     }
 
-    /// Handles files that no live worker of the pool can reach. They are declared lost only while a live worker could
-    /// rebuild them. Until then the step waits, because the first worker to return may have them.
+    /// Decides what to do when no live worker of the pool can get the parent's files. If a live worker could rebuild
+    /// the files, they are declared lost. Otherwise the step waits, because an offline worker may return with them.
     fn out_of_reach(&self, run: &Run, parent: usize, pool: &PoolName, start: Option<&StartSnapshot>) -> Placement {
         let engines_of = |pool: &PoolName| -> BTreeSet<&EngineId> {
             let workers = self.state.workers.values();
@@ -318,8 +318,8 @@ impl Core {
     fn spare(&self, id: &WorkerId) -> i64 {
         let Some(slots) = self.slots.of_worker(id) else { return i64::MIN };
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-        // Use the lower of two counts of free slots. The journal may have claims that are newer than the last
-        // heartbeat, and the heartbeat may report a full disk.
+        // Use the lower of two counts of free slots. Only the journal's count includes jobs accepted since the last
+        // heartbeat, and only the heartbeat's count reflects a full disk.
         let unowned = count(slots.slots) - count(slots.owned);
         let reported = self.fleet.slots_free(id).map_or(unowned, i64::from);
         unowned.min(reported) - count(slots.queued)

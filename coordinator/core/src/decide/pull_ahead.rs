@@ -1,4 +1,5 @@
-//! A busy worker pulls the images of its next rows, and gets those rows when a slot is free (P32).
+//! Lets a busy worker pull the images of upcoming data set rows in advance. The worker then gets those rows when it has
+//! a free slot (P32).
 //!
 //! Only rows of the same run are reordered for these early pulls, so fair shares are unaffected. A worker with no
 //! assigned rows takes rows assigned to other workers. A row can be overtaken only a limited number of times.
@@ -12,18 +13,20 @@ use super::{Core, Decision};
 use crate::schedule::{Lane, WorkerSlots};
 use crate::state::Run;
 
-/// A worker pulls images in advance for one row per slot and run, up to this limit, because the images take disk space.
+/// The maximum number of rows per run whose images a worker pulls in advance. A worker pulls for one row per slot, up
+/// to this limit, which saves disk space.
 const ROWS_AHEAD_MAX: usize = 4;
 
 /// Up to this many rows with the same image stay on one host, for example the repeats of a task or its runs with
 /// several models. For more rows, a pull on a second host pays off.
 const GROUP_MAX: usize = 16;
 
-/// How many waiting rows are examined for one choice.
+/// The maximum number of waiting rows to examine when choosing a row for a worker.
 const LOOK_MAX: usize = 256;
 
 impl Core {
-    /// Called when a step has entered a lane. Retries are ignored, because they must avoid the previous attempt's host.
+    /// Registers a waiting data set row so that its image can be pulled in advance. Retries are ignored, because they
+    /// must avoid the previous attempt's host.
     pub(super) fn note_image_of_row(&mut self, id: RunId, index: usize, lane: &Lane) {
         let run = &self.state.runs[&id];
         if matches!(lane, Lane::Able(..)) && run.has_image_of_row(index) && run.steps[index].attempts.is_empty() {
@@ -34,18 +37,18 @@ impl Core {
         }
     }
 
-    /// Whether a worker may get a step, however busy it is.
+    /// Whether a worker is eligible to run a step, ignoring its current load.
     pub(super) fn could_get(&self, worker: &WorkerId, run: &Run, index: usize) -> bool {
         let serves = |slots: &WorkerSlots| slots.slots > 0 && slots.pool == run.planned(index).spec.pool;
         self.slots.of_worker(worker).is_some_and(serves) && self.can_run(worker, self.needs(run, index))
     }
 
-    /// The row that a worker gets in place of the `first` of a lane: a row assigned to this worker, or else an
-    /// unassigned row.
+    /// Chooses a row to send to this worker instead of `first`, the row that is next in line. Prefers a row whose image
+    /// this worker has pulled in advance, and otherwise takes a row that is assigned to no worker.
     pub(super) fn row_for(&mut self, worker: &WorkerId, id: RunId, first: usize) -> Option<(usize, Base)> {
         let run = &self.state.runs[&id];
-        // After this many turns, every slot has taken a row and a whole group of rows with one image has ended. So the
-        // worker that pulled this row's image is slow, and the row stops waiting for it.
+        // Dispatch the first row to this worker after all if it has been overtaken too often: once per slot, plus a
+        // full group of rows that share an image. By then, the worker that pulled its image is evidently slow.
         if self.pulls.count_turn(id, first) > self.slots.of_pool(&run.planned(first).spec.pool).slots + GROUP_MAX {
             return None;
         }
@@ -61,8 +64,8 @@ impl Core {
         })
     }
 
-    /// Called when a worker has started a step. If the step is a row that names its own image, that pull has finished,
-    /// and the next pulls can begin.
+    /// Tells a worker to pull the images of upcoming rows. Called when the worker has started a step. If that step is a
+    /// row with its own image, the pull of that image has finished, so the next pulls can begin.
     pub(super) fn pull_ahead(&mut self, worker: &WorkerId, id: RunId, started: usize, out: &mut Decision) {
         if !self.state.runs[&id].has_image_of_row(started) {
             return;
@@ -98,8 +101,8 @@ impl Core {
         }
     }
 
-    /// The next rows assigned to the worker `of`, or the next unassigned rows. Includes only rows that this worker
-    /// could run and that are as urgent as `like`.
+    /// Returns the waiting rows that are assigned to the worker `of`, or the unassigned rows if `of` is `None`.
+    /// Includes only rows that `worker` could run and that have at least the priority of the row `like`.
     fn rows_like(
         &self,
         of: Option<&WorkerId>,

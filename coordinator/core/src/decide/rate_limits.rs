@@ -13,8 +13,9 @@ use super::{Core, Decision};
 use crate::journal::ImageName;
 use crate::state::{AttemptKey, Run};
 
-/// The pause between two trial pulls is this fraction of the time since the rate limit began, so waiting adds at most a
-/// third to an outage. The Engine does not pass on a registry's `Retry-After`.
+/// The pause between two trial pulls is the time since the rate limit began, divided by this number. So pausing
+/// prolongs an outage by at most a third. The registry's `Retry-After` header cannot be used, because the Docker Engine
+/// does not pass it on.
 const PAUSE_DIVISOR: u64 = 3;
 
 /// The shortest pause, which is long enough for a per-second rate limit to expire.
@@ -24,7 +25,7 @@ const PAUSE_TICKS_MIN: u64 = 3;
 /// be noticed within a minute.
 const PAUSE_TICKS_MAX: u64 = 60;
 
-/// A registry that refuses pulls. Both times are ticks.
+/// The state of a registry that is rate-limiting pulls. Times are measured in ticks.
 #[derive(Debug)]
 pub(super) struct RateLimit {
     since: u64,
@@ -46,7 +47,8 @@ impl Core {
         })
     }
 
-    /// Called when a registry refused a worker's pull, either for a resolve request or in advance of a row.
+    /// Called when a registry has rate-limited a worker's pull. The worker was either resolving an image name or
+    /// pulling a row's image in advance.
     pub(super) fn on_resolve_refused(&mut self, worker: &WorkerId, run: RunId, reference: &str, out: &mut Decision) {
         self.begin_rate_limit(reference);
         let question = self.question_to(worker, run, reference);
@@ -64,8 +66,8 @@ impl Core {
         let Some(owner) = attempt.owner.clone() else { return };
         let run = &self.state.runs[&key.run];
         let name = ImageName { reference: reference.to_owned(), pool: run.planned(key.step).spec.pool.clone() };
-        // An unresolved image is resolved when the step is ready again, and a step's own image can come from the host
-        // that has it. In every other case only a pull by this worker helps.
+        // Decide whether the step must wait until this worker can pull. It need not if the image is unresolved, because
+        // the retry will resolve it. Nor need it if the step's main image can be transferred from another host.
         let resolved = run.image_named(key.step, &name).filter(|image| image.resolved);
         let needs_pull =
             resolved.is_some_and(|image| image.found.is_none() || !run.lacked_own_image(key.step, attempt));
@@ -101,8 +103,8 @@ impl Core {
             due.push(registry.clone());
         }
         for registry in due {
-            // The waiting requests take turns as the trial pull, because a limit may apply to one repository or one
-            // login only.
+            // Rotate which waiting image is used for the trial pull, because a rate limit may apply to only one
+            // repository or one login.
             let held = self.questions_for(&registry, Pulling::Held);
             match held.min_by_key(|question| self.resolving[*question].since).cloned() {
                 Some(question) => self.probe(&question, out),

@@ -1,10 +1,10 @@
 //! Rebuilds a step's files when they are lost (P20), and removes them when no step needs them any more.
 //!
-//! A step's files may exist in a parked container only, which one child takes for good (P19), or on an Engine whose
-//! workers are gone. A child that needs them then waits for a *rebuild*: a hidden step that runs the same command
-//! again, with an execution, attempts, retries and a log of its own. Its files replace the lost ones; nothing else
-//! about the settled step changes. A rebuild is placed like any other step, so it may need a rebuild of its own parent
-//! first, back to the image.
+//! A step's files are lost if they existed only in its container and one child has taken over that container (P19), or
+//! if they are on a Docker Engine whose workers are gone. Another child that needs the files then waits for a
+//! *rebuild*: a hidden step that runs the same command again, with an execution, attempts, retries and a log of its
+//! own. Its files replace the lost ones; nothing else about the settled step changes. A rebuild is placed like any
+//! other step, so it may need a rebuild of its own parent first, back to the image.
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{AttemptId, AttemptResult};
@@ -16,8 +16,8 @@ use crate::journal::{End, Entry, Millis};
 use crate::state::{AttemptKey, Stage};
 
 impl Core {
-    /// P20: a child cannot begin, because its parent's files are not there. Starts a rebuild, unless one is under way
-    /// or a rebuild is impossible. `lost`: why the files are gone, if the state still lists them as available.
+    /// P20: starts a rebuild of the parent's missing files, unless a rebuild is already running or is impossible.
+    /// `lost` says why the files are gone, and is set only if the journal has not recorded the loss yet.
     pub(super) fn rebuild_parent(
         &mut self,
         id: RunId,
@@ -94,7 +94,7 @@ impl Core {
         }
     }
 
-    /// Appends an attempt that ended with an infrastructure failure before any worker was asked.
+    /// Records an attempt that failed for an infrastructure reason before it was sent to any worker.
     pub(super) fn fail_undispatched(
         &mut self,
         id: RunId,
@@ -110,7 +110,7 @@ impl Core {
         self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
     }
 
-    /// Appends that a step is settled, and removes the files that no step needs any longer.
+    /// Writes a step's final outcome to the journal, and deletes the files that no step needs any longer.
     pub(super) fn append_settled(&mut self, id: RunId, index: usize, entry: Entry, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let step = &run.steps[index];
@@ -120,7 +120,8 @@ impl Core {
             // needed.
             return self.append(entry, now, out);
         }
-        // The step may release its parent's files, which may release the grandparent's files, and so on.
+        // Collect the ancestors whose files may now be unneeded: once this step has finished, its parent's files may be
+        // unneeded, then the grandparent's, and so on.
         let mut released = vec![run.original(index)];
         let mut at = run.parent(index);
         while let Some(step) = at {
@@ -133,8 +134,8 @@ impl Core {
         }
     }
 
-    /// Deletes a step's files if no step can need them. A parked container is always deleted. A snapshot is deleted
-    /// unless it is cached or kept for users to inspect.
+    /// Deletes a step's files if no step can need them. A container that was kept for a child step is always deleted. A
+    /// snapshot is deleted unless it is cached or kept for users to inspect.
     fn drop_files(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let step = &run.steps[index];
@@ -144,7 +145,8 @@ impl Core {
         let execution = step.execution;
         let ephemeral = run.has_ephemeral_files(index);
         if files.parked.is_some() {
-            // If a child took the container and the report of that was lost, the worker finds nothing to remove (P19).
+            // Releasing the container is safe even if a child step has taken it over without the coordinator knowing.
+            // The worker then finds nothing to remove (P19).
             self.append(Entry::Released { run: id, execution }, now, out);
             let claim = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
             self.tell(&files.worker, Control::Release { claim }, out);
@@ -153,15 +155,16 @@ impl Core {
             self.remove_stale_copies(snapshot, out);
         }
         if let Some(snapshot) = files.snapshot.filter(|_| ephemeral) {
-            // Any worker on that Docker Engine can delete the snapshot. If none is live, the owner finds the message
-            // when it returns.
+            // Any worker on that Docker Engine can delete the snapshot. If none is live, tell the worker that created
+            // the snapshot, which gets the message when it returns.
             let worker = self.slots.beside(&files.engine).next().unwrap_or(&files.worker).clone();
             self.append(Entry::SnapshotDropped { run: id, execution, snapshot: snapshot.clone() }, now, out);
             self.tell(&worker, Control::RemoveSnapshot { snapshot }, out);
         }
     }
 
-    /// Removes the files that an attempt failed with, because its step will not settle with that failure.
+    /// Deletes the files that were kept from a failed attempt, because that failure will not be the step's final
+    /// outcome.
     pub(super) fn discard_failed_files(&self, key: AttemptKey, out: &mut Decision) {
         let attempt = self.state.attempt(key);
         let is_kept = self.state.runs[&key.run].keeps_failures_for_people(key.step);
@@ -171,8 +174,8 @@ impl Core {
         }
     }
 
-    /// Removes those of a worker's parked containers that no step will continue in. An earlier `release` may have been
-    /// lost in a worker restart, or the run may no longer be in memory.
+    /// Tells a worker to remove the containers that it has kept for child steps (`parked`), if no step will use them.
+    /// An earlier `release` command may have been lost in a worker restart, or the run may no longer be in memory.
     pub(super) fn release_unneeded(&self, sender: Sender, parked: &[AttemptId], out: &mut Decision) {
         for claim in parked {
             if !self.is_needed(sender, claim) {
@@ -190,8 +193,8 @@ impl Core {
             return attempt.owner.as_ref().is_none_or(|owner| owner == sender.worker);
         }
         let run = &self.state.runs[&key.run];
-        // The container counts as needed even if a child has taken it since. The heartbeat may be older, and `release`
-        // would remove a snapshot as well.
+        // Treat the container as needed even if a child step has already taken it over. The heartbeat that lists it may
+        // be out of date, and a `release` command would also delete the snapshot of these files.
         run.available_files(run.original(key.step)).is_some_and(|files| {
             (files.execution, files.attempt) == (claim.execution, claim.attempt) && files.worker == *sender.worker
         })

@@ -18,19 +18,20 @@ pub enum NotRetried {
     Open,
     /// Every step passed.
     AllPassed,
-    /// No step has an outcome that the request selects, or each such step waits for one that did not pass and is not
-    /// retried.
+    /// No step can be retried. Either no step has one of the requested outcomes, or all matching steps depend on a step
+    /// that did not pass and is not being retried.
     Nothing,
-    /// Only failed rows are left, and the request does not include failed rows.
+    /// The only failures are failed data set rows, which are retried only on explicit request.
     RowsAreScored,
-    /// The retry would rerun a step whose output another step has already read its rows from.
+    /// The retry would rerun a step that produced a data set, but a `for_each` step has already read that data set.
     RowsAreRead,
 }
 
 impl Core {
     /// The steps that a retry would run, in the pipeline's order. These are the requested steps and their dependents. A
-    /// step is left out if one of its dependencies did not pass and is not retried. A false condition is no reason to
-    /// retry a step. An allowed failure is retried only if its step is in `named` or its files are needed.
+    /// step is left out if one of its dependencies did not pass and is not retried. A step is not selected merely
+    /// because its `when` condition was false. An allowed failure is retried only if its step is in `named` or its
+    /// files are needed.
     ///
     /// # Errors There is no step to retry, or the run cannot be retried.
     pub fn retryable(
@@ -81,16 +82,16 @@ impl Core {
         out: &mut Decision,
     ) {
         if let Ok(steps) = self.retryable(run, only, named) {
-            // If the run has failed rows, list the outcomes to retry explicitly, because in the journal an empty list
-            // covers failed rows too.
+            // If the run has failed data set rows, write the outcomes to retry into the journal explicitly. An empty
+            // list there means "all outcomes", which would retry the failed rows too.
             let has_failed_rows = heads_with_failed_rows(&self.state.runs[&run]).next().is_some();
             let only = if has_failed_rows { for_rows(only) } else { only };
             self.append(Entry::RetryAsked { run, only: only.to_vec(), steps }, now, out);
         }
     }
 
-    /// Loads a [forgotten](Self::forget) run from its own entries and those of its workers, in order. A run that is in
-    /// memory or not done is left as it is.
+    /// Loads a finished run back into memory after it was [forgotten](Self::forget). `entries` are the journal entries
+    /// of the run and its workers, in order. Does nothing if the run is already in memory or is unfinished.
     ///
     /// # Errors
     /// An entry cannot follow those before it. Nothing changed.
@@ -107,10 +108,11 @@ impl Core {
     }
 }
 
-/// These steps and those that wait for them, without those that are blocked. Each step is listed after all of its
-/// dependencies.
+/// Returns the steps in `asked` and all steps that depend on them, in dependency order. A step is left out if it needs
+/// a step that did not pass and is not being retried.
 fn with_dependents(run: &Run, asked: &BTreeSet<usize>) -> Result<Vec<usize>, NotRetried> {
-    // Two flags per step: whether a dependency is retried, and whether a blocking dependency is not retried.
+    // For each step, `after_retried` says that one of its dependencies is being retried. `blocked` says that it needs a
+    // step that did not pass and is not being retried.
     let mut after_retried = vec![false; run.steps.listed.len()];
     let mut blocked = vec![false; run.steps.listed.len()];
     let mut chosen = Vec::<usize>::new();
@@ -118,7 +120,7 @@ fn with_dependents(run: &Run, asked: &BTreeSet<usize>) -> Result<Vec<usize>, Not
     let submitted = run.users_steps().filter(|step| !run.graph.placeholder.contains_key(step));
     for index in submitted.flat_map(|step| run.instances_of(step).chain([step])) {
         let mut retried = (asked.contains(&index) || after_retried[index]) && !blocked[index];
-        // A row runs again with all its steps.
+        // The steps that run for the same data set rows are retried together or not at all.
         if let Some(head) = run.rows.head_of(index) {
             retried = *heads.entry(head).or_insert(retried);
         }
@@ -131,7 +133,8 @@ fn with_dependents(run: &Run, asked: &BTreeSet<usize>) -> Result<Vec<usize>, Not
             after_retried[placeholder] |= retried;
             blocked[placeholder] |= !retried && outcome_unless_passed(run, index).is_some();
         }
-        // A matrix is computed once. After that, the step that defines the matrix depends only on its instances.
+        // Do not propagate the retry to a step whose matrix has already been computed. A matrix is computed only once,
+        // so that step now depends only on its instances.
         for &after in run.graph.dependents[index].iter().filter(|after| !run.graph.instances.contains_key(after)) {
             after_retried[after] |= retried;
             blocked[after] |= !retried && run.blocks(index, after);
@@ -161,14 +164,14 @@ fn heads_with_failed_rows(run: &Run) -> impl Iterator<Item = usize> {
     run.rows.sets.iter().filter(|(_, set)| set.count(&[Verdict::Failed]) > 0).map(|(head, _)| *head)
 }
 
-/// Which rows a request covers. A failure is a valid result for a row, so failed rows are retried only on explicit
-/// request.
+/// Returns the outcomes for which data set rows are retried. A failure is a valid result for a row, so failed rows are
+/// retried only if `only` explicitly asks for them.
 fn for_rows(only: &[NotPassed]) -> &[NotPassed] {
     if only.is_empty() { &[NotPassed::Infra, NotPassed::NotRun] } else { only }
 }
 
-/// Whether a step has an outcome that the retry request selects. A step with `for_each` also counts if a step that
-/// continues its rows has such an outcome, or if any of the rows has.
+/// Whether a step has one of the outcomes in `only`. A `for_each` step also matches if any of its rows does, or if a
+/// later step that runs for the same rows does.
 fn is_wanted(run: &Run, step: usize, only: &[NotPassed]) -> bool {
     let ended_so = |step: &usize| {
         outcome_unless_passed(run, *step).is_some_and(|it| only.is_empty() || only.iter().any(|only| only.covers(it)))
@@ -186,8 +189,8 @@ fn is_wanted(run: &Run, step: usize, only: &[NotPassed]) -> bool {
     }
 }
 
-/// The step from whose output a step with `for_each` has read its rows. Rows are read only once, because the existing
-/// results refer to them.
+/// Returns the step that produced the data set of the `for_each` step `head`, if that data set has already been read. A
+/// data set is read only once, because the existing results refer to its rows.
 fn source_of_read_rows(run: &Run, head: usize) -> Option<ExecutionId> {
     let for_each = &run.rows.sets.get(&head)?.for_each;
     let RowSource::Output { step, .. } = &for_each.source else { return None };

@@ -26,13 +26,14 @@ impl Run {
 }
 
 impl Core {
-    /// What a worker must have to get a step, with the fleet as it is now.
+    /// Computes the capabilities and resources that a worker needs to run a step. The result depends on which workers
+    /// the pool currently has.
     pub(crate) fn needs(&self, run: &Run, index: usize) -> Needs {
         self.slots.needs(&run.planned(index).spec.pool, run.capabilities_for(index), run.size(index))
     }
 
-    /// The largest GPU count among the workers that could get a step, if the step needs more than that. `None` if the
-    /// pool has no workers.
+    /// If a step needs more GPUs than any eligible worker has, returns the most GPUs that such a worker has. Returns
+    /// `None` if some worker has enough, or if the pool has no workers.
     pub(crate) fn too_few_gpus(&self, run: &Run, index: usize) -> Option<u32> {
         let spec = &run.planned(index).spec;
         let wanted = spec.features.shape.gpus;
@@ -40,7 +41,8 @@ impl Core {
         if wanted == 0 || counts().any(|count| count >= wanted) { None } else { counts().max() }
     }
 
-    /// A waiting step with its resource needs. `None` if the step needs only a slot, or is in no lane.
+    /// A waiting step with its resource needs. `None` if the step needs only a slot, or is not waiting to be
+    /// dispatched.
     pub(crate) fn sized(&self, id: RunId, index: usize) -> Option<SizedStep> {
         let run = &self.state.runs[&id];
         let size = Some(run.size(index)).filter(|size| *size != Size::NONE)?;
@@ -60,16 +62,17 @@ impl Core {
         if size.gpus > slots.capacity.gpus.into() {
             false
         } else if slots.capacity.is_unknown() {
-            // Give an older worker only one step with a memory limit at a time, because it does not check its own
-            // capacity. In a pool with only such workers, only slots count.
+            // An older worker does not check its own capacity, so give it only one memory-limited step at a time. This
+            // rule does not apply if all workers of the pool are that old.
             size.memory_bytes == 0 || taken.memory_bytes == 0 || self.slots.of_pool(&slots.pool).measured == 0
         } else {
             slots.capacity.admits(taken, size)
         }
     }
 
-    /// Whether a step's resource needs allow it into a worker's queue. While all slots are taken, a step that needs at
-    /// most one slot's share of the resources is still queued in advance, because it will wait only for the slot.
+    /// Whether a worker has the resources for a step to be put on its queue. If all slots are busy, a small step can
+    /// still be queued in advance. Small means that it needs no more than the worker's resources divided by its number
+    /// of slots.
     pub(crate) fn may_queue(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
         let waits_for_slot = |(step, slots): (&SizedStep, &WorkerSlots)| {
             slots.spare() == 0
@@ -81,16 +84,15 @@ impl Core {
         self.fits(worker, step) || step.zip(self.slots.of_worker(worker)).is_some_and(waits_for_slot)
     }
 
-    /// The resources that a worker has reserved for other steps and that this step must leave free. Only reservations
-    /// older than the step's own count. A reservation does not count if this step has its turn before the reserving
-    /// step.
+    /// The resources on a worker that `step` must leave free because other steps have reserved them. A reservation is
+    /// ignored if it is newer than `step`'s own, or if `step` comes before its holder in the fair order.
     fn kept_for_others(&self, worker: &WorkerId, slots: &WorkerSlots, step: &SizedStep) -> Size {
         let earlier = self.reservations.at(worker).iter().take_while(|other| other.lane != step.wants.lane);
         let ahead = earlier.filter(|other| !self.goes_before(&slots.pool, &step.wants.step, &other.step));
         ahead.map(|other| slots.capacity.charge(other.size)).sum()
     }
 
-    /// The workers that take steps, and to which a step could go from its lane.
+    /// The workers that are accepting jobs and are eligible to run this waiting step.
     pub(crate) fn hosts_for<'a>(
         &'a self,
         step: &'a SizedStep,
@@ -108,8 +110,9 @@ impl Core {
         hosts.filter(move |(_, slots)| slots.slots > 0 && slots.pool == *pool && slots.meets(least))
     }
 
-    /// Returns the first step of a lane that has no reservation, if no worker has the resources for that step. The step
-    /// must reserve resources without waiting for a free slot, because smaller steps would take each slot at once.
+    /// Returns the first step of this waiting line if it needs a reservation: no worker has enough free resources for
+    /// it, and none are reserved yet. The step must reserve without waiting for a free slot, because smaller steps
+    /// would take each slot at once.
     pub(super) fn fits_nowhere(&mut self, lane: &Lane) -> Option<SizedStep> {
         if !lane.is_sized() || self.reservations.worker_of(lane).is_some() {
             return None;
@@ -120,8 +123,8 @@ impl Core {
         (!may_go).then_some(step)
     }
 
-    /// Reserves room for the first step of a lane. The reservation stays on its current worker, or else goes to the
-    /// worker with the shortest wait.
+    /// Reserves memory, CPUs and GPUs on one worker for a waiting step. An existing reservation stays on its worker. A
+    /// new one goes to the worker with the shortest wait.
     pub(super) fn reserve(&mut self, step: &SizedStep) {
         let lane = &step.wants.lane;
         let held = self.reservations.worker_of(lane);
@@ -142,15 +145,15 @@ impl Core {
         }
     }
 
-    /// Releases a reservation that a lane no longer needs.
+    /// Releases the memory, CPUs and GPUs that were reserved for the first step of this waiting line.
     pub(super) fn release_room(&mut self, lane: &Lane) {
         if let Some(worker) = self.reservations.remove(lane) {
             self.look_at_lanes_of(&worker);
         }
     }
 
-    /// Called when a step has left a lane. The reservation may have been for that step, and a lane of another size may
-    /// have yielded to the step.
+    /// Called when a step has left a waiting line. Resources that were reserved for the step may no longer be needed,
+    /// and steps in other lines that were letting it go first may now proceed.
     pub(super) fn lane_shrank(&mut self, lane: &Lane) {
         if self.ready.len(lane) == 0 {
             self.release_room(lane);
@@ -160,7 +163,8 @@ impl Core {
         }
     }
 
-    /// Drops the reservations on a worker that no longer takes steps. The affected lanes choose another worker.
+    /// Drops the reservations on a worker that no longer takes steps. The affected steps then reserve resources on
+    /// another worker.
     pub(super) fn drop_reservations(&mut self, worker: &WorkerId) {
         for Reservation { lane, .. } in self.reservations.at(worker).to_vec() {
             self.reservations.remove(&lane);
@@ -168,13 +172,14 @@ impl Core {
         }
     }
 
-    /// Called when an attempt was sent to a worker, or claimed by it.
+    /// Counts an attempt's memory, CPUs and GPUs as in use on a worker. Called when the attempt was sent to the worker
+    /// or accepted by it.
     pub(super) fn add_load(&mut self, key: AttemptKey, worker: &WorkerId) {
         self.loads.put(key, worker, self.state.runs[&key.run].size(key.step));
     }
 
-    /// Makes a step commit its files instead of parking its container, if its host might be too small for its child. A
-    /// parked container cannot move to another host.
+    /// Makes a step save a snapshot instead of keeping its container for its child, if the host might be too small for
+    /// the child. A snapshot can move to another host, but a container cannot.
     pub(super) fn movable(&self, handover: Handover, run: &Run, index: usize, queue: &JobQueue) -> Handover {
         let outgrows = |child: usize| {
             let needs = self.needs(run, child);

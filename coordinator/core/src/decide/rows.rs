@@ -1,6 +1,7 @@
-//! The core holds only a window of a data set's rows (P32). The driver reads the next few rows. Each row opens as one
-//! step per *member*: the step with `for_each` (the *head*) and each step that continues its rows. A row closes when
-//! these steps are settled and their logs are stored. A member settles when no row is left.
+//! Runs the rows of a data set, keeping only a few of them in memory at a time (P32). The step with `for_each` is
+//! called the *head*. The head and the later steps that run for the same rows are the *members*. When a row is loaded
+//! (*opened*), it gets one instance of each member. The row *closes* when those instances have finished and their logs
+//! are stored. A member finishes when no rows are left.
 
 use longshore_pipeline::{ROWS_MAX, RowId, RowSource};
 use longshore_protocol::event::AttemptResult;
@@ -14,31 +15,35 @@ use crate::journal::{
 };
 use crate::state::{Run, Stage, member_of};
 
-/// How many rows a run can have open for each slot of a step's pool. One row is running, one is queued, one is still
-/// sending its log, and one covers the time needed to read more rows.
+/// How many data set rows a run can have in progress for each slot of a step's pool. One row is running, one is queued,
+/// one is still sending its log, and one covers the time needed to read more rows.
 const OPEN_PER_SLOT: usize = 4;
 
-/// Additional open rows, so that a pool without workers shows a backlog that triggers scaling.
+/// How many rows are loaded in addition to the per-slot allowance, so that even a pool without workers shows a backlog
+/// that triggers scaling.
 const OPEN_BESIDE_SLOTS: usize = 64;
 
-/// Each step may have this many rows open, regardless of the run's other steps. Reading fewer rows at once is not
-/// worthwhile either.
+/// Each `for_each` step can always have this many rows in progress, however many the run's other steps have. This is
+/// also the smallest batch of rows that is worth reading.
 const OPEN_MIN: usize = 8;
 
-/// If a run's open rows exceed this total size, each step of the run opens only one row at a time.
+/// If the data set rows that a run has in memory exceed this total size, each of its steps loads only one row at a
+/// time.
 const OPEN_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// The maximum number of rows that open in one transaction.
+/// The maximum number of data set rows that are loaded in one transaction.
 const PAGE_ROWS: usize = 256;
 
 impl Core {
-    /// Decides what to do after an unsettled step with rows, or one of its rows, has changed.
+    /// Decides the next action for an unfinished step that runs once per data set row. Called when the step or one of
+    /// its rows has changed.
     pub(super) fn decide_member(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let step = &run.steps[index];
         let cancelled_by = run.cancelled_by(index);
         let Some(set) = run.rows.sets.get(&index) else {
-            // Whatever happens to the run, this step ends after the step that has the `for_each`.
+            // This step ends only after the `for_each` step that supplies its rows has ended, even if the run is
+            // cancelled.
             if step.blockers == 0 {
                 self.settle(id, index, run.outcome_of_rows(index), now, out);
             }
@@ -82,8 +87,8 @@ impl Core {
         }
     }
 
-    /// How many more rows of a step with `for_each` are allowed to open now. The run's steps share a limit on open
-    /// rows. If fewer than `worth` rows of that limit are left, they are ignored.
+    /// How many more rows the `for_each` step `head` can load now. The run's steps share an allowance of rows in
+    /// progress. If fewer than `worth` rows of that allowance remain, it is treated as used up.
     fn room(&self, run: &Run, head: usize, worth: usize) -> usize {
         let set = &run.rows.sets[&head];
         let open = usize::try_from(set.open).unwrap_or(usize::MAX);
@@ -95,8 +100,8 @@ impl Core {
         let taken = run.rows.open_in.get(&run.planned(head).spec.pool).copied().unwrap_or(0);
         let shared = Some((busy + OPEN_BESIDE_SLOTS).saturating_sub(taken)).filter(|room| *room >= worth).unwrap_or(0);
         let mut allowed = set.for_each.parallel.map_or(usize::MAX, |parallel| parallel as usize);
-        // P24: open fewer rows at a time if cached rows name their own images. A cache key needs the row's image, so
-        // each row that opens causes an image pull.
+        // P24: load fewer rows at a time if the rows are cached and each names its own image. Computing a row's cache
+        // key requires its image, so loading a row causes an image pull.
         if !set.for_each.image_fields.is_empty() && set.members.iter().any(|it| run.planned(*it).cached.is_some()) {
             allowed = allowed.min(busy.max(OPEN_MIN));
         }
@@ -133,7 +138,8 @@ impl Core {
         }
     }
 
-    /// Fails a step whose rows cannot be read. Open rows finish first, and the last of them triggers another read.
+    /// Fails a step whose data set cannot be read. If rows are still in progress, they finish first, and the read is
+    /// then tried again.
     fn fail_rows(&mut self, id: RunId, head: usize, outcome: Outcome, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         if run.rows.sets[&head].open > 0 {
@@ -146,7 +152,7 @@ impl Core {
         self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
     }
 
-    /// Opens rows for the first time, all repeats of one before the next.
+    /// Starts rows that have not run before. All repeats of a row are started before the next row.
     fn open_next(&mut self, id: RunId, head: usize, rows: &[StoredRow], now: Millis, out: &mut Decision) {
         for _ in 0..PAGE_ROWS {
             let run = &self.state.runs[&id];
@@ -185,7 +191,8 @@ impl Core {
         }
     }
 
-    /// Closes the row of a step, if nothing of it is left to do.
+    /// Marks the data set row that `step` belongs to as finished, if all its steps have ended and their logs are
+    /// stored.
     pub(super) fn close_row(&mut self, id: RunId, step: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let Some(row) = run.rows.row_of(step).filter(|_| run.may_close(step)) else { return };
@@ -204,7 +211,8 @@ impl Core {
         self.append(Entry::RowClosed { run: id, execution, row, checkpoint }, now, out);
     }
 
-    /// Removes a run's closed rows from memory. The caller has saved their results, and answers from those.
+    /// Removes a run's finished rows from memory. The caller must have saved their results, and answers later queries
+    /// from the saved results.
     pub fn forget_closed_rows(&mut self, id: RunId) {
         let Some(run) = self.state.runs.get_mut(&id) else { return };
         let mut forgotten = run.forget_closed_rows();

@@ -1,5 +1,5 @@
-//! How a sandbox differs from other steps (P34): it holds a slot only until it runs, outlives its worker's lease, and
-//! once it has run, never runs again.
+//! Implements the ways in which a sandbox differs from other steps (P34). A sandbox occupies a slot only while it is
+//! starting, survives the expiry of its worker's lease, and is never retried once it has started.
 
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::job::Base;
@@ -34,7 +34,7 @@ impl Core {
         }
     }
 
-    /// Places a sandbox on a host that has its files or can fetch them. No run could rebuild these files.
+    /// Places a sandbox on a host that has its files or can fetch them. These files cannot be rebuilt if they are lost.
     pub(super) fn place_on_kept_files(&self, run: &Run, index: usize, files: &KeptFiles) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let made_by = &files.made_by;
@@ -53,7 +53,7 @@ impl Core {
     }
 
     /// On each tick, checks the sandboxes of workers whose lease has expired, and ends those that can no longer be
-    /// alive or were cancelled. So a sandbox that cannot be deleted does not use up quota.
+    /// alive or were cancelled. Otherwise a sandbox on an unreachable worker would use up quota for ever.
     pub(super) fn end_orphans(&mut self, now: Millis, out: &mut Decision) {
         let mut lost = Vec::new();
         for (id, worker) in self.state.workers.iter().filter(|(_, worker)| !worker.alive) {
@@ -69,7 +69,8 @@ impl Core {
     }
 }
 
-/// Why a sandbox gets another attempt, if it does. A client is waiting for the sandbox, so failures are reported early.
+/// Returns the reason to retry a sandbox's failed attempt, or `None` to give up. A client is waiting for the sandbox,
+/// so it is retried less often than other steps.
 pub(super) fn retry_cause(step: &Step, attempt: &AttemptState) -> Option<RetryCause> {
     let Some(outcome) = attempt.outcome() else { return Some(RetryCause::Gone) };
     match outcome.cause() {

@@ -45,8 +45,8 @@ impl Core {
         })
     }
 
-    /// Places a step when no known copy of its image is reachable. A host that has not failed yet may be able to pull
-    /// the image by digest, or may have a copy that it has not reported.
+    /// Chooses a host for a step when no known copy of its image is reachable. Picks among the hosts that have not yet
+    /// failed to get the image: they may be able to pull it by digest, or may have an unreported copy.
     fn place_on_untried_host(
         &self,
         run: &Run,
@@ -80,7 +80,7 @@ impl Core {
         self.place_on_workers(self.needs(run, index), pool, workers, all.owner.clone(), all.base.clone())
     }
 
-    /// Notes the images of services and the bases of builds that an attempt did not find on its host.
+    /// Records which service images and build base images an attempt could not get on its host.
     pub(super) fn other_images_not_found(&mut self, key: AttemptKey) {
         let run = &self.state.runs[&key.run];
         let attempt = self.state.attempt(key);

@@ -1,4 +1,4 @@
-//! Controls access to secrets (P29) and blobs (P33). Only the owner of an unfinished attempt gets them, and it gets
+//! Controls access to secrets (P29) and blobs (P33). Only the worker that is running an attempt gets them, and it gets
 //! only those that the step names.
 
 use longshore_protocol::control::Control;
@@ -12,7 +12,7 @@ use crate::journal::SecretsWanted;
 use crate::state::{AttemptKey, Ownership};
 
 impl Core {
-    /// Whether a worker is alive, and its incarnation has this key.
+    /// Whether a worker is alive and its current process has this public key.
     pub fn has_key(&self, worker: &WorkerId, key: &PublicKey) -> bool {
         self.state.workers.get(worker).is_some_and(|worker| worker.alive && worker.hello.key.as_ref() == Some(key))
     }

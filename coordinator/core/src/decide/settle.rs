@@ -12,8 +12,8 @@ use crate::config::users_backoff;
 use crate::journal::{End, Entry, Millis, RetryCause};
 use crate::state::{AttemptKey, AttemptState, Run, Stage};
 
-/// The first backoff of an unscored row equals the backoff after this many infrastructure failures, because a rate
-/// limit takes a while to expire.
+/// A row that declared itself unscored starts its backoff as if it had already failed this many times. The cause may be
+/// a rate limit, which takes a while to expire.
 const UNSCORED_FIRST: u32 = 3;
 
 impl Core {
@@ -82,7 +82,7 @@ impl Core {
         }
     }
 
-    /// Why a step whose attempt ended gets another one; `None` if it does not.
+    /// Returns the reason to retry a step after this attempt, or `None` if the step is not retried.
     pub(super) fn retry_cause(&self, id: RunId, index: usize, attempt: &AttemptState) -> Option<RetryCause> {
         if self.state.runs[&id].sandbox(index).is_some() {
             return super::sandboxes::retry_cause(self.state.step(id, index), attempt);
@@ -96,8 +96,8 @@ impl Core {
             (Some(InfraCause::HandedBack), _) => Some(RetryCause::HandedBack),
             (Some(InfraCause::RateLimited), _) => Some(RetryCause::RateLimited),
             (Some(InfraCause::GoVoid), _) => Some(RetryCause::GoVoid), // P18
-            // A retry would not help: it would also find no files, would write the same files, or would wait just as
-            // long.
+            // Do not retry these failures. The parent's files would still be missing, the step would write the same
+            // invalid files or values, or it would time out in the queue again.
             (Some(InfraCause::Lineage | InfraCause::ReservedNames | InfraCause::InvalidValues), _)
             | (_, Outcome::Infra { stage: InfraStage::Queue, .. }) => None,
             (_, Outcome::Infra { .. }) => {
@@ -126,8 +126,8 @@ impl Core {
             RetryCause::Infra => self.config.backoff(execution, attempt, charged.infra + 1),
             // P26: the step was waiting for another step's result and got none, so it runs at once.
             RetryCause::Gone if step.attempts.last().is_some_and(|attempt| attempt.follows.is_some()) => 0,
-            // Back off: a missing queue would return the next job just as quickly, and a late permission to start
-            // (`go`) means that the coordinator is slow.
+            // Wait before retrying. If the job's queue is missing, the broker would return a new job at once too. If
+            // the permission to start (`go`) came too late, the coordinator is slow.
             RetryCause::Gone | RetryCause::GoVoid | RetryCause::RateLimited => {
                 self.config.backoff(execution, attempt, charged.gone + 1)
             }
@@ -140,7 +140,7 @@ impl Core {
         }
     }
 
-    /// The `poison` outcome, for a step that several workers were running when they were lost (promise 5).
+    /// Builds the `poison` outcome, which blames a step because several workers were lost while running it (promise 5).
     fn poison(&self, id: RunId, index: usize) -> Outcome {
         let step = self.state.step(id, index);
         // Name only the most recent losses. Losses from before the user retried the run do not count.
@@ -198,7 +198,8 @@ impl Core {
     fn cancel_others(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);
-        // A failed row is an ordinary result and cancels nothing. Neither does a step in which too many rows fail.
+        // A failed data set row is an ordinary result, so it does not cancel other steps. A `for_each` step that fails
+        // because too many rows failed does not cancel them either.
         if run.rows.set_of(index).is_some() {
             return;
         }

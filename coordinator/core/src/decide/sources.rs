@@ -1,7 +1,7 @@
 //! Decides whether a cached result that was made from different source files counts as a cache hit (P36).
 //!
-//! Manifests are blobs, so the core asks the driver to compare them. The answers are not journalled: after a restart a
-//! step that still waits asks again.
+//! The lists of source files are in the blob store, which the core cannot read, so the core asks the driver to compare
+//! them. The answers are not journalled: after a restart a step that still waits asks again.
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::capabilities::Capability;
@@ -11,7 +11,7 @@ use super::{Core, Decision};
 use crate::journal::{CacheRecord, Comparison};
 use crate::state::Run;
 
-/// How far the check of a waiting step's cache record has come.
+/// The progress of checking whether a cached snapshot can be updated to a waiting step's source files.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum SourcesCheck {
     /// The driver is comparing the step's sources with this survey (the snapshot's list of sources and changed paths).
@@ -23,8 +23,8 @@ pub(super) enum SourcesCheck {
 }
 
 impl Core {
-    /// Whether a record's snapshot has the step's sources, or is known to be updatable to them. Otherwise the step
-    /// either is a cache miss, or is waiting for a comparison.
+    /// Whether a cached snapshot has the step's source files, or can be updated to them. `false` means either a cache
+    /// miss or that the comparison has not finished yet.
     pub(super) fn accepts_sources(
         &mut self,
         id: RunId,
@@ -51,8 +51,8 @@ impl Core {
         false
     }
 
-    /// The cached snapshot's survey (its list of sources and changed paths), to compare with the step's sources. The
-    /// error says why the snapshot cannot be updated, whichever files have changed.
+    /// Returns the blob that lists a cached snapshot's sources and changed paths, for comparison with the step's
+    /// sources. Returns an error with the reason if the snapshot cannot be updated at all.
     fn survey_to_compare<'a>(
         &self,
         run: &Run,
@@ -72,8 +72,8 @@ impl Core {
         if unable.any(|hello| run.pipeline.steps.iter().any(|step| step.spec.pool == hello.pool)) {
             return Err("a worker is too old to update them");
         }
-        // A cache record whose snapshot is gone is a miss. A rebuild would run on the new sources, and its failure
-        // would count as an infrastructure failure.
+        // Treat the record as a cache miss if its snapshot is gone. Rebuilding the snapshot would run the step on the
+        // new sources, and a failure caused by those sources would be wrongly blamed on the infrastructure.
         if record.pushed.is_none() && !self.has_snapshot(record) {
             return Err("no worker has its snapshot");
         }
@@ -90,7 +90,8 @@ impl Core {
             *check = SourcesCheck::Miss(reason.clone());
         } else {
             *check = SourcesCheck::Updatable(comparison.survey.clone());
-            // The step looks its record up again, because that may have been replaced or deleted meanwhile.
+            // Make the step repeat its cache lookup, because the record may have been replaced or deleted during the
+            // comparison.
             self.equal.stop_waiting(comparison.run, index);
         }
         self.changed.insert(step);
@@ -100,7 +101,8 @@ impl Core {
         matches!(self.sources_checks.get(&(id, index)), Some(SourcesCheck::Comparing(_)))
     }
 
-    /// Why the sources of a step's cache record could not be updated, if that is why the step runs.
+    /// If a step missed the cache because the cached snapshot could not be updated to its source files, returns the
+    /// reason.
     pub(super) fn why_not_updated(&self, id: RunId, index: usize) -> Option<String> {
         match self.sources_checks.get(&(id, index))? {
             SourcesCheck::Miss(reason) => Some(reason.clone()),

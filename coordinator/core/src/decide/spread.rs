@@ -20,13 +20,14 @@ use crate::state::{RowSet, Run, StartSnapshot, is_of_row};
 /// waiting.
 const ORDERS_MAX: usize = 4;
 
-/// How many hosts may fetch one snapshot at a time. More would share the store's network, and no step would start soon.
+/// How many hosts may fetch one snapshot at a time. More hosts would split the blob store's bandwidth so far that none
+/// could start a step soon.
 const FETCHES_MAX: usize = 16;
 
 /// How many ancestors' snapshots are considered when the cost of a transfer is estimated. A chain may have thousands.
 const ANCESTORS_MAX: usize = 16;
 
-/// The workers among which a snapshot moves.
+/// The workers that already have a snapshot, and the workers that it can be transferred to.
 #[derive(Clone, Copy)]
 struct Hosts<'a> {
     /// The workers that can run the waiting steps already.
@@ -56,8 +57,8 @@ impl Core {
         Some(Arc::new(Requirements { pool, snapshots, needs: self.needs(run, index), parked_on }))
     }
 
-    /// Takes one snapshot whose steps are still waiting after the queues were filled, and spreads those steps over more
-    /// hosts. Returns `false` once nothing is left to do.
+    /// Picks one snapshot that steps are still waiting to start from, and spreads those steps over more hosts. Called
+    /// after the job queues were filled. Returns `false` once nothing is left to do.
     pub(super) fn spread(&mut self, now: Millis, out: &mut Decision) -> bool {
         let Some(key) = self.demands.next_changed() else { return false };
         let Some((id, index)) = self.demands.get(&key).map(Demand::any) else { return true };
@@ -73,8 +74,8 @@ impl Core {
             (Placement::Transfer { snapshot, to }, true) if is_current => {
                 self.order_transfers(&key, &snapshot, Hosts { holders: &[], to: to.as_deref() }, now, out);
             }
-            // The snapshot has arrived, or is lost. Placing this step again marks its group of waiting steps as
-            // changed, so the other waiting steps are placed again too.
+            // The snapshot has either arrived or been lost, so decide again where this step can run. That in turn
+            // triggers the same decision for the other steps that are waiting for the snapshot.
             _ => {
                 self.leave_lane(id, index);
                 self.changed.insert((id, index));
@@ -83,8 +84,9 @@ impl Core {
         true
     }
 
-    /// Rebalances waiting steps. Each Engine that has the snapshot but no waiting steps gets half of the longest lane.
-    /// So tenants and runs take turns on every host, and a step moves only a few times.
+    /// Rebalances waiting steps among the Docker Engines that have their snapshot. An Engine with no waiting steps
+    /// takes half of the steps from the Engine with the most. This keeps tenants and runs alternating on every host,
+    /// and moves each step only a few times.
     fn share_steps(&mut self, key: &DemandKey, holders: &[WorkerId], now: Millis) {
         let open = holders.iter().filter_map(|worker| self.slots.of_worker(worker)).filter(|slots| slots.slots > 0);
         let engines: BTreeSet<EngineId> = open.map(|slots| slots.engine.clone()).collect();
@@ -116,7 +118,8 @@ impl Core {
         }
     }
 
-    /// Orders the fetches that are worth their cost, or the push that they need first.
+    /// Tells more hosts to fetch a snapshot, if that saves more time than it takes. If the snapshot has not been
+    /// uploaded yet, tells a host to push it first.
     fn order_transfers(
         &mut self,
         key: &DemandKey,
@@ -129,7 +132,7 @@ impl Core {
         let run = &self.state.runs[&id];
         let Some(start) = run.needed_snapshots(index).find(|needed| needed.id == *snapshot) else { return };
         let Some(copies) = self.fleet.transfers.get(snapshot) else { return };
-        // Count the rows that have not opened yet too, because they will start from the same files.
+        // Also count the data set rows that have not been loaded yet, because they will start from the same snapshot.
         let is_first_of_row = is_of_row(index) && run.rows.row_index(index) == index;
         let unopened = run.rows.set_of(index).filter(|_| is_first_of_row).map_or(0, RowSet::unopened);
         let receivers = self.receivers(key, &start, &self.bytes_held(run, index), hosts, unopened, now);

@@ -15,8 +15,8 @@ impl Core {
         if transfer.end == TransferEnd::Fetched {
             self.remove_stale_copy(worker, &transfer.snapshot, out);
         }
-        // A report without a matching order is a duplicate, or answers an earlier leader. This leader orders the
-        // transfer again if needed.
+        // Ignore the report unless this leader requested the transfer. Any other report is a duplicate or was meant for
+        // an earlier leader. This leader requests the transfer again if needed.
         if let Some(order) = order {
             self.note_transfer(worker, transfer, &order);
             self.journal_transfer(worker, transfer, now, out);
@@ -37,8 +37,8 @@ impl Core {
         match fault {
             TransferFault::NotHere => drop(copies.lost.insert(engine.clone())),
             TransferFault::BaseMissing | TransferFault::BlobLost => {
-                // Forget the pushed copy only if it is the one that this fetch used. Another host may have reported the
-                // same failure before.
+                // Forget the uploaded snapshot only if the failed fetch used the current upload. Another host may have
+                // reported the same failure earlier, and the snapshot may have been uploaded again since.
                 let was_current =
                     copies.pushed.take_if(|pushed| matches!(order, Control::Fetch(fetch) if fetch.from == *pushed));
                 let needs_base = fault == TransferFault::BaseMissing && !std::mem::replace(&mut copies.whole, true);
@@ -51,8 +51,8 @@ impl Core {
         copies.fail(worker, reason.clone(), self.fleet.tick);
     }
 
-    /// Records the copy made by a journalled transfer. So a new leader knows the copies too, and need not rebuild what
-    /// a lost host had.
+    /// Records the snapshot copy that a transfer created. This also runs on journal replay, so a new leader knows the
+    /// copies and need not rebuild a snapshot whose original host is lost.
     pub(super) fn note_copy(&mut self, worker: &WorkerId, transfer: &Transfer) {
         let Some(copies) = self.fleet.transfers.get_mut(&transfer.snapshot) else { return };
         match &transfer.end {
@@ -94,8 +94,8 @@ impl Core {
         }
     }
 
-    /// On each tick, repeats orders that may have been lost, and reconsiders transfers because steps have now waited
-    /// longer.
+    /// On each tick, repeats push and fetch commands that may have been lost, and reconsiders transfers because steps
+    /// have now waited longer.
     pub(super) fn repeat_transfers(&mut self, out: &mut Decision) {
         for (worker, order) in self.fleet.transfers.overdue(self.fleet.tick, u64::from(self.config.resend_ticks)) {
             self.tell(&worker, order, out);
@@ -103,7 +103,8 @@ impl Core {
         self.demands.mark_all_changed();
     }
 
-    /// Records a committed snapshot. Files without a cache key are rebuilt under the name of the lost snapshot.
+    /// Records that an attempt has created a snapshot on its host. The name may have been marked as lost there, because
+    /// a rebuild of uncached files reuses the lost snapshot's name.
     pub(super) fn copy_committed(&mut self, key: AttemptKey) {
         let attempt = self.state.attempt(key);
         if let (Some(snapshot), Some(owner)) =

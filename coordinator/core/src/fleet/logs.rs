@@ -6,11 +6,12 @@ use longshore_protocol::output::{Offsets, STORED_EVERY_BYTES};
 
 use crate::state::AttemptKey;
 
-/// The open logs of all attempts that have an owner.
+/// The unfinished logs of all attempts that a worker has accepted.
 #[derive(Debug, Default)]
 pub(crate) struct Logs {
     logs: BTreeMap<AttemptKey, Log>,
-    /// The ticks at which to check whether a log with a known end has grown.
+    /// When (in ticks) to check the progress of each log whose attempt has finished but whose output has not all
+    /// arrived.
     due: BTreeSet<(u64, AttemptKey)>,
 }
 
@@ -19,8 +20,8 @@ pub(crate) struct Logs {
 pub(crate) enum StoredNotice {
     /// More is stored than before. This notice is sent every [`STORED_EVERY_BYTES`].
     Grown,
-    /// The worker sent stored output again, so an earlier notice may be lost. This notice is sent at most once a tick,
-    /// since many messages come at once.
+    /// The worker resent output that is already stored, so it may have missed an earlier notice. This notice is sent at
+    /// most once per tick, because resent messages arrive in bursts.
     Repeat,
     /// The worker has restarted, and does not know yet how much is stored.
     Joined,
@@ -30,7 +31,7 @@ pub(crate) enum StoredNotice {
 struct Log {
     /// How much output is stored contiguously from offset 0.
     stored: Offsets,
-    /// What the log's worker was last told, in bytes of both streams.
+    /// The stored length that was last reported to the worker, as the sum of stdout and stderr bytes.
     told_bytes: u64,
     told_at: Option<u64>,
     /// The tick at which the log last grew.

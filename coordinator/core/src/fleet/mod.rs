@@ -34,8 +34,8 @@ pub(crate) struct Fleet {
     pub(crate) transfers: Transfers,
     /// The workers that reported a snapshot. INVARIANT: the exact reverse of [`WorkerStatus::snapshots`].
     held_by: BTreeMap<SnapshotId, BTreeSet<WorkerId>>,
-    /// The content of each image when a step last started from it, by the pipelines' reference. This hints at where to
-    /// look for cached files. INVARIANT: at most [`IMAGES_MAX`].
+    /// For each image reference, the image that it stood for when a step last used it. This helps to guess which hosts
+    /// have a step's cached files. INVARIANT: at most [`IMAGES_MAX`] entries.
     images: BTreeMap<String, ImageHash>,
 }
 
@@ -62,13 +62,13 @@ pub(crate) struct WorkerStatus {
     /// An operator has drained the worker (P30).
     pub(crate) draining: bool,
     pub(crate) token_refused: bool,
-    /// The worker's attempts whose output fills their share of its disk (P15).
+    /// The attempts whose buffered output has used up the disk space that the worker allows them (P15).
     pub(crate) full: Vec<AttemptId>,
     /// The worker's attempts that wait for memory, CPUs or GPUs.
     pub(crate) needs_room: Vec<AttemptId>,
     /// The tick at which the worker was last asked to send all its attempt records because an event is missing (P9).
     pub(crate) sync_asked: Option<u64>,
-    /// Since when the worker's heartbeats name an event that has not arrived.
+    /// The tick since which the worker's heartbeats have referred to an event that the coordinator has not received.
     pub(crate) behind_since: Option<u64>,
 }
 
@@ -176,20 +176,21 @@ impl Fleet {
         self.images.insert(reference.to_owned(), image);
     }
 
-    /// The name of a cached snapshot on top of this image. The name includes the image's hash if that is known.
+    /// Returns the full name of a cached snapshot that is based on the image `reference`. The hash of the image's
+    /// content is appended to the name if it is known.
     pub(crate) fn cached_name(&self, cached: &SnapshotId, reference: &str) -> SnapshotId {
         self.images.get(reference).map_or_else(|| cached.clone(), |image| cached.on_image(*image))
     }
 
-    /// The workers that reported this snapshot. A cached name [also matches](SnapshotId::is_under) with an image's hash
-    /// appended.
+    /// The workers that have reported this snapshot. For a cached snapshot, this [includes](SnapshotId::is_under) names
+    /// that consist of `name` followed by an image's hash.
     pub(crate) fn who_has<'a>(&'a self, name: &'a SnapshotId) -> impl Iterator<Item = &'a WorkerId> {
         let from_there = self.held_by.range((Bound::Included(name), Bound::Unbounded));
         let of_name = from_there.take_while(|(snapshot, _)| snapshot.as_str().starts_with(name.as_str()));
         of_name.filter(|(snapshot, _)| snapshot.is_under(name)).flat_map(|(_, workers)| workers)
     }
 
-    /// Whether an attempt's output fills its share of the worker's disk (P15).
+    /// Whether an attempt's buffered output has used up the disk space that the worker allows it (P15).
     pub(crate) fn is_full(&self, worker: &WorkerId, claim: &AttemptId) -> bool {
         self.workers.get(worker).is_some_and(|status| status.full.contains(claim))
     }

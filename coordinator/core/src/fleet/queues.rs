@@ -7,7 +7,7 @@ use longshore_protocol::WorkerId;
 use crate::journal::JobQueue;
 use crate::state::AttemptKey;
 
-/// Every queue with an unclaimed job.
+/// The job queues that hold a job that no worker has accepted yet.
 #[derive(Debug, Default)]
 pub(crate) struct Queues {
     /// The next job's number. Numbers follow the order of dispatch, which is the order in the queue.
@@ -16,7 +16,8 @@ pub(crate) struct Queues {
     by_name: BTreeMap<JobQueue, Queue>,
     /// The queue and the number of each job. INVARIANT: this is an exact reverse index of `by_name`.
     places: BTreeMap<AttemptKey, (JobQueue, u64)>,
-    /// Workers with a job in the outbox that is not on their queue yet. Their claim deadlines are paused.
+    /// The workers for which a job is still in the outbox and has not reached the broker. Their deadlines for accepting
+    /// jobs are paused.
     pub(crate) unpublished: BTreeSet<WorkerId>,
 }
 
@@ -28,8 +29,8 @@ struct Queue {
     suspects: BTreeSet<(u64, u64)>,
     /// For a worker's queue: the number of ticks in which the worker reported a free slot while a job waited here.
     free_ticks: u64,
-    /// For a worker's queue: the last claimed job, and `free_ticks` at that moment. The jobs behind it have waited for
-    /// a free slot since then; the jobs before it were overtaken.
+    /// For a worker's queue: the number of the job that the worker accepted last, and `free_ticks` at that moment. The
+    /// waiting time of later jobs counts from that moment. Earlier jobs that are still listed were overtaken.
     claimed: Option<(u64, u64)>,
 }
 
@@ -65,7 +66,7 @@ impl Queues {
         self.places.insert(key, (name, number));
     }
 
-    /// Called when an attempt ended. Returns where its job was.
+    /// Removes the job of an attempt that has ended. Returns the job's queue and sequence number.
     pub(crate) fn remove(&mut self, key: AttemptKey) -> Option<(JobQueue, u64)> {
         let (name, number) = self.places.remove(&key)?;
         let queue = self.by_name.get_mut(&name).expect("a place names a queue with jobs");
@@ -113,8 +114,8 @@ impl Queues {
                 queue.suspect(number, tick);
             }
         } else if messages as usize >= queue.jobs.len() {
-            // No longer suspect any job of being lost. All jobs may still be in the queue, because they were returned
-            // to the queue, or published late.
+            // Stop suspecting that jobs are lost, because the queue is long enough to hold all of them. They may have
+            // been requeued or published late.
             queue.suspects.clear();
             for job in queue.jobs.values_mut() {
                 job.suspect = None;
@@ -122,8 +123,8 @@ impl Queues {
         }
     }
 
-    /// Counts a tick in which a worker reported a free slot. Returns the jobs in its queue that have waited too long
-    /// for one.
+    /// Counts a tick in which a worker reported a free slot. Returns the jobs in its queue that have not been accepted
+    /// within `deadline` such ticks.
     pub(crate) fn free_tick(&mut self, worker: &WorkerId, deadline: u64) -> Vec<AttemptKey> {
         let Some(queue) = self.by_name.get_mut(&JobQueue::Worker(worker.clone())) else { return Vec::new() };
         if self.unpublished.contains(worker) {
@@ -164,7 +165,8 @@ impl Queues {
         queue.map(|queue| queue.jobs.values().map(|job| job.key).collect()).unwrap_or_default()
     }
 
-    /// All unclaimed jobs. Queues are kept short, so there are about as many as slots at most.
+    /// All jobs that no worker has accepted yet. Queues are kept short, so there is at most about one such job per
+    /// slot.
     pub(crate) fn jobs(&self) -> impl Iterator<Item = AttemptKey> {
         self.places.keys().copied()
     }

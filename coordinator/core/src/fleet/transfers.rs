@@ -17,8 +17,8 @@ const FIRST_US_PER_MB: u64 = 10_000;
 /// Transfers below this size are too small to measure the transfer rate.
 const MEASURED_MB_MIN: u64 = 16;
 
-/// Consecutive failures after which steps stop waiting for a snapshot. The waits between them add up to 7 s, in
-/// addition to the workers' own retries.
+/// After this many consecutive failed transfers, steps stop waiting for a snapshot. The pauses between the transfers
+/// add up to 7 s, not counting the workers' own retries.
 const FAILURES_MAX: u32 = 4;
 
 /// The maximum number of times that the backoff doubles. The wait after a failure doubles from one tick up to 64.
@@ -36,12 +36,14 @@ pub(crate) struct Transfers {
     us_per_mb: Option<u64>,
 }
 
-/// What is known about one snapshot in addition to what heartbeats list.
+/// Tracks one snapshot's users, transfers and lost copies. This supplements the snapshot lists in workers' heartbeats.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
-    /// The steps whose files the snapshot holds, or the rows whose image it is; `None` for a run's image.
+    /// The runs and steps that use the snapshot. The index identifies the step that produced it, or the data set row
+    /// that uses it as an image. The index is `None` if the snapshot is an image for the whole run.
     pub(crate) users: BTreeSet<(RunId, Option<usize>)>,
-    /// Workers that fetched the snapshot. Their next heartbeat may be seconds away.
+    /// The workers that have fetched the snapshot. They are recorded here because their heartbeats may take seconds to
+    /// list it.
     pub(crate) fetched: BTreeSet<WorkerId>,
     /// Engines on which the snapshot was not found, whatever the journal or a heartbeat says.
     pub(crate) lost: BTreeSet<EngineId>,
@@ -65,8 +67,8 @@ impl Copies {
     }
 
     pub(crate) fn arrived(&mut self, engine: &EngineId) {
-        // Reset the failure count only if this host has not lost a copy before. A host that loses each copy again must
-        // not keep steps waiting for ever.
+        // Reset the failure count only if this host has not lost a copy before. Otherwise a host that keeps fetching
+        // and losing the snapshot would keep steps waiting for ever.
         if !self.lost.remove(engine) {
             self.failures = 0;
         }
@@ -76,7 +78,8 @@ impl Copies {
         self.not_before.get(worker).is_none_or(|until| *until <= tick)
     }
 
-    /// Why the steps that are now waiting for the snapshot should give up, if they should. Later steps get another try.
+    /// Returns the last error if transfers of the snapshot have failed so often that the waiting steps should give up.
+    /// Steps that arrive later try the transfer again.
     pub(crate) fn given_up(&self, tick: u64) -> Option<&str> {
         let (at, reason) = self.failed.as_ref()?;
         (self.failures >= FAILURES_MAX && *at == tick).then_some(reason)

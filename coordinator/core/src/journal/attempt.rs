@@ -1,4 +1,5 @@
-//! What journal entries say about an attempt: where it starts, how it ends, and what follows.
+//! The types that journal entries use to describe an attempt: which files it starts from, how it ended, and why it is
+//! retried.
 
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::job::Base;
@@ -33,15 +34,16 @@ pub enum JournaledBase {
     },
     /// The step's parent's files.
     Parent {
-        /// The parent, or its rebuild.
+        /// The execution that wrote the files: either the parent step itself, or a later rerun that rebuilt its lost
+        /// files.
         execution: ExecutionId,
         /// The attempt that wrote the files.
         attempt: Attempt,
         /// The snapshot of the files, if they were committed.
         snapshot: Option<SnapshotId>,
     },
-    /// The step's parent's files, in journals from before containers were parked. This variant is only read, and no
-    /// longer written.
+    /// The parent step's snapshot. This variant is no longer written. It occurs in old journals, from before a child
+    /// could reuse its parent's container.
     Snapshot {
         /// The parent's snapshot.
         id: SnapshotId,
@@ -62,10 +64,10 @@ impl From<&Base> for JournaledBase {
 #[serde(tag = "kind", rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "nearly every end is `Finished`, so a box would save nothing")]
 pub enum End {
-    /// The attempt's owner reported this result. If no worker could run the attempt, the coordinator created the
+    /// The attempt's worker reported this result. If no worker could run the attempt, the coordinator created the
     /// result.
     Finished(AttemptResult),
-    /// The attempt's owner was lost, or lost the attempt.
+    /// The attempt's worker was lost, or reported that it no longer has the attempt.
     Lost {
         /// The reason, as a message for the user.
         reason: String,
@@ -95,7 +97,7 @@ pub enum RetryCause {
     Gone,
     /// The step failed. This counts against the user's `retry` rule.
     User,
-    /// The step's parent's files were not where it was sent. This counts against no retry limit (P20).
+    /// The parent step's files were missing on the worker that got the job. This counts against no retry limit (P20).
     Lineage,
     /// The step's worker shut down. This counts against no retry limit.
     HandedBack,

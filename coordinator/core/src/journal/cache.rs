@@ -57,7 +57,7 @@ impl fmt::Display for CacheKey {
     }
 }
 
-/// The step that ran the command for a shared result.
+/// The step that actually ran the command whose result other steps reuse.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Origin {
     /// The step's run, which may be deleted by now.
@@ -77,11 +77,12 @@ pub struct SharedResult {
     pub engine: EngineId,
     /// The worker that produced the result.
     pub worker: WorkerId,
-    /// The hash of the sources that the snapshot was made with, if the cache key does not determine them (P36). Records
-    /// before format 12 have none.
+    /// The hash of the source files in the snapshot. Set only if snapshots with the same cache key can have different
+    /// sources (P36). Records written before format 12 lack this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sources: Option<BlobHash>,
-    /// Whether this is the result of a row that had failed before. Summaries say so, even after a cache hit.
+    /// Whether this result comes from retrying a data set row that had failed. It is cached so that summaries can still
+    /// report the retry after a cache hit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tried_again: bool,
 }
@@ -108,16 +109,16 @@ pub struct CacheRecord {
     pub origin: Origin,
     /// When the record was made, in milliseconds since the Unix epoch.
     pub made_at_ms: u64,
-    /// The result: a pass, or a row's own failure.
+    /// The cached result. This is a pass, or a data set row's failure that the infrastructure did not cause.
     pub shared: SharedResult,
-    /// The attempt with the newest complete copy of the log. Each cache hit updates this field, so a record that is in
-    /// use outlives the run that made it.
+    /// The attempt with the newest complete copy of the log. The record is deleted with that attempt's run. Each cache
+    /// hit updates this field, so a record that is in use outlives the run that made it.
     pub log: AttemptId,
-    /// Where its snapshot was pushed, if another host has needed it.
+    /// Where the result's snapshot was uploaded. Set only once another host has needed the snapshot.
     pub pushed: Option<Location>,
 }
 
-/// What the core decided about the record of a key.
+/// A change that the core wants to make to a cache record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CacheChange {
     /// A step passed or a row failed, and its log is complete. Replaces an earlier record.

@@ -60,7 +60,8 @@ pub enum Entry {
         /// The name of the approver or of their token. Empty if the coordinator uses no tokens.
         by: String,
     },
-    /// A settled run was reopened: these steps, which had not passed, run again with a new count of retries.
+    /// The user retried a finished run. The listed steps, which had not passed, run again with their retry counters
+    /// reset.
     RetryAsked {
         /// The run.
         run: RunId,
@@ -77,7 +78,7 @@ pub enum Entry {
         worker: WorkerId,
         /// The worker's incarnation that sent the events.
         incarnation: Incarnation,
-        /// The highest number.
+        /// The sequence number of the last processed event.
         number: u64,
     },
     /// A worker process started, as a new incarnation of the worker (P10). The attempt records that it reported are
@@ -108,7 +109,7 @@ pub enum Entry {
         run: RunId,
         /// The step.
         execution: ExecutionId,
-        /// The step's inputs, and its command or its instances.
+        /// The step's input files, and either its rendered command or the instances of its computed matrix.
         evaluation: Box<Evaluation>,
     },
     /// An attempt's job was put on a queue.
@@ -131,7 +132,7 @@ pub enum Entry {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         not_updated: Option<String>,
     },
-    /// The first claim of an attempt (P5): the attempt has an owner from now on.
+    /// A worker was the first to accept an attempt, and owns it from now on (P5).
     Accepted {
         /// The run.
         run: RunId,
@@ -141,8 +142,8 @@ pub enum Entry {
         attempt: Attempt,
         /// The worker that now owns the attempt.
         worker: WorkerId,
-        /// The number of the event with the claim. If a heartbeat reported the claim first (P7), this is the number of
-        /// the next event. Older journals have 0 in that case.
+        /// The sequence number of the worker's `accepted` event. If a heartbeat reported the attempt first (P7), this
+        /// is the number of the worker's next event, or 0 in older journals.
         number: u64,
     },
     /// The command's process started.
@@ -173,7 +174,7 @@ pub enum Entry {
         run: RunId,
         /// The step.
         execution: ExecutionId,
-        /// The reason, for `why` and for the retry counters.
+        /// The reason for the retry. `longshore why` shows it, and it determines which retry limit applies.
         because: RetryCause,
         /// The earliest time for the next attempt, in milliseconds since the Unix epoch.
         not_before_ms: u64,
@@ -214,7 +215,7 @@ pub enum Entry {
         /// The snapshot's name.
         snapshot: SnapshotId,
     },
-    /// No step will continue in a parked container: its worker was told to remove it.
+    /// A container was kept for a child step, but no step will use it any more. Its worker was told to remove it.
     Released {
         /// The run.
         run: RunId,
@@ -244,12 +245,13 @@ pub enum Entry {
         #[serde(rename = "remake")]
         rebuild: ExecutionId,
     },
-    /// A push or a fetch of files that the run needs has ended (P23). It changes no state: `why` and a new leader read
-    /// it.
+    /// A push or a fetch of files that the run needs has ended (P23). This entry does not change the run's state. It is
+    /// used by `longshore why`, and tells a new leader where the copies are.
     Transferred {
         /// The run.
         run: RunId,
-        /// The step whose files were transferred, or the row whose image was. `None` for a run's image.
+        /// The step whose files were transferred, or the data set row whose image was transferred. `None` for an image
+        /// that the whole run uses.
         execution: Option<ExecutionId>,
         /// Who pushed or fetched.
         worker: WorkerId,
@@ -263,18 +265,18 @@ pub enum Entry {
         /// The length of the jump, which ends at this entry's time.
         by_ms: u64,
     },
-    /// From now on, an image's name stands for this content in the run (P24).
+    /// An image name was pinned to one exact image for the rest of the run (P24).
     ImageResolved {
         /// The run.
         run: RunId,
         /// The name.
         name: ImageName,
-        /// The image's content, or `None` if no host has the image now. After `None`, no step runs on the image until a
-        /// later entry resolves it. If a row names the image, each worker instead uses whatever it finds under the
-        /// name.
+        /// The image that the name is pinned to. `None` means that no host has the image, so steps cannot use it until
+        /// a later entry pins it. The exception is an image that a data set row names: each worker then uses whatever
+        /// it finds under that name.
         found: Option<ResolvedImage>,
-        /// The first step of the row that names the image. If set, this entry applies only to that row and is deleted
-        /// with the row's entries (P32).
+        /// Set if a data set row chose the image, and identifies that row's first step. The entry then applies only to
+        /// that row, and is deleted with the row's other entries (P32).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         row: Option<ExecutionId>,
     },
@@ -289,7 +291,7 @@ pub enum Entry {
         attempt: Attempt,
         /// The step whose result is reused.
         origin: Origin,
-        /// The log that is copied into the attempt's own.
+        /// The attempt whose log is copied to become this attempt's log.
         log: AttemptId,
     },
     /// An attempt ended by reusing the result of a step with the same cache key.
@@ -313,7 +315,7 @@ pub enum Entry {
         /// The attempt.
         attempt: Attempt,
     },
-    /// The rows of a range or of a step's output are checked and stored.
+    /// A `for_each` step's rows, which come from a range or from another step's output, have been validated and stored.
     RowsPrepared {
         /// The run.
         run: RunId,
@@ -343,7 +345,7 @@ pub enum Entry {
         /// The summary of the step's finished rows, including this row.
         checkpoint: Box<Checkpoint>,
     },
-    /// Every row that the user's retry covers has opened again.
+    /// All data set rows that the user asked to retry have been loaded again.
     RowsReopened {
         /// The run.
         run: RunId,

@@ -7,10 +7,11 @@ use longshore_protocol::features::Input;
 use longshore_protocol::job::Command;
 use serde::{Deserialize, Serialize};
 
-/// Everything that was unknown about a step at submission. It is journalled, so that replay evaluates no expression.
+/// The parts of a step that depend on other steps' results, and so were unknown at submission. They are written to the
+/// journal, so that replay need not evaluate expressions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Evaluation {
-    /// The files that the step gets, or each of its instances.
+    /// The input files for the step, or for each of its matrix instances.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<Input>,
     /// What runs: the step itself, its matrix instances, or its instance for one row.
@@ -26,27 +27,27 @@ pub enum Runs {
     /// The instances of the step's computed matrix, which are appended to the run. The step itself becomes a
     /// *placeholder*: it runs nothing and only waits for the instances.
     Instances(Vec<PlannedInstance>),
-    /// The step of a row.
+    /// The step's instance for one data set row.
     Row {
         /// The rendered command and environment variables.
         rendered: Rendered,
-        /// Replaces the image.
+        /// If set, the row uses this image instead of the one in the step's definition.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         image: Option<String>,
-        /// Replaces the limits.
+        /// If set, the row uses these limits instead of those in the step's definition.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         limits: Option<RowLimits>,
     },
 }
 
-/// The parts of a step that have values of other steps in them.
+/// A step's command and environment variables, after values from other steps have been substituted into them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rendered {
-    /// Replaces the command.
+    /// If set, this replaces the command in the step's definition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<Command>,
-    /// Replaces these variables.
+    /// These variables replace the ones with the same names in the step's definition.
     #[serde(skip_serializing_if = "IndexMap::is_empty")]
     pub env: IndexMap<String, String>,
 }
@@ -56,7 +57,7 @@ pub struct Rendered {
 pub struct PlannedInstance {
     /// The instance's name, such as `test[dir=api]`.
     pub name: StepName,
-    /// Replaces the image.
+    /// If set, the instance uses this image instead of the one in the step's definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// The rendered command and environment variables.
@@ -83,7 +84,7 @@ pub(crate) fn input_bytes(input: &Input) -> usize {
 }
 
 impl Evaluation {
-    /// The steps that the evaluation appends.
+    /// The matrix instances that this evaluation adds to the run.
     pub fn instances(&self) -> &[PlannedInstance] {
         match &self.runs {
             Runs::Step(_) | Runs::Row { .. } => &[],

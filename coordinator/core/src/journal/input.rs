@@ -68,7 +68,8 @@ pub enum Input {
     Event(EventMessage),
     /// A worker's heartbeat (P7).
     Heartbeat(Heartbeat),
-    /// A tick came back through the heartbeat queue (P8). Ignored if another leader sent it.
+    /// A tick, which the leader sends to itself once a second, came back through the heartbeat queue (P8). Ignored if
+    /// another leader sent it.
     Tick {
         /// The epoch of the leader that sent the tick.
         epoch: Epoch,
@@ -80,7 +81,8 @@ pub enum Input {
         /// The number of jobs in the queue.
         messages: u32,
     },
-    /// Workers whose next job is still in the outbox: nobody can claim it yet (P6). Sent before each tick.
+    /// Lists the workers whose next job is still in the outbox, so they cannot accept it yet (P6). The driver sends
+    /// this input before each tick.
     Unpublished {
         /// The workers.
         workers: BTreeSet<WorkerId>,
@@ -97,7 +99,7 @@ pub enum Input {
         /// The end of the stored output.
         offsets: Offsets,
     },
-    /// Output arrived that does not continue what is stored: some before it is missing (P14).
+    /// Output has arrived, but some output before it is missing (P14).
     Gap {
         /// The attempt.
         claim: AttemptId,
@@ -108,7 +110,7 @@ pub enum Input {
     LookedUp {
         /// The key.
         key: CacheKey,
-        /// The key's record, with every change that was decided so far.
+        /// The cache record for the key, if any. It must reflect every cache change that the core has decided so far.
         record: Option<Box<CacheRecord>>,
     },
     /// The answer to one of [`Decision::comparisons`](crate::Decision::comparisons) (P36).
@@ -138,7 +140,7 @@ pub enum Input {
     /// Remove these snapshots, because the runs that kept them were deleted (P27). Snapshots that an open run needs are
     /// not removed.
     RemoveSnapshots {
-        /// The snapshots, each with an Engine that has it, whatever heartbeats have listed.
+        /// The snapshots, each with a Docker Engine that is known to have it even if no heartbeat has listed it.
         snapshots: Vec<(SnapshotId, EngineId)>,
     },
     /// An operator starts or stops draining a worker (P30).
@@ -148,7 +150,7 @@ pub enum Input {
         /// Whether the worker must stop taking jobs.
         draining: bool,
     },
-    /// A user waits for a debug session (P31). It is not journalled: nothing of it is kept.
+    /// A user has requested a debug session (P31). Sessions are not recorded in the journal.
     Debug {
         /// The worker that shall serve the session.
         worker: WorkerId,

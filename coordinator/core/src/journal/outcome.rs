@@ -62,7 +62,8 @@ pub enum NotPassed {
 }
 
 impl NotPassed {
-    /// The row verdicts that `only` selects. An empty `only` selects all kinds of not passing.
+    /// Converts the outcomes that a user wants retried (`only`) to the matching verdicts of data set rows. An empty
+    /// list selects every category.
     pub(crate) fn verdicts(only: &[Self]) -> Vec<Verdict> {
         let all = [
             (Self::Failed, Verdict::Failed),

@@ -8,7 +8,8 @@ use longshore_protocol::reuse::ContainerUse;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How a row counts. A row that was skipped because of its parent gets the parent's verdict.
+/// The category in which a data set row's result is counted. A row that was skipped because of its parent step gets the
+/// parent's verdict.
 #[derive(
     Clone,
     Copy,
@@ -26,9 +27,9 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Verdict {
-    /// Scored: the row passed.
+    /// The row passed. It counts towards the pass rate.
     Passed,
-    /// Scored: the row failed by the user's fault, which includes timeouts and lack of memory.
+    /// The row failed by the user's fault, which includes timeouts and lack of memory. It counts towards the pass rate.
     Failed,
     /// The fleet could not run the row, or an `error` kept its command from starting.
     Infra,
@@ -41,7 +42,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// What an outcome counts as.
+    /// Converts a step's outcome to a verdict.
     pub fn of(outcome: &Outcome) -> Self {
         match outcome {
             Outcome::Passed => Self::Passed,
@@ -57,8 +58,8 @@ impl Verdict {
         }
     }
 
-    /// The verdict for a row's outcome. An error before the command starts, such as a missing secret, says nothing
-    /// about the row's answer.
+    /// The verdict for a row's outcome. An error before the command starts, such as a missing secret, counts as
+    /// `Infra`, because the row was never tested.
     pub(crate) fn of_row(outcome: &Outcome, has_run: bool) -> Self {
         if matches!(outcome, Outcome::Error { .. }) && !has_run { Self::Infra } else { Self::of(outcome) }
     }
@@ -73,20 +74,21 @@ impl Verdict {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RowCounts {
-    /// The number of rows with each verdict. Zeros are left out, as in the other maps.
+    /// The number of rows with each verdict. The maps in this struct omit counts of zero.
     pub verdicts: BTreeMap<Verdict, u64>,
     /// The number of rows that reused the result of a row with the same cache key.
     pub cached: u64,
-    /// Rows by where their container came from.
+    /// The number of rows for each way of getting a container, such as creating or reusing one.
     pub containers: BTreeMap<ContainerUse, u64>,
-    /// Rows by how long their command ran: entry 0 counts 0 ms, and entry n from 2^(n-1) to below 2^n ms.
+    /// A histogram of how long the rows' commands ran. Entry 0 counts durations of 0 ms. Entry n counts those of at
+    /// least 2^(n-1) ms and less than 2^n ms.
     pub durations: Vec<u64>,
 }
 
 /// What one result adds to [`RowCounts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counted {
-    /// How the row counts.
+    /// The category in which the row is counted, such as passed or failed.
     pub verdict: Verdict,
     /// Whether the result was reused from a row with the same cache key.
     pub cached: bool,
@@ -112,7 +114,7 @@ impl RowCounts {
         self.verdicts.values().sum()
     }
 
-    /// Adds a result (1), or takes it back (-1).
+    /// Adds a result to the counts if `by` is 1, or removes it if `by` is -1.
     pub(crate) fn count(&mut self, Counted { verdict, cached, container, exec_ms }: Counted, by: i64) {
         fn change<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K, by: i64) {
             let count = counts.remove(&key).unwrap_or(0).saturating_add_signed(by);

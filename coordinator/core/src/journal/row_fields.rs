@@ -26,7 +26,8 @@ fn short_value(json: &str) -> Option<Value> {
     let value = if json.starts_with('"') {
         parsed?
     } else {
-        // A number that a `Value` cannot hold stays a text: two long ids must not be rounded into one group.
+        // Keep an integer as a string if it is too large for a `Value`. Rounding it could make two different ids equal,
+        // and their results would be grouped together.
         parsed.filter(|value| !value.is_f64() || json.contains(['.', 'e', 'E'])).unwrap_or_else(|| json.into())
     };
     value.as_str().is_none_or(|text| text.len() <= FIELD_BYTES_MAX).then_some(value)

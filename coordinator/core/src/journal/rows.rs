@@ -10,34 +10,33 @@ use serde::{Deserialize, Serialize};
 use super::row_counts::{Counted, RowCounts, Verdict};
 use super::time::Millis;
 
-/// The name of a large row's file in the root of its container. Small rows are in `/dev`, which counts as memory and
-/// holds only 64 MiB.
+/// The name of the file, in the container's root directory, that holds a large data set row. Small rows are written to
+/// `/dev` instead, but `/dev` uses memory and holds only 64 MiB.
 pub const LARGE_ROW_FILE: &str = ".longshore-row.json";
 
-/// Which row of a step opens next.
+/// A `for_each` step's position in its data set, which determines the row to load next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowCursor {
-    /// The number of times that any row was opened, including reopenings for the user's retries.
+    /// How many times a row has been loaded to run, including rows that were loaded again for a user's retry.
     pub opened: u64,
-    /// How many rows were opened for the first time.
+    /// How many rows have been loaded to run, not counting retries.
     pub begun: u64,
     /// The byte offset of the next row that has never been opened.
     pub offset: u64,
-    /// The last row that the user's retry has reopened. Set only until all rows that the retry covers have been
-    /// reopened.
+    /// While a user's retry is loading rows again, the last row that it has loaded. `None` at all other times.
     pub retried: Option<RowId>,
     /// A lower bound on the number of rows that the retry has yet to reopen.
     pub retries_left: u64,
 }
 
-/// A summary of a step's closed rows, which is all that the state keeps of them.
+/// A summary of a step's finished rows. The core keeps nothing else about finished rows in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// Which row is next.
     pub cursor: RowCursor,
     /// The row counts for each step that runs once per row, in the pipeline's order.
     pub counts: Vec<RowCounts>,
-    /// When the first row opened, since the run was submitted or last retried.
+    /// When the first row was loaded to run. This is reset when the user retries the run.
     pub began_at: Option<Millis>,
     /// How many rows have closed since `began_at`.
     pub closed: u64,
@@ -52,7 +51,8 @@ pub struct StoredRow {
     pub key: String,
     /// The row's JSON. If `file` is set, this has only the short fields and the fields that templates can read.
     pub json: String,
-    /// Set if the row is too large for a job: a tar with the whole row as [`LARGE_ROW_FILE`]. Since format 12.
+    /// A tar archive that contains the whole row as [`LARGE_ROW_FILE`]. Set only if the row is too large for a job
+    /// message. Added in format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<OutputFiles>,
     /// Where the row's line begins.
@@ -70,12 +70,12 @@ pub struct OpenedRow {
     pub repeat: u32,
     /// The row's instance of each step that runs once per row, in the pipeline's order.
     pub steps: Vec<RowStep>,
-    /// The cursor after the row.
+    /// The step's position in the data set after this row was loaded.
     pub cursor: RowCursor,
 }
 
 impl OpenedRow {
-    /// Which row and repeat.
+    /// The id that combines the row's number and its repeat number.
     pub fn id(&self) -> RowId {
         RowId { number: self.row.number, repeat: self.repeat }
     }
@@ -86,10 +86,10 @@ impl OpenedRow {
 pub struct RowStep {
     /// The step's name, such as `solve#17`.
     pub name: StepName,
-    /// The instance's execution. The step gets a new execution each time that the row opens, so its attempts count from
-    /// 1.
+    /// The instance's execution id. A row gets new ids each time that it is loaded to run, so attempt numbers restart
+    /// at 1.
     pub execution: ExecutionId,
-    /// The result that the step replaces.
+    /// If the user retried the row, the earlier result that this instance will replace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier: Option<Earlier>,
 }
@@ -105,8 +105,9 @@ pub struct Earlier {
     pub failed: bool,
 }
 
-/// The core's request for rows. The driver answers each request once while this coordinator is the leader, with
-/// [`Input::Rows`](super::Input::Rows), after it has saved the entries of the same decision.
+/// The core's request to read data set rows. The driver first saves the journal entries of the same decision, and then
+/// answers with [`Input::Rows`](super::Input::Rows). It answers each request once, unless this coordinator stops being
+/// the leader.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowsWanted {
     /// The step that asks. The answer repeats this value.
@@ -117,7 +118,7 @@ pub struct RowsWanted {
     pub used_paths: BTreeSet<Vec<String>>,
 }
 
-/// Identifies a step that requests rows, at the time of the request.
+/// Identifies the step that requested rows, and the retry of the run during which it did so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowsAsker {
     /// The run.
@@ -131,7 +132,7 @@ pub struct RowsAsker {
 /// Which rows the core wants.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RowsQuestion {
-    /// All rows of a range or of a step's output are to be checked and stored.
+    /// Validate and store all rows, which come from a range or from a step's output.
     Prepare {
         /// The definition of the rows.
         for_each: Box<ForEach>,

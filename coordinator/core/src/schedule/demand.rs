@@ -20,10 +20,11 @@ pub(crate) type DemandKey = Arc<Requirements>;
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Requirements {
     pub(crate) pool: PoolName,
-    /// Each snapshot with the Engine that had it first. Two runs may have found one image on different hosts.
+    /// The snapshots that the steps need, each with the Docker Engine that first had it. The Engine is included because
+    /// two runs may have found the same image on different hosts.
     pub(crate) snapshots: Vec<(SnapshotId, EngineId)>,
     pub(crate) needs: Needs,
-    /// The worker with the parent's parked container, if the parent has no snapshot.
+    /// If the parent step has no snapshot, the worker that has kept the parent's container.
     pub(crate) parked_on: Option<WorkerId>,
 }
 
@@ -43,7 +44,8 @@ pub(crate) struct Demand {
     /// The steps, grouped by the Docker Engine that they are waiting for. The key is `None` while no host of the pool
     /// can run them. INVARIANT: no set is empty.
     pub(crate) lanes: BTreeMap<Option<EngineId>, BTreeSet<(RunId, usize)>>,
-    /// When the first step arrived, or when a step that started from the same snapshot last ended.
+    /// When this group last made progress: when its first step began to wait, or when a step that uses the same
+    /// snapshot last ended.
     progress_at: Millis,
     step_ms: Option<Millis>,
 }
@@ -58,7 +60,8 @@ impl Demand {
         *self.lanes.values().flatten().next().expect("no demand is empty")
     }
 
-    /// How long the last step would wait, given the number of `slots`, if `more` steps are still to come.
+    /// Estimates how long the group's last step will wait if `slots` slots serve the group and `more` further steps
+    /// join it.
     pub(crate) fn wait_ms(&self, more: u64, slots: usize, now: Millis) -> Millis {
         let step_ms = self.step_ms.unwrap_or(FIRST_STEP_MS).max(now.saturating_sub(self.progress_at));
         if slots == 0 { Millis::MAX } else { step_ms.saturating_mul((self.len() as u64 + more).div_ceil(slots as u64)) }
@@ -66,7 +69,7 @@ impl Demand {
 }
 
 impl Demands {
-    /// Adds a step, or moves it to the lane of another Engine.
+    /// Records that a step is waiting for `engine`, replacing any Docker Engine that it was waiting for before.
     pub(crate) fn put(&mut self, key: DemandKey, engine: Option<EngineId>, id: RunId, index: usize, now: Millis) {
         self.remove(id, index);
         let entry = self.all.entry(key);
@@ -110,7 +113,7 @@ impl Demands {
         self.changed.insert(key);
     }
 
-    /// Called when time has passed, or a transfer has ended.
+    /// Marks all groups of waiting steps to be reconsidered. Called when time has passed or a transfer has ended.
     pub(crate) fn mark_all_changed(&mut self) {
         self.changed.extend(self.all.keys().cloned());
     }

@@ -13,9 +13,10 @@ type Steps = BTreeSet<(RunId, usize)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct EqualSteps {
-    /// Steps that wait for the record of their key. INVARIANT: no set is empty, here and below.
+    /// The steps that are waiting for a cache lookup, by cache key. INVARIANT: none of the maps in this struct contains
+    /// an empty set.
     looking: BTreeMap<CacheKey, Steps>,
-    /// Steps that found no result, and wait for their turn to run.
+    /// The steps that missed the cache and are waiting to be dispatched.
     missed: BTreeMap<CacheKey, Steps>,
     /// The cache key of each waiting step. INVARIANT: the exact reverse of `looking` and `missed`.
     waiting: BTreeMap<(RunId, usize), CacheKey>,

@@ -1,4 +1,4 @@
-//! Weighted fair shares of slot-time.
+//! Divides the time on workers' slots (slot-time) fairly among tenants and runs, according to their weights.
 //!
 //! Start-time fair queueing (Goyal, Vin, Cheng: "Start-time Fair Queueing", SIGCOMM 1996) on slot-milliseconds, once
 //! among the tenants of a pool and once among each tenant's runs there. Each tenant and run has an account of the
@@ -23,24 +23,25 @@ use super::least_first::LeastFirst;
 use crate::journal::{JobQueue, Millis};
 use crate::state::AttemptKey;
 
-/// The initial charge for a tenant's attempts, and the minimum charge for any attempt, in ms. One second is enough:
-/// longer steps are charged as they run, and when many attempts are dispatched at once, each still counts.
+/// The minimum slot time that is charged in advance for an attempt, in ms. It is also the estimate for a tenant's first
+/// attempts. One second is enough to make each of many simultaneous dispatches count, and longer steps are charged more
+/// as they run.
 const FIRST_PAY_MS: u64 = 1_000;
 
 /// The scale factor for slot-time. Milliseconds are counted in thousandths, so that they can be divided by weights up
 /// to a thousand.
 const SCALE: u64 = 1_000;
 
-/// The lead in slot-milliseconds that a run is allowed over another run of its tenant. Within this lead, the run's
-/// steps still continue in their parked containers first. With one minute, a small run finishes in one go, so a
-/// thousand small runs do not park a thousand containers. A large run soon gives way.
+/// How much more slot time (in ms) a run can receive than another run of the same tenant before it must give way. Until
+/// then, its steps go first if they can reuse their parent's container. One minute lets a small run finish without
+/// interruption, so a thousand small runs do not leave a thousand idle containers.
 const AHEAD_MS: u64 = 60_000;
 
 /// The largest weight of a tenant. Weights are whole numbers from 1.
 pub const WEIGHT_MAX: u32 = 1_000;
 
-/// Whether run `one` has received so much less slot-time than `other` that it goes first, even before steps that would
-/// continue in the parked containers of `other`.
+/// Whether a run that has received `one` slot time is far behind a run that has received `other`. If so, it goes first,
+/// even before steps of the other run that could reuse their parent's container.
 pub(crate) fn is_behind(one: u64, other: u64) -> bool {
     one.saturating_add(AHEAD_MS * SCALE) < other
 }
@@ -57,8 +58,8 @@ pub(crate) struct FairShare {
 #[derive(Debug, Default)]
 struct Pool {
     tenants: BTreeMap<Arc<str>, Tenant>,
-    /// The slot-time that the most recently chosen tenant had consumed when it was chosen. After a refund, this drops
-    /// to the minimum among the waiting tenants.
+    /// The starting balance for a tenant that becomes active: the slot time that the most recently chosen tenant had
+    /// consumed. After a refund, this drops to the minimum among the waiting tenants.
     reached: u64,
 }
 
@@ -71,7 +72,8 @@ struct Tenant {
     /// The accounts of the tenant's runs. INVARIANT: there is one for each unsettled run that is waiting in this pool
     /// or was charged for an attempt in it.
     runs: BTreeMap<RunId, Account>,
-    /// Like [`Pool::reached`], but among the tenant's runs.
+    /// The starting balance for a run that becomes active. It works like [`Pool::reached`], but among this tenant's
+    /// runs.
     reached: u64,
     /// Runs with unclaimed jobs in the pool's queue.
     queued: LeastFirst<RunId, u64>,
@@ -89,13 +91,14 @@ struct Account {
     open: usize,
     /// The slot-time paid for the unfinished attempts, in ms.
     paid_ms: u64,
-    /// How many unfinished attempts have an owner, and the sum of the times at which they were claimed.
+    /// The number of unfinished attempts that a worker has accepted. The next field sums the times at which they were
+    /// accepted.
     owned: u64,
     owned_since: u64,
 }
 
 impl Account {
-    /// The slot-time consumed so far. Advance payments count only for the time that has passed.
+    /// The slot time actually used so far. This excludes time that was charged in advance and has not passed yet.
     fn consumed(&self, now: Millis, weight: u64) -> u64 {
         let passed = (self.owned * now).saturating_sub(self.owned_since);
         self.received.saturating_sub(self.paid_ms.saturating_sub(passed) * SCALE / weight)
@@ -129,7 +132,7 @@ struct Bill {
     tenant: Arc<str>,
     paid_ms: u64,
     accepted_at: Option<Millis>,
-    /// The attempt's job is unclaimed in the pool's queue.
+    /// Whether the attempt's job is still waiting in the pool's shared queue.
     queued: bool,
 }
 
@@ -228,8 +231,8 @@ impl FairShare {
         }
     }
 
-    /// Whether the pool's queue holds a job of a tenant with less slot-time than `tenant`, or of one of this tenant's
-    /// runs with less slot-time than `run`.
+    /// Whether the pool's queue holds a job that deserves to go first. That is a job of a tenant that has received less
+    /// slot time than `tenant`, or of a run of the same tenant that has received less than `run`.
     pub(crate) fn less_is_queued(&mut self, pool: &PoolName, tenant: &str, run: RunId) -> bool {
         let received = self.of_tenant(pool, tenant);
         let Some(pool) = self.pools.get_mut(pool) else { return false };

@@ -1,8 +1,8 @@
 //! Concurrency groups limit how many steps of a tenant's group run at a time.
 //!
-//! A step holds a place in its group from its turn until its attempt has ended (P11). An attempt ends when its worker
-//! reports a result or the worker's lease expires. Waiting steps are ordered by priority, then by age. No step
-//! overtakes another: while the first step must wait, so must the rest.
+//! A step holds a place in its group from when it is admitted until its attempt has ended (P11). An attempt ends when
+//! its worker reports a result or the worker's lease expires. Waiting steps are ordered by priority, then by age. No
+//! step overtakes another: while the first step must wait, so must the rest.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use longshore_protocol::RunId;
 
 use crate::journal::Millis;
 
-/// A tenant and its group.
+/// Identifies a concurrency group by its tenant and its name.
 pub(crate) type GroupName = (Arc<str>, String);
 
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ impl Groups {
         self.groups.get(name).is_some_and(|group| group.holders.contains(&(id, index)))
     }
 
-    /// The steps that hold a place.
+    /// The steps that currently count against this concurrency group's limit.
     pub(crate) fn holders(&self, name: &GroupName) -> impl Iterator<Item = (RunId, usize)> {
         self.groups.get(name).into_iter().flat_map(|group| group.holders.iter().copied())
     }
@@ -86,7 +86,7 @@ impl Groups {
         }
     }
 
-    /// Gives free places to the steps whose turn it is, and returns those.
+    /// Admits waiting steps to the concurrency groups that are below their limit, and returns the admitted steps.
     pub(crate) fn admit(&mut self) -> Vec<(RunId, usize)> {
         let mut admitted = Vec::new();
         for name in std::mem::take(&mut self.changed) {

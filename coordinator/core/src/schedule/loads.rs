@@ -12,7 +12,8 @@ use crate::state::AttemptKey;
 #[derive(Debug, Default)]
 pub(crate) struct Loads {
     attempts: BTreeMap<AttemptKey, (WorkerId, Size)>,
-    /// How many attempts of each size a worker has. INVARIANT: the exact reverse of `attempts`, and none is empty or 0.
+    /// For each worker, the number of attempts with each resource requirement. INVARIANT: this matches `attempts`
+    /// exactly, and has no empty maps or zero counts.
     workers: BTreeMap<WorkerId, BTreeMap<Size, usize>>,
 }
 
@@ -63,7 +64,8 @@ pub(crate) struct Reservation {
 }
 
 impl Reservations {
-    /// Adds a reservation to a worker's list, or keeps the lane's place in it. Returns whether anything has changed.
+    /// Adds a reservation to a worker's list. If the same waiting line already has a reservation there, it keeps its
+    /// position. Returns whether anything has changed.
     pub(crate) fn put(&mut self, worker: &WorkerId, wanted: &Reservation) -> bool {
         let line = self.lines.entry(worker.clone()).or_default();
         if let Some(held) = line.iter_mut().find(|held| held.lane == wanted.lane) {

@@ -34,13 +34,14 @@ impl Pulls {
         }
     }
 
-    /// Counts a turn in which another row may overtake this row. Returns the number of turns so far.
+    /// Records that this row was next in line, although another row may be dispatched instead. Returns how often that
+    /// has happened.
     pub(crate) fn count_turn(&mut self, run: RunId, row: usize) -> usize {
         *self.turns.entry((run, row)).and_modify(|turns| *turns += 1).or_insert(1)
     }
 
-    /// The rows of a run whose images this worker pulls (with `None`, the unassigned rows), in the order of their
-    /// turns.
+    /// The rows of a run whose images this worker pulls, in dispatch order. If `worker` is `None`, returns the
+    /// unassigned rows.
     pub(crate) fn rows_of(&self, worker: Option<&WorkerId>, run: RunId) -> impl Iterator<Item = usize> {
         let [first, last] = [0, usize::MAX].map(|row| (worker.cloned(), run, row));
         self.by_worker.range(first..=last).map(|(.., row)| *row)

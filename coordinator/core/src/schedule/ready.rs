@@ -20,12 +20,12 @@ use crate::journal::Millis;
 /// [class](Size::class)). A step that is waiting for resources blocks only steps of the same class.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
-    /// One worker: the files are in a parked container there.
+    /// The steps must run on one specific worker, which has kept the container with their parent's files.
     Worker(PoolName, WorkerId, Size),
     /// Any worker of the pool that uses this Docker Engine, which has the files.
     Engine(PoolName, EngineId, Size),
-    /// Any worker of the pool that has these capabilities (P28) and enough free resources. A shared queue can guarantee
-    /// neither.
+    /// The steps can run on any worker of the pool that has these capabilities (P28) and enough free resources. They
+    /// cannot use a shared job queue, because any worker could take them from it.
     Able(PoolName, Capabilities, Size),
     /// Any worker of the pool.
     Pool(PoolName),
@@ -37,7 +37,7 @@ impl Lane {
         pool
     }
 
-    /// The lane to the same workers for steps of this size.
+    /// Returns the waiting line that leads to the same workers, but holds steps with the resource needs `size`.
     pub(crate) fn for_size(mut self, size: Size) -> Self {
         if let Self::Worker(.., class) | Self::Engine(.., class) | Self::Able(.., class) = &mut self {
             *class = size.class();
@@ -50,7 +50,7 @@ impl Lane {
         matches!(self, Self::Worker(.., class) | Self::Engine(.., class) | Self::Able(.., class) if *class != Size::NONE)
     }
 
-    /// The lane of steps with these needs that may run on any host.
+    /// Returns the waiting line for steps that need these capabilities and resources but are not tied to a host.
     pub(crate) fn anywhere(pool: &PoolName, needs: Capabilities, size: Size) -> Self {
         if size == Size::NONE && Capabilities::of_second_queue().covers(needs) {
             Self::Pool(pool.clone())
@@ -67,7 +67,7 @@ pub(crate) struct Ready {
     /// The lane of each step, and since when it is ready. INVARIANT: the exact reverse of the lanes' contents.
     places: BTreeMap<RunId, BTreeMap<usize, (Arc<Lane>, Millis)>>,
     /// The lanes to check again, because their workers might have room now. The lanes of single workers come first,
-    /// because a step that continues in a parked container frees that container.
+    /// because their steps reuse containers that would otherwise sit idle.
     changed: BTreeSet<Lane>,
 }
 
@@ -93,10 +93,10 @@ struct Level {
 }
 
 /// The sort key of a step within its run. Steps with more ancestors go first, so that one chain of steps ends and frees
-/// its parked container before another begins. Ties follow the pipeline's order.
+/// its container before another begins. Ties follow the pipeline's order.
 type Place = (Reverse<u32>, usize);
 
-/// A step, with what is needed to find it in its lane.
+/// A step that is waiting to be dispatched, with the sort keys that locate it in its waiting line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReadyStep {
     pub(crate) tenant: Arc<str>,
@@ -107,7 +107,7 @@ pub(crate) struct ReadyStep {
 }
 
 impl ReadyStep {
-    /// A sort key that orders steps as a lane does. The step with the smallest key goes first.
+    /// The step's sort key in the fair dispatch order. The step with the smallest key goes first.
     pub(crate) fn turn(&self, pool: &PoolName, shares: &FairShare) -> impl Ord + use<> {
         let of_tenant = shares.of_tenant(pool, &self.tenant);
         let of_run = shares.of_runs(pool, &self.tenant)(self.run);
@@ -184,7 +184,7 @@ impl Ready {
         Some(lane)
     }
 
-    /// The step whose turn it is in a lane.
+    /// The step to dispatch next from this waiting line.
     pub(crate) fn first(&mut self, lane: &Lane, shares: &FairShare) -> Option<ReadyStep> {
         let waiting = self.lanes.get_mut(lane)?;
         let received = |tenant: &Arc<str>| shares.of_tenant(lane.pool(), tenant);
@@ -197,7 +197,7 @@ impl Ready {
         self.first_of(lane, &tenant, shares)
     }
 
-    /// The step whose turn it is among one tenant's steps in a lane.
+    /// The step to dispatch next among one tenant's steps in this waiting line.
     pub(crate) fn first_of(&mut self, lane: &Lane, tenant: &Arc<str>, shares: &FairShare) -> Option<ReadyStep> {
         let levels = self.lanes.get_mut(lane)?.tenants.get_mut(tenant)?;
         let mut level = levels.first_entry()?;
@@ -212,7 +212,8 @@ impl Ready {
         Some(ReadyStep { tenant: Arc::clone(tenant), priority, run, step, depth })
     }
 
-    /// Updates the order after a tenant was refunded slot-time for this run, which can make its turn come sooner.
+    /// Updates the dispatch order after a run was refunded slot time that it did not use. The run and its tenant may
+    /// move forward.
     pub(crate) fn refunded(&mut self, pool: &PoolName, tenant: &Arc<str>, run: RunId) {
         for lane in self.able_lanes(pool).into_iter().chain([Lane::Pool(pool.clone())]) {
             let Some(waiting) = self.lanes.get_mut(&lane) else { continue };
@@ -223,7 +224,8 @@ impl Ready {
         }
     }
 
-    /// The lanes of a pool in which steps wait for workers with further capabilities, or for room. There are few.
+    /// A pool's waiting lines for steps that need special capabilities, or memory, CPUs or GPUs. There are only a few
+    /// such lines.
     pub(crate) fn able_lanes(&self, pool: &PoolName) -> Vec<Lane> {
         let from_first =
             self.lanes.range(Lane::Able(pool.clone(), Capabilities::NONE, Size::NONE)..).map(|(lane, _)| lane);
@@ -251,7 +253,7 @@ impl Ready {
         pools
     }
 
-    /// For each lane its pool, and since when its oldest step is ready.
+    /// For each waiting line, returns its pool and the time at which its oldest step became ready.
     pub(crate) fn oldest(&self) -> impl Iterator<Item = (&PoolName, Millis)> {
         self.lanes.iter().filter_map(|(lane, waiting)| Some((lane.pool(), *waiting.since.first_key_value()?.0)))
     }

@@ -21,22 +21,24 @@ pub(crate) struct Slots {
     idle: BTreeMap<PoolName, BTreeSet<WorkerId>>,
     /// By pool: all workers, the one with the least [load](WorkerSlots::load) first.
     by_load: BTreeMap<PoolName, BTreeSet<(isize, WorkerId)>>,
-    /// By pool: how many workers with each combination of capacity and capabilities take steps and have reported their
-    /// capacity. INVARIANT: no count is 0.
+    /// For each pool, the number of workers with each combination of capacity and capabilities. Only workers that are
+    /// accepting jobs and have reported their capacity are counted. INVARIANT: no count is 0.
     kinds: BTreeMap<PoolName, BTreeMap<(Capacity, Capabilities), usize>>,
 }
 
-/// What a worker must have to get a step, however busy it is.
+/// The capabilities and total resources that make a worker eligible for a step, regardless of its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Needs {
     /// The capabilities that the step's run needs (P28).
     pub(crate) capabilities: Capabilities,
-    /// The step's GPUs. Its memory and CPUs are included only if they rule out some workers of the pool.
+    /// The resources that the host must have. This always includes the step's GPUs. It includes memory and CPUs only if
+    /// some workers of the pool have too little.
     pub(crate) host: Size,
 }
 
 impl Needs {
-    /// The minimum needs, without the resources that a smaller host can make up for by running the step alone.
+    /// Returns these needs without memory and CPUs. A host that has too little of those can still run the step if it
+    /// runs nothing else.
     pub(crate) fn at_least(self) -> Self {
         Self { host: Size { gpus: self.host.gpus, ..Size::NONE }, ..self }
     }
@@ -69,7 +71,8 @@ pub(crate) struct PoolSlots {
     /// 0.1.0 (P28).
     pub(crate) pool2_slots: usize,
     pub(crate) slots: usize,
-    /// Slots for jobs of the pool's queue: neither taken nor needed for a worker's own queue.
+    /// The number of slots available to the pool's shared queue. These are free slots that no job in a worker's own
+    /// queue is waiting for.
     pub(crate) spare: usize,
     /// Jobs in the workers' own queues.
     pub(crate) own_queued: usize,
@@ -124,7 +127,7 @@ impl PoolSlots {
 }
 
 impl Slots {
-    /// Notes a worker's slots; `None` when its lease has ended. Returns what was noted before.
+    /// Records a worker's slots, and returns the previous value. Pass `None` when the worker's lease has expired.
     pub(crate) fn set(&mut self, worker: &WorkerId, now: Option<WorkerSlots>) -> Option<WorkerSlots> {
         let before = self.workers.get(worker).cloned();
         if before == now {
@@ -198,7 +201,8 @@ impl Slots {
             size
         } else {
             let most = hosts().map(|capacity| capacity.memory_bytes.unwrap_or(u64::MAX)).max().unwrap_or(0);
-            // Allow 10 % less, because machines of one type differ by some megabytes, and all of them should work.
+            // If no host has enough memory, accept hosts within 10 % of the largest. Machines of one type differ by a
+            // few megabytes, and all of them should qualify.
             let memory_bytes = if size.memory_bytes <= most { size.memory_bytes } else { most / 10 * 9 };
             Size { memory_bytes, ..least.host }
         };
@@ -224,8 +228,9 @@ impl Slots {
         all.filter(move |(_, slots)| slots.capabilities.covers(needs))
     }
 
-    /// The workers that have these capabilities and a slot for which no job is queued, while the pool's queues hold
-    /// `pool_queued`. A job cannot leave a worker's own queue, so a job that may run anywhere must not wait there.
+    /// The workers that have these capabilities and a free slot that no queued job will take. `pool_queued` is the
+    /// number of jobs in the pool's shared queues. Busy workers are excluded, because a job in a worker's own queue
+    /// cannot move to another worker that becomes free sooner.
     pub(crate) fn able_and_free(
         &self,
         pool: &PoolName,

@@ -176,7 +176,8 @@ impl JournalState {
         ensure(known.is_none_or(|known| known.incarnation.start < incarnation.start), "a later start is known")?;
         let known = self.workers.remove(id);
         let (mut owned, mut spooled) = known.map(|known| (known.owned, known.spooled)).unwrap_or_default();
-        // The restarted worker must list all of its attempts from its first heartbeat on.
+        // Reset the attempts' event numbers to 0, so that even the restarted worker's first heartbeat is expected to
+        // list all of them.
         owned.values_mut().chain(spooled.values_mut()).for_each(|number| *number = 0);
         let worker = Worker { incarnation, hello: hello.clone(), number: 0, alive: true, owned, spooled };
         self.workers.insert(id.clone(), worker);
@@ -209,7 +210,7 @@ impl JournalState {
             run.steps[parent].children -= 1;
         }
         if let Some(of) = run.steps[index].rebuild_of {
-            // P20: a rebuild changes the files of the original step, and nothing else.
+            // P20: give the rebuilt files to the original step. Nothing else about that step changes.
             let files = run.steps[index].files.take();
             run.rebuilds_open -= 1;
             if outcome.is_passed() {
@@ -261,7 +262,7 @@ impl JournalState {
     }
 }
 
-/// Whether a step's outcome can follow from its last attempt.
+/// Checks that a step's final outcome is consistent with its last attempt.
 fn may_settle(step: &Step, outcome: &Outcome) -> Checked {
     match step.stage {
         Stage::Settled => Err("the step is settled"),          // promise 1
@@ -272,8 +273,8 @@ fn may_settle(step: &Step, outcome: &Outcome) -> Checked {
             let passed = last.as_ref().is_some_and(Outcome::is_passed);
             // Promise 2: a step passes if and only if the worker that owns its attempt reported a pass.
             ensure(outcome.is_passed() == passed, "its attempt ended otherwise")?;
-            // Promise 5: a step can settle as `poison` (too many workers were lost while running it), although its last
-            // attempt has another outcome. That attempt does not know which workers were lost before it.
+            // Promise 5: allow the step's outcome to differ from its last attempt's if it is `poison` (too many workers
+            // were lost while running the step). That outcome describes several attempts, not only the last.
             let poison = outcome.cause() == Some(InfraCause::Poison)
                 && step.charged.lost > 0
                 && last.as_ref().is_some_and(Outcome::is_infra);

@@ -40,7 +40,7 @@ impl Run {
         self.planned(index).approval.is_some() && self.steps[index].approval != Approval::Given
     }
 
-    /// Whether a step waits for a person now.
+    /// Whether a step is currently waiting for a person's approval.
     pub(crate) fn is_asking(&self, index: usize) -> bool {
         let step = &self.steps[index];
         step.approval == Approval::Asked && step.stage != Stage::Settled

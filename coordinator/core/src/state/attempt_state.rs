@@ -49,8 +49,8 @@ impl AttemptState {
         }
     }
 
-    /// The attempt's outcome, as its step would be settled with it. `None` while it is under way, and if its job
-    /// reached no worker.
+    /// The outcome that the step would get if this were its last attempt. Returns `None` if the attempt has not ended,
+    /// or if its job never reached a worker.
     pub(crate) fn outcome(&self) -> Option<Outcome> {
         match self.end.as_ref()? {
             End::Finished(AttemptResult { outcome, .. }) => Some(outcome.clone()),
@@ -60,7 +60,7 @@ impl AttemptState {
         }
     }
 
-    /// The attempt's result, if its owner reported one or it reused one.
+    /// The result that the attempt's worker reported, or that the attempt reused from another step.
     pub(crate) fn result(&self) -> Option<&AttemptResult> {
         if let Some(End::Finished(result)) = &self.end { Some(result) } else { None }
     }
@@ -72,7 +72,7 @@ impl AttemptState {
             || self.result().is_some_and(|it| it.cached || it.usage.is_some() || it.phases.exec_ms > 0)
     }
 
-    /// Whether anybody writes the attempt's log.
+    /// Whether the attempt has a log, either written by a worker or copied from the step whose result it reuses.
     pub(crate) fn has_log(&self) -> bool {
         self.owner.is_some() || self.follows.is_some()
     }
@@ -82,7 +82,7 @@ impl AttemptState {
         self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageMissing))
     }
 
-    /// Whether the attempt ended because its host and its run disagree about an image.
+    /// Whether the attempt ended because an image on its host did not match what the run had resolved that name to.
     pub(crate) fn had_differing_image(&self) -> bool {
         self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageDiffers))
     }
@@ -94,7 +94,7 @@ impl AttemptState {
         self.end.is_some() && !self.has_run() && self.outcome().is_none_or(is_early)
     }
 
-    /// Whether the attempt ended because its parent's files were not where it was sent.
+    /// Whether the attempt ended because the parent step's files were missing on its worker.
     pub(crate) fn missed_its_files(&self) -> bool {
         let sent_after = matches!(self.base, Some(JournaledBase::Parent { .. } | JournaledBase::Snapshot { .. }));
         let Some(End::Finished(AttemptResult { outcome, .. })) = &self.end else { return false };

@@ -54,8 +54,8 @@ impl JournalState {
         current.owner = Some(worker_id.clone());
         current.accepted_at = Some(at);
         run.logs_open += 1;
-        // P7: a heartbeat brought the claim before its event. Only heartbeats sent after that event can show that the
-        // worker no longer has the attempt.
+        // P7: the number 0 means that a heartbeat reported the attempt before the `accepted` event arrived. Use the
+        // next event number, so that only heartbeats sent after that event can mark the attempt as lost.
         let number = if number == 0 { worker.number + 1 } else { number };
         worker.owned.insert(AttemptKey { run: id, step, attempt }, number);
         Ok(())
@@ -77,7 +77,8 @@ impl JournalState {
         current.container = Some(container.to_owned());
         let base = current.base.clone();
         let owner = current.owner.clone();
-        // P32: a row must not change any state outside itself. A parent outside the row always has committed files.
+        // P32: do not update the parent if this step belongs to a data set row and the parent does not. A row must not
+        // change state outside itself. No update is needed either, because such a parent always has a snapshot.
         if let Some(parent) = run.parent(step).filter(|parent| is_of_row(*parent) == is_of_row(step))
             && let Some(files) = run.steps[parent].files.as_mut()
             && files.is_base(base.as_ref())

@@ -1,5 +1,5 @@
-//! A run's pipeline as the core keeps it. Ten thousand steps of a matrix differ in name and command only, so the rest
-//! is stored once.
+//! Stores a run's pipeline compactly in memory. The thousands of steps of a matrix often differ only in name and
+//! command, so their other settings are stored once.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -24,18 +24,18 @@ pub(crate) struct CompactPipeline {
     pub(crate) timeout_ms: Option<u64>,
     pub(crate) no_cache: bool,
     pub(crate) group: Option<RunGroup>,
-    /// Whether the pipeline has keys that came after 0.1.0. Without them it follows the rules of that version's
-    /// journals.
+    /// Whether the pipeline uses keys that were added after 0.1.0. If not, its journal entries are interpreted by the
+    /// rules of 0.1.0.
     pub(crate) is_extended: bool,
     /// The capabilities that a worker must have to get any of the pipeline's steps (P28).
     pub(crate) needs: Capabilities,
     pub(crate) has_cleanup: bool,
-    /// The step definitions, indexed like the run's steps. A rebuild has a dummy entry here if matrix instances were
-    /// appended after it.
+    /// The step definitions, at the same indices as the run's steps. A rebuild has no definition, so a dummy entry
+    /// fills its index if matrix instances were appended after it.
     pub(crate) steps: Vec<CompactStep>,
 }
 
-/// A step of the pipeline: its own part, and what it shares with others ([`Common`]).
+/// A pipeline step, split into its individual settings and those that it shares with other steps ([`Common`]).
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CompactStep {
     pub(crate) name: StepName,
@@ -52,7 +52,7 @@ enum Text {
     Argv(Box<[String]>),
 }
 
-/// The part that many steps share, as in [`PlannedStep`].
+/// The settings that many steps can share. The fields have the same meaning as in [`PlannedStep`].
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are keys of a file, and independent")]
 pub(crate) struct Common {
@@ -61,8 +61,8 @@ pub(crate) struct Common {
     /// The step's specification, with an empty command text: see [`CompactStep::whole_spec`].
     pub(crate) spec: StepSpec,
     pub(crate) sources: Vec<SourceDir>,
-    /// The hash of the step's ancestors' sources and its own. Set only if a snapshot with its cache key may have other
-    /// sources (P36).
+    /// The hash of the source files of this step and its ancestors. Set only if snapshots with the same cache key can
+    /// have different sources (P36).
     pub(crate) seen_sources: Option<BlobHash>,
     pub(crate) retry: Retry,
     pub(crate) has_cache_key: bool,
@@ -165,12 +165,13 @@ fn split(tenant: &str, step: &PlannedStep, seen_sources: Option<BlobHash>) -> (T
 }
 
 impl CompactStep {
-    /// Whether the step must be evaluated before it runs.
+    /// Whether the step uses other steps' results, so that its expressions must be evaluated before it runs.
     pub(crate) fn uses_results(&self) -> bool {
         !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some()
     }
 
-    /// Whether the step stands for the instances of a computed matrix.
+    /// Whether the step has a matrix that is computed during the run. Such a step runs nothing itself and only waits
+    /// for its instances.
     pub(crate) fn is_placeholder(&self) -> bool {
         self.deferred.as_ref().is_some_and(|deferred| deferred.matrix.is_some())
     }

@@ -11,12 +11,12 @@ use super::check::{Checked, ensure};
 use super::{JournalState, Run, Stage, Step, is_of_row};
 use crate::journal::{Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
 
-/// What evaluation adds to a step's jobs, beyond the step's definition in the pipeline.
+/// The input files and rendered values that a step got from the results of other steps.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Evaluated {
     pub(crate) rendered: Rendered,
     pub(crate) inputs: Arc<[Input]>,
-    /// Represents the inputs and the rendered values in cache keys.
+    /// The hash of the inputs and the rendered values, for use in cache keys.
     pub(crate) hash: BlobHash,
 }
 
@@ -45,8 +45,8 @@ impl JournalState {
                 run.rendered_bytes += rendered.bytes();
                 run.steps[index].evaluated = evaluated(rendered);
             }
-            // P32: a row's rendered values do not count towards the run's limit, because only a limited number of rows
-            // are in memory at a time.
+            // P32: a row's rendered values do not count towards the run's limit on rendered bytes, because only a
+            // limited number of rows are in memory at a time.
             Runs::Row { rendered, image, limits } => {
                 run.steps[index].evaluated = evaluated(rendered);
                 run.rows.planned.get_mut(&index).ok_or("a rebuild is not evaluated")?.set(image.as_ref(), *limits);

@@ -9,14 +9,16 @@ use super::steps::{is_of_row, of_rebuild};
 use super::{JournalState, Run, Stage, Step};
 use crate::journal::{JournaledBase, Millis};
 
-/// The files of a step: committed as a snapshot, in a parked container, or both.
+/// The files that a step left behind. They are in a snapshot, in a container that is kept (parked) for a child step, or
+/// in both.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StepFiles {
     /// The execution that wrote the files: the step's own, or a rebuild's.
     pub(crate) execution: ExecutionId,
     pub(crate) attempt: Attempt,
     pub(crate) snapshot: Option<SnapshotId>,
-    /// The parked container that holds the files on `worker`, until a child is known to have taken it (P19).
+    /// The container on `worker` that is kept with these files for a child step. Cleared once a child is known to have
+    /// taken over the container (P19).
     pub(crate) parked: Option<Parked>,
     /// The base image of the files, if the worker reported it.
     pub(crate) image: Option<ImageHash>,
@@ -29,7 +31,7 @@ pub(crate) struct StepFiles {
     pub(crate) failed: bool,
 }
 
-/// A parked container, with its name if that was reported.
+/// A container that is kept for a child step to reuse. Holds the container's name if the worker reported it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Parked(pub(crate) Option<String>);
 
@@ -44,7 +46,8 @@ pub(crate) enum FilesStatus {
 }
 
 impl StepFiles {
-    /// Whether an attempt was sent to start from these files, and not from earlier ones of the same step.
+    /// Whether an attempt's `base` refers to exactly these files, rather than to files from an earlier attempt or
+    /// rebuild of the same step.
     pub(crate) fn is_base(&self, base: Option<&JournaledBase>) -> bool {
         match base {
             Some(JournaledBase::Parent { execution, attempt, .. }) => {
@@ -61,13 +64,14 @@ impl StepFiles {
         if parked == container {
             self.parked = None; // P19: the child keeps it
         } else if self.snapshot.is_none() {
-            // The child could not use the parked container. So the worker committed the container under this name, and
-            // started the child from that snapshot.
+            // The child could not use its parent's container. So the worker committed the container under this name,
+            // and started the child from that snapshot.
             self.snapshot = Some(self.name());
         }
     }
 
-    /// The name of the files' snapshot, or the one that a commit of the parked container would give it.
+    /// The name of the files' snapshot. If the files are still only in a container, this is the name that their
+    /// snapshot would get.
     pub(crate) fn name(&self) -> SnapshotId {
         let fence = || Fence { execution: self.execution, attempt: self.attempt, owner: self.worker.clone() };
         self.snapshot.clone().unwrap_or_else(|| SnapshotId::ephemeral(&fence()))
@@ -139,7 +143,8 @@ impl Run {
         std::iter::once(step).chain(self.steps[step].rebuilds.iter().copied())
     }
 
-    /// Whether a step, or a rebuild of it, is counted in its parent's `files_needed_by`.
+    /// Whether a step or its rebuild still needs the parent's files, and so is counted in the parent's
+    /// `files_needed_by`.
     pub(crate) fn needs_parents_files(&self, step: usize) -> bool {
         self.with_rebuilds(step).any(|one| self.steps[one].needs_parent)
     }
@@ -154,7 +159,7 @@ impl Run {
         self.steps[step].files.as_deref().filter(|files| files.status == FilesStatus::Available)
     }
 
-    /// Whether only its children use a step's files: they are neither cached nor kept for users to inspect.
+    /// Whether a step's files are needed only by its children, and are neither cached nor kept for users to inspect.
     pub(crate) fn has_ephemeral_files(&self, step: usize) -> bool {
         let planned = self.planned(step);
         let failed = self.steps[step].files.as_ref().is_some_and(|files| files.failed);
@@ -170,9 +175,9 @@ impl Run {
         planned.cached.is_none() && planned.snapshot == SnapshotRule::Always
     }
 
-    /// Releases a step's hold on its parent's files, and continues up the chain of ancestors. A settled step no longer
-    /// needs its parent's files once its own files are committed or unneeded. In a chain that runs in one container,
-    /// each snapshot is kept until the next is committed, so that little ever has to be rebuilt.
+    /// Records that a step no longer needs its parent's files, and repeats this for each ancestor. A finished step
+    /// stops needing its parent's files once its own files are in a snapshot or are unneeded. So in a chain of steps,
+    /// each snapshot is kept until the next one exists, which keeps rebuilds short.
     pub(crate) fn release_ancestors(&mut self, step: usize) {
         let mut at = Some(step);
         while let Some(step) = at {
@@ -214,7 +219,7 @@ impl JournalState {
         Ok(())
     }
 
-    /// A step's files, once no other step can need them.
+    /// Returns a step's files so that they can be marked as removed. Fails if another step might still need them.
     fn unneeded(step: &mut Step) -> Result<&mut StepFiles, &'static str> {
         ensure(step.files_needed_by == 0, "another step may still need the files")?;
         let files = step.files.as_mut().ok_or("the step has no files")?;
@@ -231,7 +236,8 @@ impl JournalState {
         files.status = FilesStatus::Lost;
         files.parked = None;
         step.lost_because = Some(reason.to_owned());
-        // The step had released its parent's files when its own were committed: now a rebuild needs them again.
+        // Mark the parent's files as needed again, for the rebuild. The step had stopped needing them when its own
+        // snapshot was made.
         if !run.needs_parents_files(index)
             && let Some(parent) = run.parent(index)
         {

@@ -14,15 +14,15 @@ pub(crate) struct Graph {
     pub(crate) dependents: Vec<Vec<usize>>,
     /// Per step: the number of steps that it waits for.
     pub(crate) blockers: Vec<u32>,
-    /// Per step: the number of steps between its files and their image.
+    /// For each step, the number of ancestors in its `from` chain. This is 0 for a step that starts from an image.
     pub(crate) depth: Vec<u32>,
-    /// Per step: its ancestor that starts from an image, or itself.
+    /// For each step, the first step of its `from` chain. A step that starts from an image is its own root.
     pub(crate) root: Vec<usize>,
     /// Per step: the number of steps that continue with its files.
     pub(crate) children: Vec<u32>,
     /// For each step with `when: failed`: the steps that it waits for.
     pub(crate) awaited: BTreeMap<usize, Vec<usize>>,
-    /// Pairs of a step, and a later one whose condition asks for its outcome.
+    /// Pairs `(a, b)` where the condition of step `b` reads the outcome of step `a`.
     pub(crate) asked: BTreeSet<(usize, usize)>,
     /// For each step whose matrix has been computed: the instances, which that step waits for.
     pub(crate) instances: BTreeMap<usize, Range<usize>>,
@@ -48,7 +48,7 @@ impl Graph {
         for (index, step) in pipeline.steps.iter().enumerate() {
             for name in step.waits_for() {
                 let before: usize = *indices.get(name).ok_or("a step waits for one that does not stand before it")?;
-                // A step may name its parent under `needs` too, and still waits for it once.
+                // Add each dependency only once, even if a step names it under both `from` and `needs`.
                 if graph.dependents[before].last() != Some(&index) {
                     graph.dependents[before].push(index);
                     graph.blockers[index] += 1;

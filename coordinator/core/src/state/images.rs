@@ -1,4 +1,4 @@
-//! Tracks the content that each image name of a run is pinned to (P24).
+//! Tracks which exact image each image name is pinned to within a run (P24).
 
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::features::{Build, ImageContents};
@@ -9,7 +9,8 @@ use super::compact::CompactStep;
 use super::{AttemptState, JournalState, Run, StartSnapshot, is_of_row};
 use crate::journal::{ImageName, Millis, ResolvedImage};
 
-/// An image whose name must be resolved: cache keys depend on it, several steps use it, or a host lacked it.
+/// An image name that the run must pin to one exact image. This is needed if cache keys depend on the image, if several
+/// steps use it, or if a host could not get it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct RunImage {
     pub(crate) resolved: bool,
@@ -29,7 +30,7 @@ impl RunImage {
 }
 
 impl Run {
-    /// A step's ancestor that starts from an image, or the step itself.
+    /// The first step of this step's `from` chain, which is the one that starts from an image. It can be `step` itself.
     fn root_index(&self, step: usize) -> usize {
         self.seen_from(step, self.graph.root[self.node(step)])
     }
@@ -38,15 +39,15 @@ impl Run {
         self.planned(self.root_index(step))
     }
 
-    /// Whether a step is a row's first, and starts from an image that the row names.
+    /// Whether this step is the first step of a data set row and takes its image name from the row's fields.
     pub(crate) fn has_image_of_row(&self, index: usize) -> bool {
         is_of_row(index)
             && self.parent(index).is_none()
             && self.rows.set_of(index).is_some_and(|set| !set.for_each.image_fields.is_empty())
     }
 
-    /// The first step of a step's row, if the row names its image. P32: such an image is tracked only in the row, not
-    /// in the run.
+    /// If the step belongs to a data set row that chooses its own image, returns that row's first step. P32: such an
+    /// image is tracked only in the row, not in the run.
     pub(crate) fn row_with_image(&self, step: usize) -> Option<usize> {
         is_of_row(step).then(|| self.root_index(step)).filter(|root| self.has_image_of_row(*root))
     }
@@ -58,7 +59,8 @@ impl Run {
         ImageName { reference, pool: root.spec.pool.clone() }
     }
 
-    /// What is known about the image that a step starts from. `None` if each worker may resolve the name by itself.
+    /// The pinning state of the image that a step starts from. `None` if the name is not pinned, so that each worker
+    /// resolves it by itself.
     pub(crate) fn image(&self, step: usize) -> Option<&RunImage> {
         if let Some(row) = self.row_with_image(step) {
             return self.rows.row_of(row)?.image.as_ref();
@@ -75,8 +77,8 @@ impl Run {
         self.root(step).spec.features.build.as_deref()
     }
 
-    /// What stands for a step's image in its cache key. For a built image the build's input files count instead,
-    /// because two builds of the same files differ.
+    /// The hash that represents a step's image in its cache key. For a built image this is based on the build's input
+    /// files, because building the same files twice gives different images.
     pub(crate) fn image_in_key(&self, step: usize) -> Option<ImageHash> {
         self.build(step).map(|build| build.hash(&self.tenant)).or_else(|| Some(self.resolved_image(step)?.image))
     }
@@ -93,7 +95,7 @@ impl Run {
         }
     }
 
-    /// The images of a step's services, and the bases of its builds.
+    /// The images of a step's services, and the base images of its Dockerfile builds.
     pub(crate) fn other_images(&self, step: usize) -> impl Iterator<Item = ImageName> {
         let spec = &self.planned(step).spec;
         spec.features
@@ -101,7 +103,8 @@ impl Run {
             .map(|reference| ImageName { reference: reference.clone(), pool: spec.pool.clone() })
     }
 
-    /// The image that a step starts from, unless it is built or the step starts from a snapshot.
+    /// The name of the image that is pulled to start this step. `None` if the image is built, or if the step starts
+    /// from a snapshot.
     fn pulled_image(&self, step: usize) -> Option<ImageName> {
         let is_pulled = self.parent(step).is_none() && self.build(step).is_none() && self.kept_files(step).is_none();
         is_pulled.then(|| self.image_name(step))
@@ -112,18 +115,19 @@ impl Run {
         self.pulled_image(step).into_iter().chain(self.other_images(step))
     }
 
-    /// Whether one of a step's images is the one that its row names.
+    /// Whether `name` is an image that the step's data set row has chosen through its fields.
     pub(crate) fn is_named_by_row(&self, step: usize, name: &ImageName) -> bool {
         self.has_image_of_row(step) && self.image_name(step) == *name
     }
 
-    /// The first step of a step's row, if that row names this image.
+    /// If the step's data set row has chosen the image `name`, returns the execution id of that row's first step.
     pub(crate) fn row_that_names(&self, step: usize, name: &ImageName) -> Option<ExecutionId> {
         let row = self.row_with_image(step).filter(|_| self.is_named_by_row(step, name))?;
         Some(self.steps[row].execution)
     }
 
-    /// What the run, or the step's row, knows about one of a step's images.
+    /// The pinning state of one of a step's images. It is stored in the step's data set row if the row chose the image,
+    /// and otherwise in the run.
     pub(crate) fn image_named(&self, step: usize, name: &ImageName) -> Option<&RunImage> {
         if self.is_named_by_row(step, name) { self.image(step) } else { self.images.get(name) }
     }
@@ -135,7 +139,7 @@ impl Run {
             || refused.is_some_and(|refused| self.pulled_image(step).is_some_and(|own| own.reference == refused))
     }
 
-    /// The service images and build bases whose pinned content an attempt's host could not get.
+    /// The pinned service images and build base images that an attempt's host could not get.
     pub(crate) fn lacked_other_images(&self, step: usize, attempt: &AttemptState) -> Vec<ImageName> {
         let Some(result) = attempt.result().filter(|_| attempt.had_differing_image()) else { return Vec::new() };
         let is_pinned = |name: &ImageName| self.images.get(name).is_some_and(|image| image.found.is_some());
@@ -143,8 +147,8 @@ impl Run {
         pinned.filter(|name| !result.other_images.contains_key(&name.reference)).collect()
     }
 
-    /// Marks the images that an ended attempt's host could not get as scarce: steps then go only to hosts that have
-    /// them.
+    /// Records which images an attempt's host could not get. From then on, steps that need those images go only to
+    /// hosts that have them.
     pub(super) fn note_lacked_images(&mut self, step: usize, attempt: Attempt) {
         let Some(ended) = self.steps[step].attempt(attempt) else { return };
         let others = self.lacked_other_images(step, ended);
@@ -156,7 +160,8 @@ impl Run {
         }
     }
 
-    /// The images of a step that must be transferred like snapshots. The step's own image comes first.
+    /// The step's images that some host could not pull, and that must therefore be transferred between hosts like
+    /// snapshots. The step's main image comes first.
     pub(crate) fn scarce_images(&self, step: usize) -> impl Iterator<Item = (ImageName, StartSnapshot<'_>)> {
         let starts_from_image = self.parent(step).is_none() && self.kept_files(step).is_none();
         let own = starts_from_image.then(|| self.start_snapshot(step)).flatten();
@@ -175,14 +180,14 @@ impl Run {
         self.images.get(name).is_some_and(|image| image.resolved && image.found.is_none())
     }
 
-    /// Whether an image name is allowed to be resolved to different content for a step, once its pinned content is
-    /// unreachable.
+    /// Whether `name` is allowed to be pinned to a different image, now that no host can get the image that it is
+    /// pinned to.
     pub(crate) fn may_give_up(&self, step: usize, name: &ImageName) -> bool {
         if self.is_named_by_row(step, name) {
             return self.planned(step).spec.features.pull.is_none();
         }
-        // An attempt must first try to pull the pinned digest. So each new resolution costs an attempt, and a step
-        // cannot loop forever.
+        // Allow a new pin only after an attempt has failed to get the current one. Each new pin then uses up an
+        // attempt, so a step cannot loop forever.
         let has_tried = |attempt: &AttemptState| {
             attempt.dispatched_at >= self.images[name].resolved_at
                 && (attempt.missed_its_image() || attempt.had_differing_image())
@@ -190,20 +195,21 @@ impl Run {
         self.steps[step].attempts.iter().any(has_tried) && !self.may_have_used(name)
     }
 
-    /// Whether any attempt might have run on an image, might still run on it, or has reused a result that was made on
-    /// it.
+    /// Whether the run might depend on this image already: an attempt might have run on it, might be about to, or has
+    /// reused a result that was made on it.
     fn may_have_used(&self, name: &ImageName) -> bool {
         let names_it = |step| self.pulled_images(step).any(|image| image == *name);
-        // P32: assume that a step with closed rows has used its images, because the attempts of closed rows are
-        // forgotten.
+        // P32: assume that a step with finished data set rows has used its images, because those rows' attempts are no
+        // longer in memory.
         let with_closed_rows =
             self.rows.sets.values().filter(|set| set.checkpoint.cursor.begun > set.open || self.retries > 0);
         let begun = self.steps.iter().filter(|(_, step)| !step.attempts.iter().all(AttemptState::ended_before_start));
         with_closed_rows.flat_map(|set| set.members.iter().copied()).chain(begun.map(|(index, _)| index)).any(names_it)
     }
 
-    /// The contents of a step's service images and build bases in this run, or `None` until all are resolved. An image
-    /// that no host has is omitted, because it may be named only by a Dockerfile stage that is not built.
+    /// The exact images that a step's service images and build base images are pinned to. Returns `None` while any of
+    /// them is unresolved. An image that no host has is omitted, because it may belong to a Dockerfile stage that is
+    /// never built.
     pub(crate) fn other_contents(&self, step: usize) -> Option<ImageContents> {
         let mut contents = ImageContents::new();
         for name in self.other_images(step) {
@@ -213,8 +219,8 @@ impl Run {
         Some(contents)
     }
 
-    /// Whether a step's result was made with the service images and build bases in its cache key. Also checks the
-    /// ancestors that the key covers.
+    /// Whether a step really ran with the service images and build base images that its cache key was computed from.
+    /// Ancestors that are part of the key are checked too.
     pub(crate) fn had_other_images(&self, step: usize, result: &AttemptResult) -> bool {
         let had = |ancestor: usize| {
             let result = self.steps[ancestor].attempts.last().and_then(|attempt| attempt.result());
@@ -225,8 +231,8 @@ impl Run {
             || (self.other_contents(step).as_ref() == Some(&result.other_images) && self.in_key(step).skip(1).all(had))
     }
 
-    /// The steps that a cache key covers: the step, and its ancestors up to but excluding the nearest cached one. The
-    /// key represents that cached ancestor by its execution.
+    /// The steps whose settings go into this step's cache key: the step itself, and its ancestors up to but excluding
+    /// the nearest cached one. For that cached ancestor, the key only records which execution produced its files.
     fn in_key(&self, step: usize) -> impl Iterator<Item = usize> {
         let uncached_parent = |step: &usize| self.parent(*step).filter(|parent| self.planned(*parent).cached.is_none());
         std::iter::successors(Some(step), uncached_parent)

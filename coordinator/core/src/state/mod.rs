@@ -51,7 +51,8 @@ pub struct JournalState {
     pub(crate) workers: BTreeMap<WorkerId, Worker>,
 }
 
-/// Names an attempt within the core: shorter than an [`AttemptId`], and found without a search.
+/// Identifies an attempt within the core. It is smaller than an [`AttemptId`], and holds the step's index so that
+/// lookups need no search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AttemptKey {
     pub(crate) run: RunId,
@@ -74,9 +75,10 @@ pub(crate) struct Run {
     pub(crate) outcome: Option<RunOutcome>,
     /// Whether the user cancelled the whole run.
     pub(crate) cancelled: bool,
-    /// Set if the run's timeout or a newer run of its concurrency group stopped the run before the user cancelled it.
+    /// Set if the run was stopped by its timeout, or by a newer run in its concurrency group. Stays `None` if the user
+    /// cancelled the run first.
     pub(crate) stopped_by: Option<CancelledBy>,
-    /// The user cancelled the run twice: its clean-up steps end too.
+    /// Whether the user cancelled the run a second time, which also cancels its clean-up steps.
     pub(crate) cleanup_cancelled: bool,
     /// The step whose failure cancelled the others.
     pub(crate) failed_first: Option<String>,
@@ -86,26 +88,27 @@ pub(crate) struct Run {
     pub(crate) hidden: usize,
     /// The total size of all steps' input lists, and of all text that was rendered with other steps' values.
     pub(crate) rendered_bytes: usize,
-    /// The executions of `steps.listed`. INVARIANT: both have the same order. The hasher has a fixed seed, so that the
-    /// core stays deterministic. Crafted step names could slow down lookups only in their own run, which has at most
-    /// ten thousand steps.
+    /// The execution id of each step in `steps.listed`. INVARIANT: both collections have the same order. The hasher has
+    /// a fixed seed, so that the core stays deterministic. Crafted step names could slow down lookups only in their own
+    /// run, which has at most ten thousand steps.
     pub(crate) executions: IndexSet<ExecutionId, FixedState>,
     /// The outcome counts of the run's steps, excluding rebuilds and rows.
     pub(crate) tally: Tally,
     /// The number of rebuilds that are not settled.
     pub(crate) rebuilds_open: u32,
-    /// Attempts with an open log (P14).
+    /// The number of attempts whose logs are unfinished (P14).
     pub(crate) logs_open: u32,
-    /// How many attempts with an open log are detached: they ran on for other steps after their own step was cancelled
-    /// (P26).
+    /// How many of the unfinished logs belong to detached attempts. A detached attempt keeps running after its step was
+    /// cancelled, because other steps will reuse its result (P26).
     pub(crate) logs_detached: u32,
     /// The images whose names must be resolved (P24).
     pub(crate) images: BTreeMap<ImageName, RunImage>,
-    /// The lengths of the clock's jumps while the run was open, by the time at which each ended.
+    /// The forward jumps of the clock during this run. The key is the time just after a jump, and the value is the
+    /// jump's length.
     pub(crate) clock_jumps: BTreeMap<Millis, u64>,
 }
 
-/// How many steps are settled, and how they ended. A failure that is allowed is not counted as one.
+/// Counts a run's finished steps by outcome. A step that fails with `allow_failure` is not counted as failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Tally {
     pub(crate) settled: u32,
@@ -120,13 +123,13 @@ pub(crate) struct Step {
     pub(crate) stage: Stage,
     /// The number of dependencies that still [block](Run::blocks) the step.
     pub(crate) blockers: u32,
-    /// When the step could first be dispatched: its blockers had passed and its backoff was over. The value is unused
-    /// until then. An attempt whose job reached no worker (P6) does not change it.
+    /// When the step became ready to dispatch, with its dependencies passed and its backoff over. The value is
+    /// meaningless before then. It is not reset when a job is lost before it reaches a worker (P6).
     pub(crate) ready_at: Millis,
-    /// Unsettled steps that continue with the step's files.
+    /// The number of unfinished steps that start from this step's files.
     pub(crate) children: u32,
-    /// The number of children for which this step's files are kept. Every unsettled child counts. A settled child
-    /// counts while its own files are still needed but exist only in a container, where a fault could destroy them
+    /// The number of children that still need this step's files. Every unfinished child counts. A finished child also
+    /// counts if it might have to be rebuilt, because its own files are still needed and exist only in a container
     /// (P20).
     pub(crate) files_needed_by: u32,
     /// Whether the step is counted in its parent's `files_needed_by`.
@@ -134,19 +137,21 @@ pub(crate) struct Step {
     /// The step's attempts. INVARIANT: index n holds attempt n + 1.
     pub(crate) attempts: Vec<AttemptState>,
     pub(crate) outcome: Option<Outcome>,
-    /// The user cancelled this step and not its run.
+    /// Whether the user cancelled this individual step, as opposed to the whole run.
     pub(crate) cancelled: bool,
     pub(crate) approval: Approval,
     pub(crate) charged: Charged,
-    /// The step's files, or what replaced them since. Boxed, because few of a million steps have any.
+    /// The files that the step left behind, or their latest rebuild. Boxed to save memory, because there can be a
+    /// million steps and few have files.
     pub(crate) files: Option<Box<StepFiles>>,
-    /// What the step took from the results of other steps.
+    /// The input files and values that the step got from the results of other steps.
     pub(crate) evaluated: Option<Box<Evaluated>>,
     /// If this step is a rebuild: the step whose files it rebuilds.
     pub(crate) rebuild_of: Option<usize>,
     /// The rebuilds of the step's files, in order. INVARIANT: only the last one may be unsettled.
     pub(crate) rebuilds: Vec<usize>,
-    /// Rebuilds from before the user retried the run: they no longer count towards the limit.
+    /// The number of rebuilds before the user last retried the run. These no longer count towards the limit on
+    /// rebuilds.
     pub(crate) rebuilds_forgiven: usize,
     /// Whether a rebuild of the step's files has failed. No further rebuild is tried then.
     pub(crate) rebuild_failed: bool,
@@ -155,14 +160,14 @@ pub(crate) struct Step {
     pub(crate) lost_because: Option<String>,
 }
 
-/// Where a step is between two decisions.
+/// A step's position in its life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// The step has no current attempt. The next attempt may begin at `not_before`.
     Waiting { not_before: Millis },
     /// The step's last attempt is under way.
     Attempting,
-    /// The step's last attempt has ended, and the consequence is not decided.
+    /// The step's last attempt has ended, and the core has not yet decided whether to retry it.
     Ended,
     /// The step has its final outcome.
     Settled,
@@ -175,7 +180,7 @@ pub(crate) struct Charged {
     pub(crate) user: u32,
     /// Attempts that count against no limit, but lengthen the backoff.
     pub(crate) gone: u32,
-    /// Workers lost while they owned the step.
+    /// The number of workers that were lost while running the step.
     pub(crate) lost: u32,
 }
 
@@ -185,24 +190,25 @@ pub(crate) struct Worker {
     pub(crate) hello: Hello,
     /// The worker's events are processed up to this number (P9).
     pub(crate) number: u64,
-    /// Whether the worker's lease is valid. INVARIANT: between two inputs, a worker without a lease owns no unfinished
-    /// attempts except sandboxes (P34). Nothing would ever end such an attempt.
+    /// Whether the worker's lease is valid. INVARIANT: once an input has been handled, a worker with an expired lease
+    /// owns no unfinished attempts, because nothing would ever end them. Sandboxes are the exception (P34).
     pub(crate) alive: bool,
-    /// The worker's unfinished attempts, each with an event number. Every heartbeat sent after that event must list the
-    /// attempt (P7).
+    /// The worker's unfinished attempts, each with the number of the event in which the worker accepted it. Every
+    /// heartbeat sent after that event must list the attempt (P7).
     pub(crate) owned: BTreeMap<AttemptKey, u64>,
-    /// The worker's finished attempts that have an open log, each with an event number as in `owned`.
+    /// The worker's finished attempts whose logs are not fully stored yet. Each has an event number, after which every
+    /// heartbeat must list the attempt.
     pub(crate) spooled: BTreeMap<AttemptKey, u64>,
 }
 
 /// How a worker is related to an attempt that it reports on (P12).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ownership {
-    /// There is no such attempt: its run was forgotten or never existed.
+    /// There is no such attempt: its run was removed from memory or never existed.
     Unknown,
-    /// The attempt is current and has no owner.
+    /// The attempt has not ended, and no worker has accepted it yet.
     Unowned(AttemptKey),
-    /// The attempt is current, and this worker owns it.
+    /// The attempt has not ended, and this worker owns it.
     Owner(AttemptKey),
     /// This worker owned the attempt and reported `finished`.
     Finished(AttemptKey),
@@ -286,7 +292,8 @@ impl Run {
     }
 
     /// Who has cancelled a step, if anyone. A step with `keep_going` ignores the failure of others, and a clean-up step
-    /// ignores the first cancel of its run. A rebuild goes on while a step waits for it.
+    /// ignores the first cancel of its run. A rebuild of lost files is not cancelled while any step is waiting for
+    /// those files.
     pub(crate) fn cancelled_by(&self, step: usize) -> Option<CancelledBy> {
         let is_row = is_of_row(step) && self.steps[step].rebuild_of.is_none();
         if self.steps[if is_row { member_of(step) } else { step }].cancelled {
@@ -306,7 +313,8 @@ impl Run {
         (!self.planned(step).outlives_failures).then(|| CancelledBy::Sibling(failed.clone()))
     }
 
-    /// Why no child waits for a step's files any more.
+    /// Returns who caused a step's children to end without needing its files. This is reported as the cause when a
+    /// rebuild of those files is cancelled.
     fn who_ended_children(&self, step: usize) -> CancelledBy {
         let mut children = self.children_of(step).filter_map(|child| self.steps[child].outcome.as_ref());
         let because = children.find_map(|outcome| match outcome {
@@ -328,24 +336,27 @@ impl Run {
         self.pipeline.steps.get(step).unwrap_or_else(|| &self.rows.planned[&step])
     }
 
-    /// A step's node in the [`Graph`]. A rebuild or a row's step uses the node of the pipeline step that it comes from.
+    /// A step's node in the [`Graph`]. A rebuild, or an instance for a data set row, uses the node of the pipeline step
+    /// that it comes from.
     pub(crate) fn node(&self, step: usize) -> usize {
         if is_of_row(step) { member_of(step) } else { self.original(step) }
     }
 
-    /// Maps a graph node to its instance in the step's row, if the row has such an instance.
+    /// If `step` belongs to a data set row, returns that row's instance of the pipeline step `node`. If there is no
+    /// such instance, returns `node` itself.
     pub(crate) fn seen_from(&self, step: usize, node: usize) -> usize {
         let has_instance = is_of_row(step) && self.rows.head_of(node) == self.rows.head_of(member_of(step));
         if has_instance { in_same_row(step, node) } else { node }
     }
 
-    /// The steps that wait for a step. For a row's step, only steps of the same row are included.
+    /// The steps that depend on `step`. If `step` belongs to a data set row, only steps of the same row are included.
     pub(crate) fn dependents(&self, step: usize) -> impl Iterator<Item = usize> {
         let all = self.graph.dependents[self.node(step)].iter().map(move |after| self.seen_from(step, *after));
         all.filter(move |after| is_of_row(*after) == is_of_row(step))
     }
 
-    /// The user's `retry` rule. A rebuild has none: it is the fleet's own work (P20).
+    /// The step's `retry` rule from the pipeline. `None` for a rebuild of lost files, because the user did not ask for
+    /// that work (P20).
     pub(crate) fn users_rule(&self, step: usize) -> Option<&Retry> {
         self.steps[step].rebuild_of.is_none().then(|| &self.planned(step).retry)
     }

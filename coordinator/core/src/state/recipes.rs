@@ -7,12 +7,13 @@ use longshore_protocol::cache::{Recipe, RecipeHash};
 use super::Graph;
 use super::evaluated::hash_of;
 
-/// What decides whether a step may take a cached result.
+/// The hashes that determine whether a cached result is valid for a step.
 #[derive(Default)]
 pub(crate) struct CacheIdentity {
     /// The step's recipe (its cache key without the image), or `None` if the step is not cached.
     pub(super) recipe: Option<Box<RecipeHash>>,
-    /// See [`Common::seen_sources`](super::compact::Common::seen_sources).
+    /// The hash of the source files of the step and its ancestors. See
+    /// [`Common::seen_sources`](super::compact::Common::seen_sources).
     pub(super) seen_sources: Option<BlobHash>,
 }
 
@@ -23,7 +24,8 @@ struct Inherited {
     sources: BlobHash,
     /// Whether the cache key leaves out the content of some of the sources.
     omits_sources: bool,
-    /// Whether `only_files` has moved the sources into the children, where they must still count as inherited.
+    /// Whether the step has `cache.only_files`. Its full sources are then copied into its children instead, but must
+    /// still count as inherited in the children's cache keys.
     withholds_sources: bool,
 }
 
@@ -55,9 +57,9 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
     identities
 }
 
-/// Computes a step's recipe (its cache key without the image) from its parent's. P36: the recipe covers the sources
-/// that the step inherits. The exception is a step with children that has its own `cache.key` or `cache.files`, because
-/// the sources are brought up to date for its children.
+/// Computes a step's recipe (its cache key without the image) from its parent's recipe. P36: the recipe normally
+/// includes the inherited source files. They are left out if the step has children and sets `cache.key` or
+/// `cache.files`, because outdated sources are then updated before the children run.
 fn inherit(tenant: &str, step: &PlannedStep, parent: Option<&Inherited>, has_children: bool) -> Inherited {
     let mut recipe = recipe(tenant, step, parent.map(|parent| &parent.recipe));
     let mut omits_sources = step.is_cached_across_sources() && !step.sources.is_empty();

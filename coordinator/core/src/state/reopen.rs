@@ -39,7 +39,7 @@ impl JournalState {
         run.stopped_by = None;
         run.cleanup_cancelled = false;
         run.failed_first = None;
-        // Resolve the images that no host had again, because they might exist by now.
+        // Mark the images that no host had as unresolved, so that they are looked up again. They might exist by now.
         run.images.values_mut().for_each(|image| image.resolved = image.found.is_some());
         for step in &mut run.steps.listed {
             step.rebuild_failed = false;
@@ -50,7 +50,8 @@ impl JournalState {
             run.reopen(index, at);
             if let Some(set) = run.rows.sets.get_mut(&index) {
                 set.retries_failures = only.contains(&NotPassed::Failed);
-                // Run all rows again if the step depends on another step that runs again.
+                // If one of the step's dependencies is being retried, rerun all of its rows. Otherwise rerun only the
+                // rows with the requested outcomes.
                 set.reopen(if behind.contains(&index) {
                     Verdict::VARIANTS.to_vec()
                 } else {
@@ -63,14 +64,15 @@ impl JournalState {
 }
 
 impl Run {
-    /// Resets a settled step so that it runs again. INVARIANT: in a settled run no step needs another's files, and
-    /// every step is settled.
+    /// Resets a finished step so that it runs again. INVARIANT: before a retry, all of the run's steps have finished,
+    /// so none is marked as needing another step's files.
     fn reopen(&mut self, index: usize, at: Millis) {
         for dependent in self.unblocked_by(index) {
             self.steps[dependent].blockers += 1;
         }
         let step = &mut self.steps[index];
-        // A matrix instance keeps the values that it got from its matrix.
+        // Discard the step's evaluated values so that they are computed again. An instance of a computed matrix keeps
+        // its values, because they came from the matrix.
         if let Some(evaluated) = step.evaluated.take_if(|_| !self.graph.placeholder.contains_key(&index)) {
             self.rendered_bytes -= evaluated.rendered.bytes() + evaluated.inputs.iter().map(input_bytes).sum::<usize>();
         }
@@ -92,8 +94,8 @@ impl Run {
         self.hold_ancestors(parent);
     }
 
-    /// Keeps the ancestors' files again, reversing [`Run::release_ancestors`]. A step without committed files needs its
-    /// parent's files for a rebuild, even if the rebuild happens much later.
+    /// Marks the ancestors' files as needed again, reversing [`Run::release_ancestors`]. A step that has no snapshot
+    /// needs its parent's files in case it must be rebuilt later.
     fn hold_ancestors(&mut self, step: usize) {
         let mut at = Some(step);
         while let Some(step) = at {

@@ -15,12 +15,13 @@ impl Run {
 
     /// Whether the step `after` may run regardless of the outcome of the step `before`.
     pub(crate) fn only_waits(&self, before: usize, after: usize) -> bool {
-        // A matrix is computed once. After that, the step that defines the matrix only combines the outcomes of its
-        // instances.
+        // A step whose matrix has been computed only collects its instances' outcomes, so a failed dependency does not
+        // block it.
         if self.graph.instances.contains_key(&after) {
             return true;
         }
-        // The condition is checked for each row, and the step only aggregates the rows' results.
+        // A step that continues the rows of a `for_each` step is never blocked as a whole. Whether it runs is decided
+        // for each row, and the step itself only sums up the rows' results.
         if self.rows.head_of(after).is_some_and(|head| head != after) {
             return true;
         }
@@ -42,7 +43,7 @@ impl Run {
         self.steps[step].has_passed() || self.is_allowed_failure(step)
     }
 
-    /// The steps that waited for a settled one and no longer do.
+    /// The dependents that `step` no longer blocks, now that it has finished.
     pub(crate) fn unblocked_by(&self, step: usize) -> Vec<usize> {
         self.dependents(step).filter(|after| !self.blocks(step, *after)).collect()
     }
@@ -56,7 +57,8 @@ impl Run {
         self.pipeline.is_extended && self.steps[step].rebuild_of.is_none() && self.children_of(step).any(wants_them)
     }
 
-    /// The outputs of a settled step. Rebuilds have their own attempts, so they never replace the outputs.
+    /// The outputs of a finished step. They always come from the original attempt, even if the step's files were
+    /// rebuilt later.
     pub(crate) fn outputs(&self, step: usize) -> Option<&Outputs> {
         let step = &self.steps[step];
         let result = step.attempts.last()?.result()?;
@@ -90,7 +92,7 @@ impl Run {
         }
     }
 
-    /// What the settled step of a row adds to the counts.
+    /// What a finished step of a data set row contributes to the row statistics.
     pub(crate) fn counted(&self, step: usize) -> Counted {
         let last = self.steps[step].attempts.last();
         let result = last.and_then(|attempt| attempt.result());
@@ -103,15 +105,16 @@ impl Run {
         }
     }
 
-    /// Whether the step did not pass because of a false condition or an allowed failure: its own, or that of a step
-    /// that it waits for.
+    /// Whether the step did not pass for a harmless reason: either the step or one of its dependencies had a false
+    /// condition or an allowed failure.
     pub(crate) fn is_excused(&self, step: usize) -> bool {
         let first = self.first_to_blame(step);
         let is_skipped = matches!(self.steps[first].outcome, Some(Outcome::Skipped { .. }));
         self.pipeline.is_extended && (is_skipped || self.is_allowed_failure(first))
     }
 
-    /// Whether the step failed, or a failure kept it from passing. False if a user or a newer run cancelled it.
+    /// Whether the step failed, or was skipped or cancelled because of a failure or the run's timeout. Allowed failures
+    /// do not count, and neither do cancellations by a user or a newer run.
     pub(crate) fn went_wrong(&self, step: usize) -> bool {
         let first = self.first_to_blame(step);
         self.steps[first].outcome.as_ref().filter(|_| !self.is_allowed_failure(first)).is_some_and(|outcome| {

@@ -14,8 +14,7 @@ use crate::journal::{Earlier, RowCounts, Verdict};
 const TOLERANCE: f64 = 1e-6;
 
 impl Run {
-    /// The overall outcome of a step that runs once per row. Call this when no row is open and no further row will
-    /// open.
+    /// The overall outcome of a step that runs once per row. Call this only when no rows are running or left to run.
     pub(crate) fn outcome_of_rows(&self, member: usize) -> Outcome {
         let set = self.rows.set_of(member).expect("only a member has rows");
         let counts = &set.checkpoint.counts[set.place(member)];
@@ -43,8 +42,8 @@ impl Run {
             && self.rows.set_of(step).is_some_and(|set| set.retries_failures)
     }
 
-    /// Whether a row's step, or an ancestor in its row, got another try after a failure. Faults of the fleet do not
-    /// count.
+    /// Whether this step, or an earlier step for the same data set row, was retried after a failure. Retries after
+    /// infrastructure failures do not count.
     pub(crate) fn was_tried_again(&self, step: usize) -> bool {
         let lineage = std::iter::successors(Some(self.original(step)), |step| self.parent(*step));
         lineage.take_while(|step| self.rows.row_of(*step).is_some()).any(|step| {
@@ -63,7 +62,7 @@ impl Run {
 }
 
 impl AttemptState {
-    /// How the attempt would count as a row's result. `None` while it has no outcome.
+    /// The verdict that a data set row would get from this attempt. `None` if the attempt has no outcome yet.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
         self.outcome().map(|outcome| Verdict::of_row(&outcome, self.has_run()))
     }
@@ -91,8 +90,8 @@ impl RowSet {
         self.checkpoint.counts.iter().map(of_member).max().unwrap_or(0)
     }
 
-    /// Reopens the rows with these verdicts for the user's retry. Cancelled rows always run again, like those that
-    /// never opened, because the step cannot pass without them.
+    /// Marks the rows with these verdicts to run again, for the user's retry. Rows that were cancelled or never started
+    /// always run too, because the step cannot pass without them.
     pub(super) fn reopen(&mut self, covered: Vec<Verdict>) {
         self.retried = covered;
         if !self.retried.contains(&Verdict::Cancelled) {

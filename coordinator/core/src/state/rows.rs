@@ -1,4 +1,5 @@
-//! The steps that run once per row, and the rows that are open (P32).
+//! The state of the steps that run once per data set row, and of their rows (P32). A row is *open* while it is in
+//! progress, and *closed* once it has finished.
 //!
 //! INVARIANT: the only trace that a closed row leaves in the state is its step's [`Checkpoint`]. So the entries of
 //! closed rows can be deleted from the journal, and the checks here must not depend on them.
@@ -20,25 +21,25 @@ use crate::journal::{Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep,
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Rows {
-    /// The row sets, by the index of their head (the step with `for_each`).
+    /// The state of each `for_each` step's rows, keyed by the step's index.
     pub(crate) sets: BTreeMap<usize, RowSet>,
-    /// For each step that runs once per row (a member): the step that has its `for_each` (its head).
+    /// Maps each step that runs once per row to the `for_each` step that supplies its rows.
     heads: BTreeMap<usize, usize>,
     /// The rows in memory, by the index of each row's first step.
     in_memory: BTreeMap<usize, OpenRow>,
-    /// The rows in memory that are closed, until they are [forgotten](Run::forget_closed_rows).
+    /// The finished rows that have not yet been [removed from memory](Run::forget_closed_rows).
     closed: Vec<usize>,
-    /// The steps of the rows in memory, without rebuilds.
+    /// The step definitions for the rows that are in memory, by step index. Rebuilds have no entry.
     pub(super) planned: BTreeMap<usize, CompactStep>,
-    /// The steps and rebuilds of the rows in memory.
+    /// Maps execution ids to step indices, for the rows that are in memory. Rebuilds are included.
     pub(super) executions: BTreeMap<ExecutionId, usize>,
-    /// How many rows are open, by the pool of their `for_each` step. INVARIANT: no count is 0.
+    /// How many rows are in progress, by the pool of their `for_each` step. INVARIANT: no count is 0.
     pub(crate) open_in: BTreeMap<PoolName, usize>,
-    /// The size of the open rows' JSON.
+    /// The total size of the JSON of all rows that are in progress.
     pub(crate) open_bytes: usize,
 }
 
-/// A step with `for_each`, and the steps that continue its rows.
+/// A step with `for_each`, together with the later steps that start from its files and so also run once per row.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RowSet {
     pub(crate) for_each: ForEach,
@@ -48,7 +49,7 @@ pub(crate) struct RowSet {
     pub(crate) used_paths: BTreeSet<Vec<String>>,
     pub(crate) checkpoint: Checkpoint,
     pub(crate) open: u64,
-    /// The verdicts of the rows that the user's last retry covers.
+    /// The user's last retry reruns the rows that had one of these verdicts.
     pub(crate) retried: Vec<Verdict>,
     /// Whether the last retry has asked for the failed rows, so that their cached failures are not reused.
     pub(crate) retries_failures: bool,
@@ -58,7 +59,7 @@ pub(crate) struct RowSet {
 pub(crate) struct OpenRow {
     pub(crate) id: RowId,
     pub(crate) row: Row,
-    /// Set if `row` has only a part of a large row.
+    /// The file that holds the whole row. Set only for a large row, of which `row` holds just a part.
     pub(crate) file: Option<OutputFiles>,
     pub(crate) offset: u64,
     pub(crate) fields: BTreeMap<String, Value>,
@@ -66,7 +67,8 @@ pub(crate) struct OpenRow {
     pub(crate) hash: BlobHash,
     /// The result before the user's retry, for each of the row's steps.
     pub(crate) earlier: Vec<Option<Earlier>>,
-    /// The image that the row names, if that must be resolved.
+    /// The pinning state of the image that this row chooses. `None` unless the row has its own image and that image
+    /// must be pinned.
     pub(super) image: Option<RunImage>,
     pub(crate) is_closed: bool,
 }
@@ -94,7 +96,7 @@ impl Rows {
         rows
     }
 
-    /// The step with the `for_each` whose rows a pipeline step runs for. `None` if the step has no rows.
+    /// Returns the `for_each` step that supplies the rows of `member`. `None` if `member` does not run once per row.
     pub(crate) fn head_of(&self, member: usize) -> Option<usize> {
         self.heads.get(&member).copied()
     }
@@ -119,25 +121,25 @@ impl Rows {
         self.in_memory.get_mut(&row).expect("a row is in memory while its steps are")
     }
 
-    /// How many rows of all steps are open.
+    /// The number of rows in progress, summed over all of the run's steps.
     pub(crate) fn open(&self) -> usize {
         self.in_memory.len() - self.closed.len()
     }
 }
 
 impl RowSet {
-    /// Rows times repeats, once the rows are known.
+    /// The number of rows multiplied by the number of repeats. `None` until the data set has been read.
     pub(crate) fn total(&self) -> Option<u64> {
         Some(self.for_each.data.as_ref()?.count.saturating_mul(self.for_each.repeat.into()))
     }
 
-    /// A lower bound on the number of rows that have yet to open.
+    /// A lower bound on the number of rows that have not been started yet.
     pub(crate) fn unopened(&self) -> u64 {
         let cursor = &self.checkpoint.cursor;
         self.total().unwrap_or(0).saturating_sub(cursor.begun) + cursor.retries_left
     }
 
-    /// Whether no further row will open.
+    /// Whether there are no more rows to start.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.total().is_some() && self.unopened() == 0 && self.checkpoint.cursor.retried.is_none()
     }
@@ -206,8 +208,8 @@ impl JournalState {
         Ok(())
     }
 
-    /// Closes a row and stores the new checkpoint. On replay the row can be unknown, because its other entries were
-    /// deleted from the journal.
+    /// Marks a row as finished, and stores the updated summary of finished rows. On replay the row can be unknown,
+    /// because its other entries were deleted from the journal.
     pub(super) fn row_closed(
         &mut self,
         run: RunId,
@@ -277,7 +279,8 @@ impl OpenRow {
             file: row.file.clone(),
             offset: row.offset,
             fields: short_fields(&row.json),
-            // Include a sample's key in its hash, so that identical samples count as independent draws, like repeats.
+            // If the rows are samples of tasks, include the row's key in the hash. Two identical samples then run
+            // separately instead of sharing a cached result, just as repeats do.
             hash: if for_each.layout.samples {
                 hash_of(&(content, repeat, &row.key))
             } else {

@@ -5,8 +5,8 @@ use longshore_protocol::features::{KeptFiles, Sandbox};
 use super::Run;
 
 impl Run {
-    /// Whether the run still needs the files that its sandbox starts from. Once the container exists, it keeps its
-    /// files by itself.
+    /// Whether the run still needs the snapshot that its sandbox starts from. The snapshot needs no protection once the
+    /// sandbox's container exists.
     pub(crate) fn awaits_kept_files(&self) -> bool {
         self.steps[0].attempts.iter().all(|attempt| attempt.started_at.is_none())
     }

@@ -37,8 +37,9 @@ impl Run {
             }
         };
         let last = self.steps[cached].attempts.last()?;
-        // P36: a rebuild keeps the ancestor's execution, but may give it other sources. This step's descendants get the
-        // changes since those sources, which is correct only if this step's snapshot was made with the same sources.
+        // P36: add the hash of the cached ancestor's source files to the key, because a rebuild can change them without
+        // changing the ancestor's execution id. This step's descendants receive only the changes since those sources,
+        // so this step's snapshot must have been made from exactly those sources.
         if let Some(sources) = self.sources_of_result(cached).filter(|_| self.graph.children[self.node(step)] > 0) {
             recipe = recipe.with(sources);
         }
@@ -55,17 +56,17 @@ impl Run {
         Some(CacheKey::new(&recipe.of_attempt(ran, Attempt(0)), image))
     }
 
-    /// Extends a step's cache key with what was not known at submission: its row, its other images, and its evaluated
-    /// inputs and values.
+    /// Extends a step's cache key with what was not known at submission: its data set row, its service images and build
+    /// base images, and its evaluated inputs and values.
     fn with_evaluation(&self, mut recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
         if let Some(row) = self.rows.row_of(step) {
-            // P25: the limits are part of every row's key. If changing them reran only the failed rows, that would
-            // raise the score of a model with random output.
+            // P25: include the resource limits in every row's cache key, so that changing them reruns all rows.
+            // Rerunning only the failed rows would inflate the pass rate of a model with random output.
             let planned = self.planned(step);
             let spec = &planned.spec;
             let limits = (spec.timeout_ms, spec.resources, spec.features.disk_bytes, &planned.retry);
-            // A new child or new sources can make the files of a passed row useless. Such a change must not rerun only
-            // the passed rows.
+            // Also include whether the row's files are cached, and which sources they need. Otherwise adding a child
+            // step or changing the sources would rerun only the passed rows, whose cached files had become unusable.
             let files = (self.caches_files(step), self.required_sources(step));
             recipe = recipe.with(&row.hash).with(&hash_of(&(limits, files)));
         }
@@ -78,21 +79,21 @@ impl Run {
         }
     }
 
-    /// Whether a cached step commits its files. The cache record of a test, or of a row of an evaluation, needs no
-    /// files.
+    /// Whether a cached step saves a snapshot along with its result. A test, or a row of a model evaluation, needs only
+    /// its result cached.
     pub(crate) fn caches_files(&self, step: usize) -> bool {
         let planned = self.planned(step);
         self.graph.children[self.node(step)] > 0 || planned.has_cache_key || planned.snapshot == SnapshotRule::Always
     }
 
-    /// The name under which a worker looks for a step's cached files by itself, because the image is unresolved and the
-    /// coordinator therefore has no cache key.
+    /// The snapshot name that a worker should look for in its local cache. This is the fallback when the step's image
+    /// is unresolved, so that the coordinator cannot compute a cache key.
     pub(crate) fn local_cache_name(&self, step: usize) -> Option<SnapshotId> {
         let planned = self.planned(step);
         let recipe = planned.cached.as_deref()?;
         let any_age = planned.cache_ttl_ms.is_none() && !self.pipeline.no_cache;
-        // Pipelines with features added after 0.1.0 are excluded, because a worker that finds cached files has no
-        // outputs and values to report.
+        // Do not use the worker's local cache if the pipeline has features added after 0.1.0. A local hit restores only
+        // files, and not the step's outputs and values.
         (any_age && !self.pipeline.is_extended && self.resolved_image(step).is_none()).then(|| {
             match self.required_sources(step) {
                 // P36: no cache record says which sources this snapshot has, so the snapshot's name must include their
@@ -103,14 +104,15 @@ impl Run {
         })
     }
 
-    /// The name under which an attempt of a cached step commits its files, without the image.
+    /// The name for the snapshot that an attempt of a cached step creates. The image's hash is not part of this name
+    /// yet.
     pub(crate) fn cached_name(&self, step: usize, attempt: Attempt) -> Option<SnapshotId> {
         let recipe = self.planned(step).cached.as_deref()?;
         let own = || SnapshotId::cached(&recipe.of_attempt(self.steps[step].execution, attempt));
         Some(self.local_cache_name(step).unwrap_or_else(own))
     }
 
-    /// Who ran the command for an attempt of a step.
+    /// The step that actually ran the command for this attempt. That is another step if the attempt reused a result.
     pub(crate) fn origin(&self, id: RunId, step: usize, attempt: &AttemptState) -> Origin {
         match &attempt.follows {
             Some(follows) => follows.origin.clone(),
@@ -118,7 +120,7 @@ impl Run {
         }
     }
 
-    /// Whether the run is settled, and only attempts that run for other runs keep it from being done.
+    /// Whether the run has finished, except for attempts that keep running because other runs will reuse their results.
     pub(crate) fn is_detached(&self) -> bool {
         self.outcome.is_some() && self.logs_open > 0 && self.logs_open == self.logs_detached
     }
@@ -142,8 +144,8 @@ impl JournalState {
         at: Millis,
     ) -> Checked {
         let (of, step) = self.of(run, execution)?;
-        // Do not check the full cache key: up to format 4, a step with services had a key before their images were
-        // resolved.
+        // Check only that the step is cached, not that its full cache key can be computed. In journals up to format 4,
+        // a step could reuse a result before its service images were resolved.
         ensure(of.planned(step).cached.is_some(), "the step has no cache key")?;
         let new = AttemptState { follows: Some(Box::new(follows)), ..AttemptState::new(None, None, at) };
         self.dispatched(run, execution, attempt, new)?;

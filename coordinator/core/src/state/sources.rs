@@ -1,4 +1,4 @@
-//! Which cached snapshots of a run were made with other sources, and what jobs must say about that (P36).
+//! Tracks which of a run's cached snapshots have outdated source files, and tells workers how to update them (P36).
 
 use longshore_pipeline::{SnapshotRule, SourceDir};
 use longshore_protocol::capabilities::{Capabilities, Capability};
@@ -10,7 +10,8 @@ use longshore_protocol::{Blob, BlobHash};
 use super::{Run, is_of_row};
 
 impl Run {
-    /// What a step's job says about the sources in cached snapshots, if anything.
+    /// Builds the part of a job that tells the worker how to update or record the source files in cached snapshots.
+    /// `None` if neither is needed.
     pub(crate) fn tracked_sources(&self, step: usize) -> Option<Box<TrackedSources>> {
         let update = self.pending_update(step).cloned();
         let overwritten: Vec<_> = self.overwritten_updates(step).collect();
@@ -28,14 +29,14 @@ impl Run {
         Some(Box::new(TrackedSources { inherited, update, has_siblings, overwritten, completes_parent, survey }))
     }
 
-    /// P28: the capabilities that a worker needs for a step. Recording how the step changed its sources (a survey) is
-    /// not required, because a missing survey only causes a later cache miss.
+    /// P28: the capabilities that a worker needs for a step. The worker need not be able to record how the step changed
+    /// its source files. Without that record, a later run merely misses the cache.
     pub(crate) fn capabilities_for(&self, step: usize) -> Capabilities {
         let updates = self.pending_update(step).is_some() || self.overwritten_updates(step).next().is_some();
         self.pipeline.needs.with_if(updates || self.completes_parent(step), Capability::SourceUpdates)
     }
 
-    /// Whether a step gets the sources that `only_files` has withheld from its parent.
+    /// Whether a step receives the source files that its parent did not get because of `cache.only_files`.
     fn completes_parent(&self, step: usize) -> bool {
         self.parent(step).is_some_and(|parent| self.planned(parent).has_only_files)
     }
@@ -47,13 +48,15 @@ impl Run {
         sources
     }
 
-    /// Whether all sources that a step sees have manifests. Older clients upload none.
+    /// Whether all sources of a step and its ancestors have manifests (file lists) to compare. Older clients upload no
+    /// manifests.
     pub(crate) fn can_compare_sources(&self, step: usize) -> bool {
         self.sources_newest_first(step).all(|source| source.manifest.is_some())
     }
 
-    /// The hash of the sources that a step's cached snapshot must have or be updated to. `None` if the cache key
-    /// determines them, or if the run does not use the step's files.
+    /// The hash of the source files that a cached snapshot must have, or be updated to, to serve this step. `None` if
+    /// no check is needed, because the cache key already covers the sources or because the run does not use the step's
+    /// files.
     pub(crate) fn required_sources(&self, step: usize) -> Option<&BlobHash> {
         let planned = self.planned(step);
         let files_are_used = self.graph.children[self.node(step)] > 0 || planned.snapshot == SnapshotRule::Always;
@@ -70,20 +73,21 @@ impl Run {
         is_hit && of_hit != Some(own) && self.required_sources(step).is_none()
     }
 
-    /// The hash of the sources with which a step's result was made, if its cache key does not determine them.
+    /// The hash of the source files that a step's result was made from. `None` if the cache key already covers the
+    /// sources.
     pub(super) fn sources_of_result(&self, step: usize) -> Option<&BlobHash> {
         let own = self.required_sources(step)?;
         self.steps[step].attempts.last()?.follows.as_ref().map_or(Some(own), |follows| follows.sources.as_ref())
     }
 
-    /// If the snapshot that a step starts from has outdated sources, returns its survey (its list of sources and
-    /// changed paths).
+    /// If the snapshot that a step starts from has outdated source files, returns the blob needed to update them. That
+    /// blob lists the snapshot's sources and the paths that steps have changed.
     fn pending_update(&self, step: usize) -> Option<&Blob> {
         self.survey_of_outdated_files(self.parent(step)?)
     }
 
-    /// If a step's snapshot has another run's sources, returns its survey (its list of sources and changed paths). A
-    /// rebuilt snapshot always has this run's sources.
+    /// If a step's own snapshot has the source files of another run, returns the blob that lists those sources and the
+    /// paths that steps have changed. A rebuilt snapshot always has this run's sources.
     pub(crate) fn survey_of_outdated_files(&self, step: usize) -> Option<&Blob> {
         let state = &self.steps[step];
         let is_rebuilt = state.files.as_ref().is_some_and(|files| files.execution != state.execution);
@@ -101,8 +105,8 @@ impl Run {
         })
     }
 
-    /// If a step's result is a cache hit that was made with other sources, returns its survey (its list of sources and
-    /// changed paths).
+    /// If a step reused a cached result that was made from different source files, returns the blob that lists those
+    /// sources and the paths that steps have changed.
     fn outdated_survey(&self, step: usize) -> Option<&Blob> {
         if self.sources_of_result(step)? == self.required_sources(step)? {
             return None;

@@ -25,18 +25,18 @@ const REBUILD_MASK: usize = 0xff;
 
 const _: () = assert!(longshore_pipeline::STEPS_MAX <= 0xffff);
 
-/// Whether this is the index of a row's step, or of a rebuild of one.
+/// Whether this index belongs to a data set row: either to one of the row's steps, or to a rebuild of such a step.
 pub(crate) fn is_of_row(index: usize) -> bool {
     index & OF_ROW != 0
 }
 
-/// The index of a pipeline step's instance in the n-th row that was opened.
+/// Computes the step index for the pipeline step `member` in the `n`-th data set row that was started.
 pub(crate) fn of_opening(n: u64, member: usize) -> usize {
     let n = usize::try_from(n).expect("Longshore needs 64 bits");
     OF_ROW | n << OPENING_SHIFT | member << MEMBER_SHIFT
 }
 
-/// The pipeline step that a row's step is an instance of.
+/// Extracts the pipeline step's index from the index of its instance for a data set row.
 pub(crate) fn member_of(index: usize) -> usize {
     (index & MEMBER_MASK) >> MEMBER_SHIFT
 }

@@ -1,4 +1,4 @@
-//! How many steps wait for a worker, and for how long: what the metrics show.
+//! Computes metrics on how many steps are waiting for a worker, and for how long.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::decide::Core;
 use crate::journal::{Entry, Millis};
 use crate::state::{Run, Stage};
 
-/// How long an attempt waited until a journal entry, in ms.
+/// How long an attempt waited before it was dispatched, accepted or started, in ms.
 #[expect(missing_docs, reason = "the names of the fields say it")]
 pub enum Waited<'a> {
     /// The time from ready to dispatched.
@@ -34,8 +34,8 @@ impl Core {
         known
     }
 
-    /// For each pool with steps that wait for a worker, dispatched or not: since when the oldest is ready. Steps that
-    /// wait for a concurrency group do not count, because more workers would not help them.
+    /// For each pool, the time at which its longest-waiting step became ready. Steps whose jobs are already queued
+    /// count too. Steps that wait for a concurrency group do not count, because more workers would not help them.
     pub fn oldest_by_pool(&self) -> BTreeMap<&PoolName, Millis> {
         let queued = self.fleet.queues.jobs().map(|key| (&self.state.runs[&key.run], key.step));
         let others = queued.chain(self.without_first_worker());

@@ -1,4 +1,5 @@
-//! What the live core knows of a step beyond the journal, for `longshore why`.
+//! Collects the in-memory facts about a step that the journal does not record, such as its queue position, for
+//! `longshore why`.
 
 use longshore_protocol::{EngineId, ExecutionId, RunId, WorkerId};
 
@@ -7,13 +8,13 @@ use crate::decide::Core;
 use crate::journal::Millis;
 use crate::state::AttemptKey;
 
-/// A step at this moment. A tick is a message that the coordinator sends to itself through the broker once a second
-/// (P8).
+/// A step's current scheduling status, which the journal does not record. Some times are in ticks. A tick is a message
+/// that the coordinator sends to itself through the broker once a second (P8).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiveStep {
     /// The time of the request.
     pub now_ms: Millis,
-    /// What the step waits for, unless a worker has it.
+    /// What the step is waiting for. `None` once a worker has accepted the step.
     pub waits: Option<WaitsFor>,
     /// Live workers of the step's pool.
     pub workers: u32,
@@ -21,17 +22,18 @@ pub struct LiveStep {
     pub slots_free: u32,
     /// The number of unclaimed jobs ahead of the step's job in the queue.
     pub queue_before: Option<u64>,
-    /// Set if the step's job left the queue unclaimed: the number of ticks until the job counts as lost (P6).
+    /// If the step's job has left the queue but no worker has accepted it, the number of ticks until the job counts as
+    /// lost (P6).
     pub gone_in_ticks: Option<u64>,
     /// Ticks since the last heartbeat of the attempt's owner.
     pub owner_silent_ticks: u64,
     /// The length of a lease.
     pub lease_ticks: u64,
-    /// P15: the step's output fills its share of the worker's disk.
+    /// P15: whether the step's buffered output has used up the disk space that the worker allows it.
     pub output_full: bool,
     /// The step's worker has claimed it, and waits until other steps free enough memory, CPUs or GPUs.
     pub needs_room: bool,
-    /// P20: the step's parent's files are there, but no live worker can use or rebuild them.
+    /// P20: set if the parent step's files still exist, but no live worker can use or rebuild them.
     pub reach: Option<Reach>,
 }
 
@@ -47,7 +49,7 @@ pub struct Reach {
 }
 
 impl Core {
-    /// What is known of a step now; `None` if it is unknown or its run was forgotten.
+    /// Returns a step's current scheduling status. `None` if the step does not exist or its run is no longer in memory.
     pub fn present(&self, id: RunId, execution: ExecutionId, now: Millis) -> Option<LiveStep> {
         let run = self.state.runs.get(&id)?;
         let index = run.find(&execution)?;

@@ -56,7 +56,7 @@ impl Missing {
         }
     }
 
-    /// The line that stands in the log in place of what is missing.
+    /// The placeholder line that is shown in a log where output is missing.
     pub fn log_text(self) -> String {
         format!("… {}", self.sentence())
     }

@@ -56,11 +56,12 @@ pub struct RunSummary {
     pub outcome: Option<RunOutcome>,
     /// Whether the run is being cancelled.
     pub cancelling: bool,
-    /// The run is settled, but a command of it still runs because steps of other runs will reuse its result (P26).
-    /// Streams do not wait for that command.
+    /// Whether the run has finished but one of its commands is still running, because steps of other runs will reuse
+    /// the result (P26). The API's streams end without waiting for that command.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detached: bool,
-    /// The run is not settled, and the `longshore run` or `longshore up` that worked on it has ended.
+    /// Whether the run was left unfinished because the `longshore run` or `longshore up` process that executed it has
+    /// exited.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
     /// The number of steps in the run. The JSON field is not called `steps`, because [`RunView`] uses that name for its
@@ -84,7 +85,7 @@ impl RunSummary {
     }
 }
 
-/// A run with its steps, in the pipeline's order; then the instances of computed matrices.
+/// A run with its steps. The steps are in the pipeline's order, followed by the instances of computed matrices.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunView {
     /// The run's summary, as in the list of runs.
@@ -108,7 +109,7 @@ pub struct StepView {
     /// Whether the user cancelled this step and it is not settled yet.
     #[serde(default)]
     pub cancelling: bool,
-    /// Set while the step waits for a person's approval: what they are asked, or an empty text.
+    /// The question for the approver, which can be empty. Set only while the step is waiting for approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaits_approval: Option<String>,
     /// Whether the step failed, and its `allow_failure` lets that count as a pass.
@@ -124,7 +125,7 @@ pub struct StepView {
     /// Rebuilds of the step's files after they were lost (P20). Rebuilds do not affect the other fields.
     #[serde(default, rename = "remakes")]
     pub rebuilds: Vec<RebuildView>,
-    /// The step's rows, if it has `for_each` or continues a step that has.
+    /// A summary of the step's data set rows. Set if the step or one of its ancestors has `for_each`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows: Option<Box<RowsView>>,
 }
@@ -143,8 +144,8 @@ pub struct RebuildView {
     pub name: StepName,
     /// The rebuild's own execution.
     pub execution: ExecutionId,
-    /// Why the files were lost. `None` if they were deleted as unneeded, and became necessary again when a later step's
-    /// files were lost.
+    /// Why the files were lost. `None` if they were deleted on purpose, and were then needed again to rebuild a later
+    /// step's files.
     pub because: Option<String>,
     /// What the rebuild is doing now.
     pub phase: StepPhase,
@@ -158,7 +159,7 @@ pub struct RebuildView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StepPhase {
-    /// The step is waiting for other steps, its turn, or the backoff of a retry.
+    /// The step is waiting for its dependencies, for room on a job queue, or for the backoff before a retry.
     Waiting,
     /// The step is waiting for a worker: its job is on a queue.
     Queued,
@@ -187,21 +188,23 @@ pub struct AttemptView {
     pub started_at_ms: Option<Millis>,
     /// When the attempt ended.
     pub ended_at_ms: Option<Millis>,
-    /// How the attempt ended. `None` also if its job reached no worker or was withdrawn.
+    /// How the attempt ended. `None` if it has not ended, if its job never reached a worker, or if its job was
+    /// withdrawn.
     pub outcome: Option<Outcome>,
     /// The snapshot of the attempt's files.
     pub snapshot: Option<SnapshotId>,
-    /// Whether the attempt's container was parked, so that a child could continue in it.
+    /// Whether the attempt's container was kept, so that a child could continue in it.
     #[serde(default)]
     pub parked: bool,
     /// The final length of each output stream, once known.
     pub output: Option<Offsets>,
     /// How long each phase took.
     pub phases: Option<Phases>,
-    /// What the attempt's command used, if a supervisor could measure it.
+    /// The resources that the attempt's command used, if the supervisor process in its container could measure them.
     #[serde(default)]
     pub usage: Option<Usage>,
-    /// The limits that the attempt hit, and the hosts that it asked its proxy for.
+    /// The resource limits that the attempt reached, and the hosts that it tried to contact through the worker's
+    /// network proxy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed: Option<Box<Observed>>,
     /// What the attempt's test reports say.
@@ -212,7 +215,7 @@ pub struct AttemptView {
     /// The step with the same cache key that ran the command instead of this attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
-    /// For a row: where its container came from.
+    /// Whether the attempt's container was new or reused. Set only for data set rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_use: Option<ContainerUse>,
 }
@@ -231,7 +234,7 @@ pub struct WorkerView {
     pub pool: PoolName,
     /// The worker's version, with its commit after a `+` if that is known.
     pub version: String,
-    /// What the worker can do: `transfers`, `features`, `chained_builds`. Empty from older coordinators.
+    /// What the worker can do: `transfers`, `features`, `chained_builds`. Older coordinators leave this empty.
     #[serde(default)]
     pub capabilities: Capabilities,
     /// How many steps the worker runs at the same time.
@@ -241,7 +244,7 @@ pub struct WorkerView {
     pub capacity: Capacity,
     /// How many slots are free, as last reported.
     pub slots_free: u32,
-    /// How many attempts the worker has claimed and not finished. `None` from older coordinators.
+    /// How many attempts the worker has claimed and not finished. Older coordinators do not report this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<u32>,
     /// How many sandboxes the worker has in addition to its running attempts, if any.
@@ -253,10 +256,10 @@ pub struct WorkerView {
     pub silent_ticks: u32,
     /// The snapshots on the worker's Engine.
     pub snapshots: u32,
-    /// The worker's parked containers.
+    /// The number of containers that the worker is keeping for child steps to reuse.
     #[serde(default)]
     pub parked: u32,
-    /// Free bytes on the worker's Engine's disk, if it can see them.
+    /// The free space on the disk of the worker's Docker Engine, if the worker can measure it.
     pub disk_free_bytes: Option<u64>,
     /// Whether the worker takes no steps because its Docker Engine's disk is nearly full.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -9,8 +9,8 @@ use crate::journal::{Counted, Earlier, Verdict};
 use crate::state::{AttemptState, member_of};
 
 impl Core {
-    /// The view of a row's step, by its index. `None` for any other step. The caller adds its [last
-    /// line](RowView::last_line).
+    /// Builds the view of the step at `index`, or returns `None` if that step does not belong to a data set row. The
+    /// caller fills in the [last line of output](RowView::last_line).
     pub fn row_view(&self, run: RunId, index: usize) -> Option<RowView> {
         let run = self.state.runs.get(&run)?;
         let step = run.steps.get(index)?;
@@ -39,7 +39,7 @@ impl Core {
 }
 
 impl RowView {
-    /// The parts of the row's result that a retry needs. `None` while the row is open.
+    /// The parts of the row's result that a retry needs. `None` if the row has not finished.
     pub fn as_earlier(&self) -> Option<Earlier> {
         let attempts = &self.view.attempts;
         let container = attempts.last().and_then(|attempt| attempt.container_use);

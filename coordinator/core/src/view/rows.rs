@@ -17,52 +17,56 @@ pub struct RowsView {
     pub head: StepName,
     /// How often each row runs.
     pub repeat: u32,
-    /// The share of the step's scored rows that must pass, 0 to 100.
+    /// The percentage of the step's rows that must pass, 0 to 100. Only rows that passed or failed are counted.
     pub min_passed_percent: f64,
-    /// Rows times repeats. `None` until the rows are read.
+    /// The number of rows multiplied by the number of repeats. `None` until the rows are read.
     pub total: Option<u64>,
     /// Where the rows are stored. `None` until the rows are read.
     pub data: Option<RowData>,
-    /// The rows that have a result. Once the step is settled, all others were cancelled or skipped with it.
+    /// Counts of the rows that have a result. If the step has finished, any rows not counted here were cancelled or
+    /// skipped along with the step.
     pub counts: RowCounts,
     /// The rows that have begun, and have no result yet.
     pub open: u64,
-    /// When the first row began, since the run was submitted or last retried.
+    /// When the first row began. This is reset when the user retries the run.
     pub began_at_ms: Option<Millis>,
     /// The number of results since `began_at_ms`.
     pub done: u64,
-    /// The number of rows that still need a result, including the open rows.
+    /// The number of rows that still need a result, including the rows in progress.
     pub left: u64,
 }
 
-/// One repeat of one row in one step, from when it begins.
+/// The status of one data set row in one step. Each repeat of a row has its own view, which exists once the row has
+/// begun.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RowView {
     /// The pipeline step that this row runs for.
     pub of: StepName,
-    /// Which row.
+    /// The row's number and repeat number.
     #[serde(flatten)]
     pub id: RowId,
     /// The row's key.
     pub key: String,
-    /// Where the row's line begins in the [rows as they run](RowData::in_running_order).
+    /// The byte offset of the row's line in the [blob that lists the rows in running order](RowData::in_running_order).
     pub offset: u64,
-    /// The row's short fields that are not lists or objects: what results are grouped by.
+    /// The row's short scalar fields, by which results can be grouped.
     pub fields: BTreeMap<String, serde_json::Value>,
-    /// How the row counts. `None` while it is open.
+    /// The category of the row's result, such as passed or failed. `None` while the row is in progress.
     pub verdict: Option<Verdict>,
     /// The host of the worker that had the row's last attempt.
     pub host: Option<String>,
     /// The row's attempts before the user last retried it.
     pub earlier_attempts: u32,
-    /// Whether the row passed after it had failed, by a `retry` rule or the user's retry.
+    /// Whether the row failed at first and passed on a retry. The retry can come from a `retry` rule or from the user.
     pub flaky: bool,
-    /// Whether the row got another try after a failure, however that ended. Absent before format 12.
+    /// Whether the row was retried after a failure, regardless of the retry's outcome. Results stored before format 12
+    /// lack this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tried_again: bool,
     /// The hosts on which the row's attempts ended as `infra`, once for each attempt.
     pub infra_hosts: Vec<String>,
-    /// If the row did not pass: the last line that it printed, on stderr if there is one. Cut to 200 bytes.
+    /// The last line that the row wrote to stderr, or else to stdout, cut to 200 bytes. Set only if the row did not
+    /// pass.
     pub last_line: Option<String>,
     /// The fields that every step has. The step's name is [`RowId::name`].
     pub view: StepView,

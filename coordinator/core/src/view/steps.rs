@@ -22,8 +22,8 @@ impl Core {
         Some(RunView { summary: summary(run, state), steps })
     }
 
-    /// One step of a run, by its index. Rebuilds have no view of their own, and the steps of rows have [their own
-    /// view](Self::row_view).
+    /// Builds the view of the step at `index`. Returns `None` for a rebuild, and for a step of a data set row, which
+    /// has a [row view](Self::row_view) instead.
     pub fn step_view(&self, run: RunId, index: usize) -> Option<StepView> {
         let run = self.state.runs.get(&run)?;
         run.steps.listed.get(index)?.rebuild_of.is_none().then(|| step_view(run, index))
@@ -90,7 +90,7 @@ impl Core {
         view.collect()
     }
 
-    /// What the workers have claimed and not finished, by worker.
+    /// The steps that workers have accepted and not yet finished, ordered by worker.
     pub fn running(&self) -> impl Iterator<Item = RunningStep> {
         self.state.workers.iter().flat_map(move |(id, worker)| {
             worker.owned.keys().filter(|key| !self.is_live_sandbox(**key)).map(move |key| {

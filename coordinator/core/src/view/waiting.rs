@@ -12,9 +12,9 @@ use crate::state::{Run, Stage, is_of_row};
 /// The next thing that a step waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitsFor {
-    /// Steps that have not passed.
+    /// The step is waiting for these dependencies to pass.
     Steps(Vec<StepName>),
-    /// The end of an older run of the step's concurrency group.
+    /// The step is waiting for an older run in the same concurrency group to end.
     Run(RunId),
     /// A person's approval.
     Approval,
@@ -23,56 +23,56 @@ pub enum WaitsFor {
         /// The backoff's end, in milliseconds since the Unix epoch.
         until_ms: Millis,
     },
-    /// A rebuild of the step's parent's lost files (P20).
+    /// The step is waiting for its parent's lost files to be rebuilt (P20).
     Rebuild {
         /// The step's parent.
         of: StepName,
     },
-    /// A worker that has the step's parent's files, or could rebuild them.
+    /// The step is waiting for a worker that has its parent's files or could rebuild them.
     Files {
         /// The step's parent.
         of: StepName,
         /// The worker that had the files last.
         worker: WorkerId,
     },
-    /// The transfer of the step's starting files to a host of its pool (P23).
+    /// The step is waiting for the files that it starts from to be transferred to a host of its pool (P23).
     Transfer,
-    /// A worker's answer to the request to resolve the step's image (P24).
+    /// The step is waiting for a worker to resolve its image name (P24).
     Image {
         /// The name.
         reference: String,
     },
-    /// The end of a registry's limit on the rate of pulls (P24).
+    /// The step is waiting for a registry's rate limit on pulls to end (P24).
     Registry {
         /// The registry's host.
         registry: String,
         /// The seconds until a worker tries a pull again.
         probe_in_secs: u64,
     },
-    /// A place in the step's concurrency group.
+    /// The step is waiting for a free place in its concurrency group.
     Group {
         /// The group's name.
         group: String,
         /// The group's limit for this step.
         max: u32,
-        /// The steps that hold a place, until their attempts have ended (P11).
+        /// The steps that occupy the group's places. Each keeps its place until its attempt has ended (P11).
         held_by: Vec<(RunId, StepName)>,
         /// The number of steps that wait ahead of this step.
         before: usize,
     },
-    /// A worker of the step's pool: none is alive.
+    /// The step is waiting because its pool has no live worker.
     Worker {
         /// The pool.
         pool: PoolName,
     },
-    /// A worker of the step's pool that has what its run needs (P28).
+    /// The step is waiting because no worker of its pool has the capabilities that its run needs (P28).
     AbleWorker {
         /// The pool.
         pool: PoolName,
         /// What the workers lack.
         lacking: Capabilities,
     },
-    /// A worker of the step's pool with enough GPUs.
+    /// The step is waiting because no worker of its pool has enough GPUs.
     Gpus {
         /// The pool.
         pool: PoolName,
@@ -81,14 +81,15 @@ pub enum WaitsFor {
         /// The most GPUs that any worker has.
         most: u32,
     },
-    /// Free memory, CPUs or GPUs. No suitable worker has enough for this step, or for a step ahead of it.
+    /// The step is waiting for memory, CPUs or GPUs. No suitable worker has enough for this step, or for a step ahead
+    /// of it.
     Room {
         /// What the step needs.
         size: Size,
         /// The worker that reserves resources for the step, if the step is first in line.
         kept_by: Option<WorkerId>,
     },
-    /// The step's turn: the queues that it could go to are full.
+    /// The step is waiting to be dispatched, because all job queues that it could go to are full.
     Turn {
         /// The pool.
         pool: PoolName,
@@ -101,12 +102,12 @@ pub enum WaitsFor {
         /// The step's priority: within a tenant, the highest goes first.
         priority: i32,
     },
-    /// A worker that claims the step's job, which is on this queue.
+    /// The step's job is on this queue, and is waiting for a worker to accept it.
     Claim(JobQueue),
 }
 
 impl Core {
-    /// What a step waits for. `None` if a worker has it, or it is settled.
+    /// What a step is waiting for. `None` if a worker has accepted the step, or if the step has finished.
     pub fn waits_for(&self, id: RunId, index: usize) -> Option<WaitsFor> {
         let run = self.state.runs.get(&id)?;
         let step = run.steps.get(index)?;
@@ -174,7 +175,8 @@ impl Core {
         Some(WaitsFor::Backoff { until_ms: not_before })
     }
 
-    /// For a step with rows: the registry that one of its open rows waits for.
+    /// If one of a step's data set rows is waiting for a rate-limited registry, returns that as the step's reason for
+    /// waiting.
     pub(super) fn registry_awaited_by_rows(&self, run: &Run, index: usize) -> Option<WaitsFor> {
         run.rows.head_of(index)?;
         let waiting = run.steps.of_rows.iter().filter(|(_, row)| matches!(row.stage, Stage::Waiting { .. }));
@@ -196,7 +198,7 @@ impl Core {
         (keeper.is_some() || fits_nowhere).then(|| WaitsFor::Room { size, kept_by: keeper.filter(is_own).cloned() })
     }
 
-    /// What a ready step is waiting for when other steps go first. `None` if the step is not waiting in line.
+    /// Explains the wait of a step that is ready but has not been dispatched yet. `None` for any other step.
     fn waits_for_turn(&self, id: RunId, index: usize) -> Option<WaitsFor> {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);

@@ -6,14 +6,14 @@ use longshore_protocol::{PoolName, WorkerId};
 use super::words::{self, list};
 use crate::journal::CacheLook;
 
-/// A sentence about a missed cache key. `look` says which workers were asked; there is none if the coordinator
-/// looked for a record.
+/// Builds the sentence that explains a cache miss. `look` lists the workers whose local caches were considered. It is
+/// `None` if the coordinator looked in its own cache records instead.
 pub(super) fn missed(key: &str, look: Option<&CacheLook>, owner: Option<&WorkerId>, pool: &PoolName) -> String {
     let reason = look.map(|look| format!(": {}", reason(look, owner, pool))).unwrap_or_default();
     format!("no snapshot was found for its cache key {key}{reason}")
 }
 
-/// A sentence about a cache miss of a step that is cached by its content.
+/// Builds the sentence that explains a cache miss for a step without an explicit `cache.key`.
 pub(super) fn no_result(step: &PlannedStep) -> String {
     let rule = step.cache.as_ref();
     let content = if rule.is_some_and(|rule| !rule.files.is_empty()) { "`files`" } else { "sources" };

@@ -31,7 +31,8 @@ pub(super) fn charge(end: &End) -> Option<Charge> {
     }
 }
 
-/// A sentence about the end of an attempt. `after` is ` after 3 s` if its command had started.
+/// Builds the sentence that says how an attempt ended. `after` is a phrase such as ` after 3 s` if the attempt's
+/// command had started.
 pub(super) fn sentence(end: &End, attempt: Attempt, owner: Option<&WorkerId>, after: &str) -> String {
     let on = owner.map(|owner| format!(" on {}", words::worker(owner))).unwrap_or_default();
     let text = match end {

@@ -51,7 +51,7 @@ pub struct Why {
 pub struct TimelineEntry {
     /// When the entry was journalled.
     pub at_ms: Millis,
-    /// What the entry is about, for programs.
+    /// A machine-readable category for the entry.
     pub about: About,
     /// The attempt, if the entry is about one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -70,7 +70,7 @@ pub struct TimelineEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum About {
-    /// The run was submitted or reopened.
+    /// The run was submitted, or the user retried it.
     Asked,
     /// The steps that the step waits for.
     Waits,
@@ -100,11 +100,12 @@ pub enum About {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Charge {
-    /// The limit on infrastructure retries, because the step did nothing wrong (promise 5).
+    /// The attempt counts against the limit on infrastructure retries, because the failure was not the step's fault
+    /// (promise 5).
     Fleet,
-    /// The user's `retry` rule, because the command failed.
+    /// The attempt counts against the user's `retry` rule, because the command failed.
     User,
-    /// No retry limit.
+    /// The attempt counts against no retry limit.
     Nobody,
 }
 

@@ -5,8 +5,8 @@ use super::timeline::Timeline;
 use super::words::{self, counted, list, time};
 use crate::view::{LiveStep, Reach, StepPhase, WaitsFor};
 
-/// Sentences about what the step is doing now. Empty once the step is settled. Without the live core, they use only the
-/// journal.
+/// Sentences about what the step is doing now. Empty once the step is settled. If `present` is `None`, the sentences
+/// are based only on the journal.
 pub(super) fn now(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
     if let (StepPhase::Running, Some(origin)) = (timeline.phase(), timeline.follows) {
         return vec![format!("it waits for the result of {} of run {}", origin.step, origin.run)];
@@ -171,8 +171,8 @@ fn at_worker(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String>
     if present.needs_room && preparing {
         now.push("it waits there until other steps leave enough memory, processors or GPUs".to_owned());
     }
-    // Mention the silence only after a third of the lease. Heartbeats come every few seconds, so a shorter silence is
-    // normal.
+    // Mention a worker's missing heartbeats only once a third of its lease has passed. Heartbeats come every few
+    // seconds, so a shorter silence is normal.
     if present.owner_silent_ticks * 3 > present.lease_ticks {
         let left = present.lease_ticks.saturating_sub(present.owner_silent_ticks);
         now.push(format!(

@@ -7,22 +7,22 @@ use longshore_protocol::{ExecutionId, Outcome, StepName};
 use crate::journal::Entry;
 use crate::view::StepPhase;
 
-/// The progress of a run's steps, as seen by one step. Processing an entry takes the same time even if the step waits
-/// for ten thousand others.
+/// Tracks the progress of a run's steps, to show what the step being explained is waiting for. Processing an entry
+/// takes the same time even if the step waits for ten thousand others.
 #[derive(Debug, Default)]
 pub(super) struct RunProgress<'a> {
-    /// All steps except those that nothing has happened to.
+    /// The progress of each step. A step has no entry until something has happened to it.
     steps: BTreeMap<ExecutionId, Progress<'a>>,
     /// For each rebuild, the step whose files it rebuilds, and its number among that step's rebuilds.
     rebuilds: BTreeMap<ExecutionId, (ExecutionId, u32)>,
-    /// The steps that the step waits for, in its order.
+    /// The dependencies of the step being explained, in the order in which that step lists them.
     needed: Vec<ExecutionId>,
     names: BTreeMap<ExecutionId, &'a StepName>,
     /// The steps in `needed` that have not passed.
     missing: BTreeSet<ExecutionId>,
 }
 
-/// How far a step or rebuild is.
+/// The progress of a step or rebuild.
 #[derive(Clone, Debug)]
 pub(super) struct Progress<'a> {
     pub(super) phase: StepPhase,
@@ -30,7 +30,7 @@ pub(super) struct Progress<'a> {
 }
 
 impl<'a> RunProgress<'a> {
-    /// The beginning of a run, for a step that waits for these steps.
+    /// Creates the state at the start of a run. `waits_for` lists the dependencies of the step being explained.
     pub(super) fn new(waits_for: impl IntoIterator<Item = (ExecutionId, &'a StepName)>) -> Self {
         let mut progress = Self::default();
         progress.wait_for(waits_for);
@@ -76,7 +76,8 @@ impl<'a> RunProgress<'a> {
             }
             _ => return,
         };
-        // P26: an attempt can keep running after its step is settled, if other steps are waiting to reuse its result.
+        // P26: ignore the entry if the step already has its final outcome. An attempt can outlive its step if other
+        // steps are waiting to reuse its result.
         if !self.is_settled(*execution) {
             self.steps.entry(*execution).or_insert_with(Progress::none).phase = phase;
         }
@@ -90,8 +91,8 @@ impl<'a> RunProgress<'a> {
         self.of(execution).phase == StepPhase::Settled
     }
 
-    /// The dependencies that are not settled yet. Settled ones are left out even if they failed: a step that is still
-    /// waiting does not need them to pass.
+    /// The dependencies that have not finished yet. Failed dependencies are left out too: if the step needed them to
+    /// pass, it would no longer be waiting.
     pub(super) fn missing(&self) -> impl Iterator<Item = (&'a StepName, Progress<'a>)> {
         let missing = self.needed.iter().filter(|execution| !self.is_settled(**execution));
         missing.map(|execution| (self.names[execution], self.of(*execution)))
@@ -107,7 +108,7 @@ impl<'a> RunProgress<'a> {
         self.names.get(&execution).copied()
     }
 
-    /// The step whose files a rebuild rebuilds, and the rebuild's number. `None` if it is not a rebuild.
+    /// If `execution` is a rebuild of lost files, returns the original step and the rebuild's number.
     pub(super) fn rebuild(&self, execution: ExecutionId) -> Option<(ExecutionId, u32)> {
         self.rebuilds.get(&execution).copied()
     }

@@ -9,7 +9,8 @@ use crate::journal::{Entry, Millis};
 
 impl<'a> Timeline<'a> {
     pub(super) fn follow_shared(&mut self, at: Millis, entry: &'a Entry) {
-        // Transfers for siblings are irrelevant to a step that a worker already has, or that has ended.
+        // Report a transfer only while this step is waiting. Once the step has an attempt or has ended, transfers of
+        // the same files are for other steps.
         let waits = self.attempt.is_none() && self.outcome().is_none();
         match (entry, &self.step.parent) {
             (Entry::Transferred { execution: Some(of), worker, transfer, .. }, _)

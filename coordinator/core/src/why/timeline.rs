@@ -98,7 +98,8 @@ impl<'a> Timeline<'a> {
         name: &StepName,
         at: Millis,
     ) -> Self {
-        // The step that a name in the pipeline means: the one of the same row, if there is one.
+        // Resolves a step name from the pipeline. Prefers that step's instance for the same data set row, if there is
+        // one.
         let meant = |name: &'a StepName| {
             let of_row = row.and_then(|row| row.steps.iter().find(|step| step.name == row.id().name(name)));
             of_row.map_or_else(|| (ExecutionId::of_step(run, name), name), |step| (step.execution, &step.name))
@@ -145,7 +146,7 @@ impl<'a> Timeline<'a> {
         self.progress.missing().collect()
     }
 
-    /// The name of the unfinished rebuild of the step's parent's files.
+    /// The name of the rebuild that is currently restoring the parent step's files, if any.
     pub(super) fn rebuild_of_parent(&self) -> Option<String> {
         let rebuild = self.progress.rebuilds_of(self.parent?).find(|rebuild| !self.progress.is_settled(*rebuild))?;
         Some(self.name_of(rebuild))
@@ -321,7 +322,8 @@ impl<'a> Timeline<'a> {
             NotPassed::NotRun => "missing",
         };
         let which = match only {
-            // The second pattern is how a plain retry is journalled in a run with failed rows.
+            // Both patterns mean a retry without a filter. In a run with failed data set rows, the journal records such
+            // a retry as `[Infra, NotRun]`.
             [] | [NotPassed::Infra, NotPassed::NotRun] => "it".to_owned(),
             only => format!("the {} steps and those that need them", list(only.iter().map(word))),
         };

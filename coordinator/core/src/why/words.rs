@@ -45,7 +45,7 @@ pub(super) fn queue(queue: &JobQueue) -> String {
     }
 }
 
-/// What a step or attempt did at its end: `failed with exit status 1`.
+/// Describes an outcome as a verb phrase, such as `failed with exit status 1`.
 pub(super) fn ended(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Passed => "passed".to_owned(),

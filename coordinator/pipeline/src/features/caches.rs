@@ -1,4 +1,4 @@
-//! `caches`: directories that stay on the host.
+//! The pipeline key `caches`: directories that are mounted into a step and persist on the host afterwards.
 
 use longshore_protocol::features::CacheDir;
 use schemars::JsonSchema;

@@ -1,4 +1,5 @@
-//! `for_each`: the rows of a step. The resolver finds the step that writes them, and the fields that templates use.
+//! The pipeline key `for_each`, which runs a step once for each row of a data set. The resolver, not this module, finds
+//! the step that produces the data set and the fields that templates use.
 
 use longshore_protocol::StepName;
 use schemars::JsonSchema;
@@ -16,14 +17,15 @@ use crate::syntax::tree::Node;
 /// The maximum number of required fields. There is a limit because every row is searched for every field.
 const FIELDS_MAX: usize = 1000;
 
-/// The maximum number of selected row keys, which is more than fits on a command line. The keys stay in memory with the
-/// run.
+/// The maximum number of row keys that a user can select to run. It is more than fits on a command line. A limit is
+/// needed because the keys stay in memory with the run.
 const ONLY_KEYS_MAX: usize = 10_000;
 
 /// The value of `for_each`: a file name, or a mapping with all settings.
 pub(crate) type RawForEach = Either<String, RawRows>;
 
-/// The rows of a step: `file`, `range`, or `step` and `file`.
+/// The long form of `for_each`. The rows come from a `file`, from a `range`, or from a `file` in the outputs of another
+/// `step`.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawRows {

@@ -46,8 +46,8 @@ fn output(pattern: &str) -> Check {
     Pattern::parse(pattern).map(drop)
 }
 
-/// Checks an output pattern. Also rejects syntax that other tools expand but Longshore does not, because such a pattern
-/// would match nothing after the command has run.
+/// Checks a pattern in `outputs`. Also rejects pattern syntax that only other tools support. Such a pattern would match
+/// nothing, and the user would find out only after the command has run.
 pub(super) fn written_output(pattern: &str) -> Check {
     output(pattern)?;
     let has_choice =

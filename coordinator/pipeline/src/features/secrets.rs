@@ -1,4 +1,4 @@
-//! `secrets`: names whose values a command gets as variables or files.
+//! The pipeline key `secrets`: the secrets that a command receives as environment variables or files.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -39,7 +39,7 @@ const ULIMITS: [&str; 15] = [
     "stack",
 ];
 
-/// Limits of a container; by default those of its host.
+/// A container's resource limits. By default, a container is limited only by its host.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawResources {
@@ -80,7 +80,8 @@ impl RawResources {
 /// The limits of a container that have been read so far.
 pub(crate) struct Limits {
     pub(crate) known: RowLimits,
-    /// The limits that depend on the row. `None` if the container belongs to a service rather than a step.
+    /// The limits whose values come from a data set row's fields. `None` if the container belongs to a service rather
+    /// than a step.
     pub(crate) by_row: Option<BTreeMap<Limit, Template>>,
 }
 
@@ -128,8 +129,8 @@ pub(crate) fn read(
     for (at, &(raw, node)) in layers.iter().enumerate() {
         let place = |key| node.and_then(|node| node.get(key));
         let is_overridden = |limit| layers[at + 1..].iter().any(|(later, _)| later.limits().any(|(it, _)| it == limit));
-        // Skip templates that a later layer overrides, so that a step without rows can override a template in
-        // `defaults`.
+        // Skip a templated limit if a later layer overrides it. Otherwise a template in `defaults` that uses `row`
+        // would be an error in a step without rows, even if that step sets its own limit.
         for (limit, text) in raw.limits().filter(|(limit, text)| !text.contains(OPEN) || !is_overridden(*limit)) {
             valid &= limits.read(reader, limit, text, place(limit.key()), values).is_some();
         }
@@ -166,7 +167,7 @@ pub(crate) fn check(shape: &Shape) -> Check {
     shape.tmpfs.keys().try_for_each(|path| mount_point("the tmpfs", path))?;
     shape.ulimits.iter().try_for_each(|(name, limit)| ulimit(name, *limit))?;
     unique("two mounts have the path", shape.mount_points().map(|path| path.trim_end_matches('/')))?;
-    // With the same cache key twice, the step would wait for its own lock.
+    // Reject two caches with the same key, because the step would wait for a lock that it already holds.
     unique("two caches have the key", shape.caches.iter().map(|cache| &*cache.key))
 }
 

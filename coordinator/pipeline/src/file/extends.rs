@@ -21,7 +21,7 @@ const CHOICES: [[&str; 2]; 2] = [["image", "from"], ["run", "command"]];
 
 struct Bases<'a> {
     by_name: HashMap<&'a str, &'a Node>,
-    /// The total size of all copies made so far.
+    /// The total size of the values that `extends` has copied into steps so far.
     bytes: usize,
 }
 
@@ -118,8 +118,8 @@ fn merge(base: Node, mut own: Node, is_flat: bool) -> Node {
             _ => {}
         }
     }
-    // In a mapping that is not flat, the own keys stay first, because errors about the whole mapping point at its first
-    // key.
+    // Put inherited keys first only in flat mappings such as `env`. Elsewhere the mapping's own keys stay first,
+    // because errors about the whole mapping point at its first key.
     let at = if is_flat { 0 } else { entries.len() };
     entries.splice(at..at, others);
     own

@@ -9,7 +9,7 @@ use crate::limits::FILE_BYTES_MAX;
 use crate::submission::Checkout;
 use crate::syntax::tree::{self, ALIASED_BYTES_MAX, Node, Value};
 
-/// The maximum number of included files. Each file must be read, and may itself include as many files again.
+/// The maximum number of included files. A limit is needed because each included file can include more files.
 const FILES_MAX: usize = 100;
 
 /// The keys that an included file may have. A pipeline's triggers and name are read only from its main file.

@@ -260,7 +260,7 @@ pub(crate) struct RawSource {
     pub(crate) target: String,
 }
 
-/// Whether a step is cached, or how.
+/// The value of `cache`: a boolean, or detailed settings.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum RawCache {
@@ -386,7 +386,8 @@ impl Transform for NoNull {
                 let only = only.as_object().cloned().unwrap_or_default();
                 schema.remove("anyOf");
                 for (key, value) in only {
-                    // The description at the key is more specific than that of the type.
+                    // Do not overwrite what the field's schema already has. A field's description is more specific than
+                    // its type's.
                     if schema.get(&key).is_none() {
                         schema.insert(key, value);
                     }

@@ -50,8 +50,8 @@ fn keys_of(root: Node, diagnostics: &mut Diagnostics) -> Option<(RawPipeline, No
     diagnostics.end_of_shape();
     match RawPipeline::deserialize(value?) {
         Ok(raw) => Some((raw.with_normalized_names(), root)),
-        // The value fits the schema of these very types, so one of them disagrees with its own schema. That is a bug,
-        // but it is still reported as an error with a location rather than a panic.
+        // This should not happen, because the value has passed the schema that was generated from these types. If it
+        // does, that is a bug, but report it as an error with a location rather than panicking.
         Err(error) => {
             diagnostics.add(Diagnostic::new(error.to_string()).at(root.head(), "in this file"));
             None

@@ -1,4 +1,5 @@
-//! The mappings below the [keys](super::keys) that belong to no [feature](crate::features).
+//! The types of the nested mappings in a pipeline file's [keys](super::keys), except those that a
+//! [feature](crate::features) module defines.
 
 use indexmap::IndexMap;
 use schemars::JsonSchema;

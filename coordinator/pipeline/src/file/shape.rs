@@ -14,7 +14,7 @@ pub(super) fn shape(root: &Node, diagnostics: &mut Diagnostics) -> Option<Json> 
     node(root, keys::schema(), "the pipeline", diagnostics)
 }
 
-/// `what` names the node in messages, for example `` `needs` ``.
+/// Checks one node against its schema. `what` is the node's name in error messages.
 pub(crate) fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
     if let Some(words) = words(schema) {
         return word(node, &words, what, diagnostics);
@@ -153,7 +153,7 @@ fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnost
     None
 }
 
-/// What to write instead of a value of the wrong kind.
+/// A hint that tells the user what to write instead of a value of the wrong type.
 fn hint(node: &Node, wanted: &str, what: &str) -> Option<String> {
     let text = node.text();
     Some(match (wanted, node.kind()) {
@@ -210,7 +210,8 @@ fn kinds(schema: &Json) -> Vec<&str> {
     }
 }
 
-/// The words of an enumeration: `enum`, or `oneOf` with a `const` for each word that has a description.
+/// Returns the allowed values if the schema is an enumeration. They are listed under `enum`, or as `const` entries
+/// under `oneOf` if they have descriptions.
 fn words(schema: &Json) -> Option<Vec<&str>> {
     if let Some(words) = schema["enum"].as_array() {
         return words.iter().map(Json::as_str).collect();

@@ -17,7 +17,7 @@ impl Texts {
 
     /// Appends a file, and returns the offset at which it begins.
     pub(super) fn add(&mut self, name: &str, text: &str) -> usize {
-        // Separate the files, because an error can also point at the end of a file.
+        // Put a gap between files, so that an error at the very end of one file is not attributed to the next.
         self.all.push_str("\n\n");
         let start = self.all.len();
         self.files.push((start, name.to_owned()));
@@ -66,7 +66,7 @@ impl SourceCode for Texts {
     }
 }
 
-/// The byte-order mark that Windows writes does not count for lines and columns.
+/// Strips the byte-order mark that Windows editors write, so that it does not affect line and column numbers.
 pub(crate) fn without_mark(text: &str) -> &str {
     text.strip_prefix('\u{feff}').unwrap_or(text)
 }

@@ -10,8 +10,8 @@ use crate::syntax::tree::Entry;
 /// The hint that explains how to write a script.
 pub(super) const RUN: &str = "put shell commands under `run: |`, one per line";
 
-/// Each entry has the names that other tools use for one of our keys (in lower case, with `_` for `-`), then our key,
-/// and then a hint if the key's name alone is not enough.
+/// Maps other CI tools' key names to ours. Each entry holds their names (in lower case, with `_` for `-`), our key, and
+/// an optional hint.
 const OTHER_NAMES: [(&[&str], &str, Option<&str>); 32] = [
     (&["uses", "plugins"], "run", Some("there are no actions: an `image` brings the tools, and `run` calls them")),
     (&["stage"], "needs", Some("there are no stages: put the steps to wait for under `needs`")),

@@ -218,7 +218,8 @@ fn binary(operator: BinOpKind, left: Side<'_>, right: Side<'_>) -> Checked {
         Lt | Lte | Gt | Gte => ordered(left, right).map(|()| Kinds::of(Bool)),
         In => comparable(left, Side { expression: right.expression, kinds: &right.kinds.entry() })
             .map(|()| Kinds::of(Bool)),
-        // This is the idiom `CONDITION and "a" or "b"`.
+        // In the idiom `CONDITION and "a" or "b"`, only the right side of `and` can become the result, so use its
+        // types.
         ScAnd if !left.kinds.may_be_text() => Ok(right.kinds.clone()),
         ScAnd | ScOr => Ok(both()),
         Concat => Ok(Kinds::of(if has_word { Word } else { Text })),
@@ -286,7 +287,7 @@ fn variable<'a>(expression: &Expr<'a>) -> Option<&'a str> {
     if let Expr::Var(variable) = expression { Some(variable.id) } else { None }
 }
 
-/// The `a` of `a.b` and `a["b"]`.
+/// For a field access such as `a.b` or `a["b"]`, returns the expression `a`.
 fn owner<'e, 'a>(expression: &'e Expr<'a>) -> Option<&'e Expr<'a>> {
     match expression {
         Expr::GetAttr(get) => Some(&get.expr),

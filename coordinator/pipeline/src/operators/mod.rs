@@ -30,18 +30,18 @@ const UNLESS_FALSE: &str = "_unless_false";
 /// The filter that turns the `none` from [`UNLESS_OFF`] back into the string `false`.
 const OR_FALSE: &str = "_or_false";
 
-/// The name of the filter [`listed`], the only expensive one of the filters that rewritten expressions use.
+/// The name of the filter [`listed`], which parses a JSON list. It is the only expensive filter that rewriting inserts.
 pub(super) const LISTED: &str = "_listed";
 
-/// Why an expression could give a different result from what its reader expects.
+/// The reason why an expression is rejected: it could give a different result from what its author expects.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) message: String,
     pub(super) hint: &'static str,
 }
 
-/// The code to evaluate in place of `code`. `context` holds the parameters, which are the only values that can have
-/// types other than string.
+/// Checks an expression, and rewrites it so that its operators treat strings as users expect. `context` holds the
+/// parameters, which are the only values that can have types other than string.
 pub(super) fn translate(code: &str, context: &Value, is_condition: bool) -> Result<String, Refusal> {
     // A syntax error is reported later, when the expression is evaluated.
     let Ok(expression) = parse_expr(code) else { return Ok(code.to_owned()) };

@@ -10,7 +10,8 @@ enum Use {
     Value,
     /// Only the truth value of the subexpression matters.
     Condition,
-    /// The left side of `or "a text"`. The fallback replaces only an empty string.
+    /// The subexpression is the left side of `or "some text"`. There, the fallback text is used only if the left side
+    /// is an empty string.
     BeforeFallback,
 }
 
@@ -88,7 +89,8 @@ impl Writer {
                 let filter = match (used, op) {
                     (Use::Condition, _) => TRUTH,
                     (_, BinOpKind::ScAnd) => UNLESS_OFF,
-                    // `a or b` may choose between two numbers, and 0 is a valid choice.
+                    // Do not treat the string `0` as false here, because `a or b` may choose between two numbers and 0
+                    // is a valid choice.
                     _ => UNLESS_FALSE,
                 };
                 (self.filtered(left, used, filter), self.operand(right, used))

@@ -45,8 +45,8 @@ impl Resolver<'_> {
     }
 }
 
-/// Passes the sources of each step with `only_files` on to its children, ahead of their own sources. `steps` must be in
-/// topological order.
+/// A step with `cache.only_files` gets only some of its source files. This adds its full sources to each of its
+/// children, before the child's own sources. `steps` must be in topological order.
 pub(crate) fn pass_on_withheld_sources(steps: &mut [PlannedStep]) {
     let mut withheld: HashMap<_, Vec<SourceDir>> = HashMap::new();
     for step in steps {

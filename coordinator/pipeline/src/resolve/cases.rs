@@ -1,5 +1,6 @@
-//! The named cases of a matrix. An instance stores only the name of its case, so only that name is used to name the
-//! instance, pair it with other instances, or exclude it. Templates can also read the case's values.
+//! Handles matrix cases, which are named sets of values under one matrix key. An instance stores only its case's name.
+//! That name is used to name the instance, to match it with other steps' instances, and to exclude it. Templates can
+//! also read the case's values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ impl Cases {
         self.0.insert(key.to_owned(), Arc::new(cases));
     }
 
-    /// The values of an instance's cases.
+    /// The values defined by the named matrix cases that this instance uses.
     pub(super) fn of<'a>(&'a self, instance: &'a Values) -> impl Iterator<Item = (&'a String, &'a String)> {
         self.0.iter().filter_map(|(key, cases)| cases.get(instance.get(key)?)).flatten()
     }

@@ -24,8 +24,8 @@ pub(super) fn expand(
     let mut count = 0;
     let mut seen = vec![false; steps.len()];
     for first in 0..steps.len() {
-        // Expand parents first. In a cycle, the walk stops at a step that was already seen. The cycle is reported
-        // later.
+        // Expand parents before their children. If the `from` chain has a cycle, the walk stops at the first repeated
+        // step, and the cycle is reported later.
         let chain = std::iter::successors(Some(first), |at| parent_of(*at));
         let chain: Vec<usize> = chain.take_while(|at| !std::mem::replace(&mut seen[*at], true)).collect();
         for at in chain.into_iter().rev() {

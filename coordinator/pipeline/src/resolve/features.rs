@@ -11,8 +11,8 @@ use crate::reader::Reader as _;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// Resolves a step's features, except its build, its network, and whether its values are read. `shape` comes from
-    /// the step's `resources`.
+    /// Resolves a step's features. Three are set elsewhere: the image build, the network, and whether other steps read
+    /// this step's values. `shape` holds the container settings from the step's `resources`.
     pub(super) fn features(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Features> {
         let defaults = &self.raw.defaults;
         let named = self.builds;

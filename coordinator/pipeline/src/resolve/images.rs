@@ -20,7 +20,8 @@ pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics
         let services = services.iter().flatten().zip(node.get("services").map(Node::items).unwrap_or_default());
         let of_services = services.map(|(RawService { image, .. }, node)| (image, node));
         for (image, node) in image.iter().map(|image| (image, node)).chain(of_services) {
-            // An image that a YAML alias repeats has the same source location, and is not a duplicate.
+            // Report two builds with the same name, unless both have the same source location. In that case a YAML
+            // alias is merely repeating one build.
             if let (Either::Long(build @ RawBuild { name: Some(name), .. }), Some(place)) = (image, node.get("image"))
                 && let Some((_, first)) = named.insert(name, (build, place))
                 && first.place("name") != place.place("name")
@@ -34,8 +35,8 @@ pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics
 }
 
 impl Resolver<'_> {
-    /// Returns the image's display name, and its build. In a computed matrix and with rows, the name can be a template
-    /// that is rendered during the run.
+    /// Returns the image's display name, and its build. If the step has a computed matrix or runs once per data set
+    /// row, the name can be a template that is rendered during the run.
     pub(super) fn step_image(
         &mut self,
         image: &RawImage,

@@ -16,7 +16,7 @@ pub(super) struct Links {
     /// One link for each of the step's inputs. An entry is `None` after an error.
     pub(super) inputs: Vec<Option<Link>>,
     pub(super) named: Vec<Named>,
-    /// The other step that writes this step's rows.
+    /// The step that produces this step's `for_each` data set, if any.
     pub(super) rows: Option<Link>,
 }
 
@@ -28,8 +28,8 @@ pub(super) struct Named {
 }
 
 impl Links {
-    /// The dependencies that are matched by matrix values, which is all except `needs`. Each refers to a single
-    /// instance of a matrix step if this step's own values select one.
+    /// All dependencies except those in `needs`. If such a dependency is a matrix step, this step's own matrix values
+    /// can narrow it to a single instance.
     pub(super) fn paired(&self) -> impl Iterator<Item = &Link> {
         let named = self.named.iter().map(|named| &named.link);
         self.parent.iter().chain(self.inputs.iter().flatten()).chain(named).chain(&self.rows)
@@ -78,7 +78,7 @@ pub(super) fn of_steps(
     links
 }
 
-/// The values of a step whose expressions may refer to other steps.
+/// The YAML values in a step's definition that can contain expressions referring to other steps.
 fn texts(step: &Node) -> impl Iterator<Item = &Node> {
     let values = ["env", "matrix"].into_iter().filter_map(|key| step.get(key)).flat_map(Node::entries);
     let words = step.get("command").map(Node::items).unwrap_or_default();
@@ -103,8 +103,8 @@ fn in_condition(step: &RawStep, node: &Node) -> Vec<(Reference, Span)> {
     references.into_iter().map(|reference| (reference, node.place("when"))).collect()
 }
 
-/// Adds the implicit dependencies of clean-up steps. A clean-up step without `from` and `needs` waits for all steps,
-/// except clean-up steps and the steps that depend on them.
+/// Adds the implicit dependencies of clean-up steps (`when: failed` or `when: always`). If a clean-up step has neither
+/// `from` nor `needs`, it waits for every step that is not a clean-up step and does not depend on one.
 fn add_cleanups(steps: &[RawStep], nodes: &[Node], links: &mut [Links]) {
     let cleanups: Vec<usize> = (0..steps.len()).filter(|at| Condition::of(&steps[*at]).is_cleanup()).collect();
     let mut dependents = vec![Vec::new(); steps.len()];

@@ -23,13 +23,14 @@ pub(super) struct Expansion {
     /// The matrix values of each instance. Empty after an error. If the step has no matrix, or a computed one, the
     /// instances hold only the parent's values.
     pub(super) instances: Vec<Values>,
-    /// A matrix with a list that another step computes, and the known values that its expressions use.
+    /// Set if another step computes part of the matrix. Holds the matrix, and the values from submission time that its
+    /// expressions use.
     pub(super) computed: Option<(ComputedMatrix, Known)>,
     /// The named cases of the step and of its parent.
     pub(super) cases: Cases,
 }
 
-/// Reads a matrix from its node, whose shape fits the schema.
+/// Reads a matrix from a YAML node that has already been checked against the schema.
 pub(super) struct MatrixReader<'a> {
     pub(super) templates: &'a Templates,
     pub(super) text: &'a str,
@@ -83,8 +84,8 @@ impl MatrixReader<'_> {
             let error = Diagnostic::new("the matrix is empty").at(place.head(), "no names");
             self.errors.push(error.hint("write for example `cc: [gcc, clang]`"));
         }
-        // In 0.1.0, `include` and `exclude` were ordinary matrix keys. They still are if they hold a list of plain
-        // values.
+        // Treat `include` and `exclude` as ordinary matrix keys if they hold a list of plain values, for compatibility
+        // with 0.1.0.
         let adjusts = |entry: &&Entry| {
             let has_mapping = entry.node.items().iter().any(|item| matches!(item.value, Value::Map(_)));
             has_mapping && matches!(&*entry.key, "include" | "exclude")
@@ -97,7 +98,8 @@ impl MatrixReader<'_> {
         }
         for entry in axes {
             self.errors.extend(check_name("matrix", "matrix", entry));
-            // A key that is missing here failed the schema check, which has already reported an error.
+            // Skip a key that is missing from `step.matrix`. It failed the schema check, which has already reported an
+            // error.
             if step.matrix.iter().any(|matrix| matrix.contains_key(&entry.key)) {
                 let axis = self.axis(entry, &mut known);
                 if matches!(axis, Axis::Computed(_)) && parent.has_name(&entry.key) {
@@ -153,7 +155,7 @@ impl MatrixReader<'_> {
         Axis::Values(seen.into_keys().collect())
     }
 
-    /// Adds the values of a matrix key's cases, if it has any.
+    /// If this matrix key is written as named cases (named sets of values), adds their values to `all`.
     fn cases(&mut self, entry: &Entry, matrix: &ComputedMatrix, parent: &Pairing<'_>, all: &mut Cases) {
         let key = &entry.key;
         let cases = entry.node.entries();
@@ -194,8 +196,8 @@ impl MatrixReader<'_> {
         all.insert(key, cases.iter().map(|case| (case.key.clone(), values_of(&case.node))).collect());
     }
 
-    /// Rejects an `include` entry that gives a value of a case without naming the case. Cases are matched by name, so
-    /// such an entry would overwrite that value in every case.
+    /// Rejects an `include` entry that sets a value belonging to a named matrix case, but does not say which case.
+    /// Cases are matched only by name, so the entry would overwrite that value in every case.
     fn check_includes(&mut self, matrix: &Node, cases: &Cases) {
         for entry in matrix.get("include").into_iter().flat_map(Node::items) {
             for value in entry.entries() {
@@ -269,7 +271,7 @@ fn values_of(mapping: &Node) -> Values {
     mapping.entries().iter().map(|entry| (entry.key.clone(), entry.node.text().to_owned())).collect()
 }
 
-/// Checks that templates can write a key as `group.NAME`.
+/// Checks that a key is a valid name for use in templates, as in `matrix.NAME`. `group` is the part before the dot.
 pub(super) fn check_name(what: &str, group: &str, entry: &Entry) -> Option<Diagnostic> {
     let key = &entry.key;
     let is_valid = key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')

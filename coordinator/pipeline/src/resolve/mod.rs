@@ -112,7 +112,8 @@ pub(super) fn resolve(
         steps.extend(resolver.step(at, &nodes[at], &links[at], read.contains(&at)));
         check_text_bytes(resolver.text_bytes, root, resolver.diagnostics)?;
     }
-    // Steps with errors are missing from `steps`, so this check would wrongly report missing dependencies.
+    // Run this check only if there are no errors so far. Steps with errors are missing from `steps`, so it would
+    // wrongly report missing dependencies.
     if resolver.diagnostics.is_empty() {
         rows::complete(&mut steps, raw, nodes, &links, resolver.diagnostics);
     }
@@ -130,7 +131,7 @@ pub(super) fn resolve(
     })
 }
 
-/// Checks the number of dependencies between instances before they are created.
+/// Checks that the expanded matrices will not exceed the limit on dependencies, before their instances are created.
 fn check_edges(
     root: &Node,
     expansions: &[Expansion],
@@ -157,7 +158,7 @@ fn check_edges(
     None
 }
 
-/// Checks the size of all texts before they are copied to the instances.
+/// Checks that the steps' text will not exceed the total size limit, before it is copied to every matrix instance.
 fn check_text(raw: &RawPipeline, root: &Node, expansions: &[Expansion], diagnostics: &mut Diagnostics) -> Option<()> {
     let of_env = |env: &RawEnv| env.iter().map(|(name, value)| name.len() + value.0.len()).sum::<usize>();
     let shared = of_env(&raw.env) + of_env(&raw.defaults.env);
@@ -180,8 +181,8 @@ fn check_text_bytes(bytes: usize, root: &Node, diagnostics: &mut Diagnostics) ->
     None
 }
 
-/// Rejects steps with the same cache key. The key replaces the hash of the sources, so each step could get the other's
-/// files.
+/// Rejects two steps with the same `cache.key`. An explicit key is used instead of the hash of the source files, so one
+/// step could get the other's cached files.
 fn check_cache_keys(raw: &RawPipeline, steps: &[PlannedStep], nodes: &[Node], diagnostics: &mut Diagnostics) {
     let mut seen: HashMap<&str, &StepName> = HashMap::new();
     for step in steps {
@@ -198,7 +199,7 @@ fn check_cache_keys(raw: &RawPipeline, steps: &[PlannedStep], nodes: &[Node], di
         } else {
             error
         });
-        // The other instances of a matrix would have the same error.
+        // Stop after the first error, because the other instances of a matrix would repeat it.
         break;
     }
 }

@@ -85,7 +85,8 @@ impl<'a> Names<'a> {
                 exact.insert(instance_name(&step.name, values), (at, which));
             }
         }
-        // Matrix values are not normalized, so the names of two instances may look the same. The exact name wins.
+        // Also index each instance by its normalized name, unless that is another instance's exact name. Such a clash
+        // is possible because matrix values are not normalized.
         let mut instances: Vec<_> = exact.iter().map(|(name, at)| (comparable(name).into_owned(), *at)).collect();
         instances.retain(|(name, _)| !exact.contains_key(name));
         instances.sort_unstable_by_key(|(_, at)| Reverse(*at));
@@ -109,7 +110,8 @@ impl<'a> Names<'a> {
         if self.misses.get() > SUGGESTIONS_MAX {
             return Err(error);
         }
-        // Instances are only compared if the name looks like one, because there may be thousands.
+        // Suggest matrix instances only if the name contains `[`, because comparing thousands of instance names is
+        // slow.
         let instances = self.instances.keys().map(String::as_str).filter(|_| name.contains('['));
         let mut known: Vec<_> = self.steps.keys().map(|name| &**name).chain(instances).collect();
         known.sort_unstable();
@@ -169,13 +171,14 @@ fn sort(graph: &DiGraph<(), Span>) -> Vec<usize> {
     order
 }
 
-/// Names one cycle of a component, from its first step in the file: `a → b → a`, where `→` means "waits for".
+/// Builds the error for a dependency cycle in a strongly connected component. The cycle is shown as `a → b → a`, where
+/// `→` means "waits for", starting at the step that comes first in the file.
 fn cycle_error(steps: &[RawStep], graph: &DiGraph<(), Span>, component: &[NodeIndex]) -> Diagnostic {
     let path = shortest_cycle(graph, component);
     let name = |step: NodeIndex| steps[step.index()].name.as_str();
     let names: Vec<_> = path.iter().map(|&step| name(step)).collect();
     let mut error = Diagnostic::new(format!("steps wait for each other: {}", names.join(" → ")));
-    // More labels would clutter the source excerpt.
+    // Label at most eight dependencies, because more labels would clutter the source excerpt.
     for pair in path.windows(2).take(8) {
         if let Some(edge) = graph.find_edge(pair[0], pair[1]) {
             let label = format!("`{}` waits for `{}`", name(pair[0]), name(pair[1]));

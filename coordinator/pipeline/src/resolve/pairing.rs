@@ -33,7 +33,8 @@ impl<'a> Pairing<'a> {
         self.instances.iter().any(|values| values.get(name).is_some_and(|own| own == value))
     }
 
-    /// The instance that matches `own`, provided that they share a matrix key and no other instance matches.
+    /// Returns the only instance that matches the matrix values `own`. `None` unless exactly one instance matches and
+    /// it shares a matrix key with `own`.
     pub(super) fn only(&self, own: &Values) -> Option<usize> {
         if !own.keys().any(|name| self.has_name(name)) {
             return None;
@@ -41,9 +42,9 @@ impl<'a> Pairing<'a> {
         if let [one] = self.agreeing(own)[..] { Some(one) } else { None }
     }
 
-    /// Replaces each entry of `own` with one copy for each matching parent instance, and adds that instance's other
-    /// values to the copy. An entry without a match is kept, so that its error is reported later. Stops soon after the
-    /// step limit is exceeded.
+    /// Combines a step's own matrix values with its parent's. Each entry of `own` yields one result for each matching
+    /// parent instance, with the values of both. An entry without a match is kept, so that its error is reported later.
+    /// Stops soon after the step limit is exceeded.
     pub(super) fn inherit(&self, own: Vec<Values>) -> Vec<Values> {
         let mut all = Vec::new();
         for values in own {

@@ -57,7 +57,7 @@ pub(super) fn values(
     valid.then_some(values)
 }
 
-/// Converts a parameter's value to its type. The error completes a sentence whose subject is the value.
+/// Converts a parameter's value to its type. The error is the rest of a message that begins with the value.
 fn typed(text: &str, kind: ParameterKind, parameter: &RawParameter) -> Result<Json, String> {
     if let Some(options) = &parameter.options
         && !options.iter().any(|option| option.0 == text)

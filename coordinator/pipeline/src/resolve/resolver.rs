@@ -37,7 +37,7 @@ pub(super) struct Resolver<'a> {
     pub(super) deferred: Deferred,
     /// Whether the current step runs once per row.
     pub(super) has_rows: bool,
-    /// The `for_each` step whose rows the current instance continues, if any.
+    /// The `for_each` ancestor that supplies the rows of the step instance being resolved, if any.
     pub(super) head: Option<StepName>,
     /// Maps each per-row step resolved so far to its `for_each` step.
     pub(super) heads: HashMap<StepName, StepName>,

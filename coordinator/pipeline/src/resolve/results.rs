@@ -1,4 +1,4 @@
-//! The keys by which a step uses the results of others: `when`, `inputs`, and the steps in its expressions.
+//! Resolves the ways in which a step uses other steps' results: `when`, `inputs`, and references in expressions.
 
 use longshore_protocol::StepName;
 
@@ -21,8 +21,8 @@ use crate::row_value::uses_row;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// The instances that a link refers to. If the matrix values in `own` select one instance, only that instance is
-    /// returned. If some instances have the same rows as the current instance, only those are returned.
+    /// Returns the step instances that a dependency refers to. The matrix values in `own` can narrow the result to one
+    /// instance. Instances that run for the same `for_each` rows as the current step are preferred to all others.
     pub(super) fn linked(&self, link: &Link, own: Option<&Values>) -> Vec<StepName> {
         let at = link.target.step();
         let all = &self.expansions[link.target.step()].instances;

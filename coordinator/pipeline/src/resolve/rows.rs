@@ -57,7 +57,8 @@ impl Resolver<'_> {
     }
 }
 
-/// For each step of the file, whether it has rows. `order` has parents first.
+/// For each step in the file, returns whether it runs once per data set row. `order` must list parents before their
+/// children.
 pub(super) fn with_rows(nodes: &[Node], links: &[Links], order: &[usize]) -> Vec<bool> {
     let mut has_rows: Vec<bool> = nodes.iter().map(|node| node.get("for_each").is_some()).collect();
     for &at in order {
@@ -66,7 +67,8 @@ pub(super) fn with_rows(nodes: &[Node], links: &[Links], order: &[usize]) -> Vec
     has_rows
 }
 
-/// Checks the rules between steps with rows, and records in each `for_each` step which fields its per-row steps use.
+/// Checks the dependency rules for steps that run once per data set row. Also records in each `for_each` step which row
+/// fields those steps use.
 pub(super) fn complete(
     steps: &mut [PlannedStep],
     raw: &RawPipeline,
@@ -76,7 +78,7 @@ pub(super) fn complete(
 ) {
     let Some(members) = Members::of(steps) else { return };
     let in_file = |name: &StepName| raw.steps.iter().position(|step| step.name == name.base());
-    // The other instances of a matrix would have the same error.
+    // Report each step only once, because all instances of a matrix would have the same error.
     let mut reported = HashSet::new();
     for Violation { step, cause, message, hint } in members.violations().filter(|it| reported.insert(it.step.base())) {
         let Some(at) = in_file(step) else { continue };
@@ -84,7 +86,8 @@ pub(super) fn complete(
             Cause::Key(key) => nodes[at].entry(key).map(|entry| entry.key_span.clone()),
             Cause::Link(other) => {
                 let other = in_file(other);
-                // Point at the last link: inputs and expressions come last, and are more informative than `needs`.
+                // If the step refers to the other step several times, point at the last reference. Inputs and
+                // expressions are listed last, and are more informative than `needs`.
                 links[at].all().filter(|link| Some(link.target.step()) == other).last().map(|link| link.span.clone())
             }
         };

@@ -52,7 +52,8 @@ impl Resolver<'_> {
     fn instance(&mut self, at: usize, node: &Node, links: &Links, values: &Values) -> Option<PlannedStep> {
         let step = &self.raw.steps[at];
         let name = matrix::instance_name(&step.name, values);
-        // The name without its matrix values was checked before.
+        // Check the instance's full name only if the step's base name is valid. An invalid base name has already been
+        // reported.
         if !values.is_empty() && limits::name(&step.name).is_ok() {
             self.check(limits::instance_name(&name), node.get("matrix").or(node.get("from")));
         }

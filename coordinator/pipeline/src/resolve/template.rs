@@ -38,7 +38,7 @@ pub(super) struct TemplateError {
     pub(super) hint: Option<String>,
 }
 
-/// The matrix of the instance that a text is rendered for.
+/// The matrix values that are available to a template while it is rendered for one step instance.
 #[derive(Clone, Copy)]
 pub(super) struct Matrix<'a> {
     pub(super) values: &'a Values,
@@ -48,7 +48,8 @@ pub(super) struct Matrix<'a> {
 }
 
 impl<'a> Matrix<'a> {
-    /// The known matrix values. The values of named cases come first, because `include` may override them.
+    /// The matrix values that are known at submission. Values from named cases are listed first, so that values from
+    /// `include` can override them.
     fn known(self) -> impl Iterator<Item = (&'a String, &'a String)> {
         self.cases.of(self.values).chain(self.values)
     }
@@ -146,12 +147,12 @@ impl Templates {
             error((format!("`{whole}` is not a valid expression{detail}"), hint_for_operators(code)))
         };
         let expression = self.environment.compile_expression(code).map_err(invalid)?;
-        // minijinja treats an unknown character as the end of the expression, so `a && b` would evaluate as `a`. Inside
-        // parentheses, such a character is a syntax error.
+        // Check the syntax with parentheses around the expression. minijinja treats an unknown character as the end of
+        // the expression, so `a && b` would evaluate as `a`. Inside parentheses, such a character is a syntax error.
         if self.environment.compile_expression_owned(format!("({code})")).is_err() {
             return Err(invalid(minijinja::Error::new(ErrorKind::SyntaxError, "unexpected character")));
         }
-        // Sorted, so that a file always has the same errors.
+        // Sort the names, so that the same file always produces the same errors.
         let mut names: Vec<_> = expression.undeclared_variables(true).into_iter().collect();
         names.sort();
         // `names` omits variables that are sliced, as in `row.commit[:7]`, so look for `row` separately.
@@ -159,7 +160,8 @@ impl Templates {
         let mut is_deferred = uses_row(code);
         for name in &names {
             is_deferred |= match self.look_up(name, matrix, &mut used) {
-                // `include` can add a key to only some of the instances.
+                // Allow an unknown matrix key if the expression handles undefined values, because `include` can add a
+                // key to only some of the instances.
                 Err(_) if name.starts_with("matrix.") && allows_undefined(code) => {
                     used.entry("matrix".to_owned()).or_default();
                     false
@@ -193,7 +195,8 @@ impl Templates {
         Ok(None)
     }
 
-    /// Adds the value of a name to `used`. Returns whether the value is known only later. An error comes with a hint.
+    /// Looks up a template variable and adds its value to `used`. Returns `true` if the value will be known only during
+    /// the run. The error holds a message and an optional hint.
     fn look_up(&self, name: &str, matrix: Matrix<'_>, used: &mut Known) -> Result<bool, (String, Option<String>)> {
         let mut path = name.split('.');
         let root = path.next().unwrap_or_default();

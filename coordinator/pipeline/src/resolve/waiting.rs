@@ -1,4 +1,4 @@
-//! Resolves the keys for a step's waiting, its concurrency group, and what happens after it fails.
+//! Resolves the pipeline keys for timeouts, approvals, concurrency groups and retries.
 
 use super::resolver::Resolver;
 use crate::file::keys::{RawConcurrency, RawGroup, RawRetry, RawRetryRule, RawStep};

@@ -3,7 +3,8 @@
 
 const COMMENT: &str = "comments begin with `#`, not with `//`";
 
-/// A hint for a line, or for a key that includes the beginning of a line.
+/// Returns a hint if the text has a non-ASCII space or starts with a `//` comment. The text is a line, or the start of
+/// a line that the parser took for a key.
 pub(crate) fn hint_for_line(line: &str) -> Option<String> {
     special_space("it", line).or_else(|| line.trim_start().starts_with("//").then(|| COMMENT.to_owned()))
 }
@@ -13,12 +14,13 @@ fn special_space(subject: &str, line: &str) -> Option<String> {
     Some(format!("{subject} contains a special space, U+{code:04X}: replace it with an ordinary one"))
 }
 
-/// A hint for the place where the parser stopped, a byte offset.
+/// Returns a hint for a syntax error at the byte offset `at`.
 pub(crate) fn hint(text: &str, at: usize) -> Option<String> {
     let at = text.floor_char_boundary(at);
     let start = text[..at].rfind('\n').map_or(0, |newline| newline + 1);
     let line = text[start..].lines().next().unwrap_or_default();
-    // The parser may notice wrong indentation at the end of the line before.
+    // Check the next line's indentation too, because the parser can report wrong indentation at the end of the
+    // preceding line.
     let mut indentations = text[start..].lines().take(2).map(|line| &line[..line.len() - line.trim_start().len()]);
     if let Some(hint) = hint_for_line(line) {
         return Some(hint);

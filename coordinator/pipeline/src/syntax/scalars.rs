@@ -62,7 +62,8 @@ impl JsonSchema for SizeText {
 /// The JSON schema pattern that matches a string containing a template.
 pub(crate) const TEMPLATE_PATTERN: &str = r"\$\{\{";
 
-/// A number, a boolean, a size or a duration kept as a string, or a template that evaluates to such a value.
+/// A value that is written either as a literal (a number, boolean, size or duration) or as a template that evaluates to
+/// one. Both are kept as a string.
 #[derive(Debug)]
 pub(crate) struct Templated<T> {
     pub(crate) text: String,
@@ -98,7 +99,7 @@ impl<T: JsonSchema> JsonSchema for Templated<T> {
     }
 }
 
-/// A value of the short kind `S`, or a mapping or list `L`.
+/// A value that can be written in a short form `S`, or in a long form `L` that is a mapping or a list.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Either<S, L> {

@@ -16,7 +16,7 @@ use crate::limits::FILE_BYTES_MAX;
 const DEPTH_MAX: usize = 32;
 
 /// The memory limit for copies of aliased nodes, counted as their text plus 64 bytes for each node. The limit is
-/// sixteen times the largest file. It stops nine levels of nine aliases each ("billion laughs").
+/// sixteen times the largest file. It stops a "billion laughs" attack, such as nine levels of nine aliases each.
 pub(crate) const ALIASED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 #[derive(Clone, Debug)]
@@ -79,7 +79,8 @@ impl Node {
         }
     }
 
-    /// The place to point at for the whole node: the first key of a mapping rather than all its lines.
+    /// The span that an error about the whole node points at. For a mapping, this is its first key rather than all its
+    /// lines.
     pub(crate) fn head(&self) -> Span {
         match &self.value {
             Value::Map(entries) => entries.first().map_or(self.span.clone(), |entry| entry.key_span.clone()),
@@ -214,7 +215,8 @@ impl<'t> Reader<'t> {
             }
             Some(Err(error)) => {
                 let at = error.marker().byte_offset().unwrap_or_default();
-                // The scanner looks ahead through nested brackets, and has its own depth limit.
+                // The YAML scanner looks ahead through nested brackets, so it can hit its own depth limit before ours.
+                // Report that as our usual nesting error.
                 if error.info() == "recursion limit exceeded" {
                     check_depth(usize::MAX, &(at..at + 1))?;
                 }
@@ -224,7 +226,8 @@ impl<'t> Reader<'t> {
                     None => error,
                 }))
             }
-            // Every caller stops at the end of the stream.
+            // Repeat the end-of-stream event if there are no more events. This cannot loop, because every caller stops
+            // at that event.
             None => Ok((Event::StreamEnd, 0..0)),
         }
     }

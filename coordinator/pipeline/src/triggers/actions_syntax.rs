@@ -1,5 +1,5 @@
-//! Reads a pattern as GitHub Actions does, where that differs from a glob: `+` and `?` repeat the character or class
-//! before them, and `**` crosses a `/` also within a name.
+//! Supports the pattern syntax of GitHub Actions where it differs from globs. `+` and `?` are quantifiers for the
+//! preceding character or class, and `**` matches `/` even when it is only part of a path segment.
 
 use std::str::Chars;
 

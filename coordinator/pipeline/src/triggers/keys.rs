@@ -56,7 +56,8 @@ pub(crate) struct RawPullRequest {
     paths: Option<Vec<Scalar>>,
 }
 
-/// `manual` has no keys. The form that starts the pipeline shows the pipeline's `parameters`.
+/// The `manual` trigger, which has no settings. The form for starting the pipeline in the web UI is built from the
+/// pipeline's `parameters`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(extend("properties" = {}))]

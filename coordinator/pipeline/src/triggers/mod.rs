@@ -30,7 +30,7 @@ pub use self::schedule::Schedule;
 pub struct Triggers {
     push: Option<Filter>,
     pull_request: Option<Filter>,
-    /// When the pipeline runs on the default branch.
+    /// The cron schedules on which the pipeline runs on the default branch.
     pub schedules: Vec<Schedule>,
     /// The pipeline's parameters, if users may start it manually.
     pub manual: Option<Vec<Parameter>>,
@@ -49,7 +49,7 @@ struct Filter {
     paths: Option<Patterns>,
 }
 
-/// A field of the form that starts a pipeline.
+/// A pipeline parameter, as shown in the web UI's form for starting the pipeline manually.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Parameter {
     /// The parameter's name.
@@ -63,7 +63,7 @@ pub struct Parameter {
 }
 
 impl Triggers {
-    /// The `paths` filter under `on`, if the event changes no file that matches it.
+    /// Returns the trigger's `paths` filter if none of the event's changed files match it.
     pub fn untouched_paths(&self, event: &Event) -> Option<&Patterns> {
         self.paths_for(event).filter(|paths| !event.touches(paths))
     }

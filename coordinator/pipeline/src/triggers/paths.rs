@@ -38,9 +38,9 @@ impl PathFilters {
         self.of_steps.is_empty()
     }
 
-    /// Skips a step if none of its files are in `changed`, earlier runs (`baselines`) show that it passes, and no step
-    /// that will run needs it. A step without `paths` inherits the `paths` of the steps that it needs. `baselines` must
-    /// be ordered closest first.
+    /// Skips the steps whose files are unchanged. A step is skipped if no path in `changed` matches its `paths`, if an
+    /// earlier run in `baselines` shows that it passes, and if no step that will run needs it. A step without `paths`
+    /// inherits those of its dependencies. `baselines` must list the closest commit first.
     pub fn skip_unchanged(&self, pipeline: &mut Pipeline, changed: &[String], baselines: &[Baseline]) {
         let touched = self.touched_by(changed);
         let baselines: Vec<_> = self.comparable(baselines).map(|it| (it, self.touched_by(&it.changed))).collect();
@@ -48,7 +48,8 @@ impl PathFilters {
         let mut filters: BTreeMap<&StepName, BTreeSet<&str>> = BTreeMap::new();
         for step in &pipeline.steps {
             let own = self.of_steps.get_key_value(step.name.base()).map(|(name, _)| BTreeSet::from([name.as_str()]));
-            // An empty filter stands for all files.
+            // A step without `paths` inherits its dependencies' filters. An empty filter matches all files, so one
+            // empty filter makes the inherited filter empty too.
             let needed = || prerequisites(step).filter_map(|name| filters.get(name));
             let inherited = || {
                 if needed().any(BTreeSet::is_empty) { BTreeSet::new() } else { needed().flatten().copied().collect() }
@@ -76,7 +77,8 @@ impl PathFilters {
         }
     }
 
-    /// Whether every step has passed at a commit with the same files under `paths`, which is the filter under `on`.
+    /// Whether every step has already passed at an earlier commit in which the files matching `paths` were the same as
+    /// now. `paths` is the trigger's filter under `on`.
     pub fn have_all_passed(&self, pipeline: &Pipeline, paths: &Patterns, baselines: &[Baseline]) -> bool {
         let has_same_files = |baseline: &&Baseline| !baseline.changed.iter().any(|path| paths.matches(path));
         let baselines: Vec<_> = self.comparable(baselines).filter(has_same_files).collect();
@@ -98,7 +100,7 @@ impl PathFilters {
 }
 
 impl Pipeline {
-    /// The steps that cannot run, because their `when`, or that of a step that they need, is false from the start.
+    /// The steps that can never run, because their own `when` or a dependency's `when` is already false at submission.
     pub fn disabled_steps(&self) -> BTreeSet<StepName> {
         let mut disabled = BTreeSet::new();
         for step in &self.steps {
@@ -113,20 +115,20 @@ impl Pipeline {
 }
 
 impl PlannedStep {
-    /// If `paths` skips this step: a commit with the same files at which it is known to pass.
+    /// If this step is skipped because of `paths`, returns the earlier commit at which it passed with the same files.
     pub fn unchanged_since(&self) -> Option<&str> {
         self.deferred.as_ref()?.unchanged_since.as_deref()
     }
 }
 
-/// Returns the commit at which the step is known to pass. The closest earlier run that has the step decides, so that an
-/// older pass never hides a newer failure.
+/// Returns the commit at which the step is known to pass. Only the closest earlier run that includes the step is
+/// considered, so that an older pass never hides a newer failure.
 fn passed_at<'b>(step: &PlannedStep, mut baselines: impl Iterator<Item = &'b Baseline>) -> Option<&'b str> {
     let (baseline, passed) = baselines.find_map(|baseline| Some((baseline, *baseline.passed.get(&step.name)?)))?;
     passed.then_some(&baseline.commit)
 }
 
-/// The dependencies without which this step is skipped. The step's other dependencies only make it wait.
+/// The dependencies that must pass for this step to run. The step's other dependencies only have to finish.
 fn prerequisites(step: &PlannedStep) -> impl Iterator<Item = &StepName> {
     step.waits_for().filter(|name| {
         let is_parent = matches!(&step.parent, Parent::Step(parent) if parent == *name);

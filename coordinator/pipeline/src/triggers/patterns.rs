@@ -17,8 +17,8 @@ pub struct Patterns {
     globs: GlobSet,
     /// For each glob, the index of the pattern that it came from.
     glob_indices: Vec<usize>,
-    /// The patterns that GitHub Actions interprets differently from a glob. They are in reverse order, because the
-    /// library reports the first regular expression that matches.
+    /// Regular expressions for the patterns that mean something different in GitHub Actions than as globs. They are in
+    /// reverse order, because the last matching pattern must win and the library reports the first match.
     regexes: Option<Regex>,
     /// For each regular expression, the index of the pattern that it came from.
     regex_indices: Vec<usize>,
@@ -33,8 +33,8 @@ enum Kind {
 }
 
 impl Patterns {
-    /// Compiles the patterns for the branches or tags that get a secret. They are read only as globs, because adding
-    /// the GitHub Actions syntax would make stored rules match more.
+    /// Compiles the patterns that say which branches or tags can use a secret. They are read only as globs, because
+    /// accepting the GitHub Actions syntax too would widen the access that existing rules grant.
     ///
     /// # Errors
     /// The index of a wrong pattern, and what is wrong with it.
@@ -61,7 +61,8 @@ impl Patterns {
             if !(1..=PATTERN_BYTES_MAX).contains(&pattern.len()) {
                 return Err((at, format!("a pattern has 1 to {PATTERN_BYTES_MAX} bytes")));
             }
-            // The glob library would treat `**.md`, which other systems use, as `*.md`.
+            // Rewrite `**.md`, which is common in other CI systems, as `**/*.md`. The glob library would otherwise
+            // treat it as `*.md`.
             let glob = pattern.replace("**.", "**/*.");
             for ending in if kind == Kind::Paths { &["", "/**"][..] } else { &[""] } {
                 let glob = GlobBuilder::new(&format!("{glob}{ending}")).literal_separator(true).build();
@@ -99,7 +100,8 @@ impl Patterns {
     }
 }
 
-/// Whether a pattern could match a file in a directory, judged by the names before its first special character.
+/// Whether a pattern could match a file in `directory`. Only the path segments before the pattern's first special
+/// character are compared.
 fn may_include_within(written: &str, directory: &str) -> bool {
     let pattern = trimmed(written);
     let plain = pattern.split(['*', '?', '+', '[', '{', '\\']).next().unwrap_or_default();

@@ -9,11 +9,12 @@ use crate::file::texts::Texts;
 use crate::syntax::scalars::Switch;
 use crate::syntax::tree::Node;
 
-/// The maximum size of the patterns of all steps together, and separately of those under `on`. Each list of patterns is
-/// compared with each changed path.
+/// The maximum total size of patterns. It applies once to all steps' `paths` together, and once to the filters under
+/// `on`. A limit is needed because each list of patterns is compared with each changed path.
 const PATTERNS_BYTES_MAX: usize = 16 * 1024;
 
-/// The maximum number of schedules of a pipeline. All schedules are checked whenever their repository is checked.
+/// The maximum number of schedules of a pipeline. A limit is needed because every schedule is evaluated each time its
+/// repository is checked.
 const SCHEDULES_MAX: usize = 20;
 
 /// The events that can be named without any settings.
@@ -43,7 +44,7 @@ pub(crate) fn triggers(raw: &RawPipeline, root: &Node, diagnostics: &mut Diagnos
     })
 }
 
-/// The `paths` of the steps that have some.
+/// Reads the `paths` filter of each step that has one.
 pub(crate) fn path_filters(
     raw: &RawPipeline,
     root: &Node,

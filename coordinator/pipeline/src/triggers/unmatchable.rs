@@ -1,5 +1,6 @@
 //! Finds patterns that no branch, tag or path can match. Such patterns normally cause warnings, since the rest of the
-//! file works. But a file that no event can start has no run to show a warning, so in that case they are an error.
+//! file works. They are an error if they prevent every event from starting the pipeline, because there would be no run
+//! to show the warning.
 
 use crate::syntax::tree::Node;
 
@@ -25,7 +26,7 @@ pub(super) fn problems(filter: &Node) -> Vec<(String, &Node)> {
     problems
 }
 
-/// Whether unmatchable patterns keep every event from passing a filter.
+/// Whether no event can ever pass this filter, because of patterns that can never match.
 pub(super) fn blocks(filter: &Node) -> bool {
     let [branches, tags, paths] = KEYS.map(|key| {
         let patterns = filter.get(key)?.items().iter().map(Node::text);

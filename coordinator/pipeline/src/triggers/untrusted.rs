@@ -1,6 +1,6 @@
-//! Prevents script injection. Untrusted users choose branch names and pull request titles, and a user who may start a
-//! pipeline on a branch is not necessarily allowed to change that branch. So in a file with `on`, these strings and
-//! free-text parameters are rejected where they could become code.
+//! Prevents script injection. Branch names and pull request titles come from untrusted users. Parameters come from
+//! users who can start a pipeline but are not necessarily allowed to change its code. So in a file with `on`, these
+//! strings and free-text parameters are rejected where they could become code.
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::expression::{self, Piece};
@@ -18,7 +18,7 @@ pub(crate) fn check(root: &Node, place_of: impl Fn(&str, &Node) -> std::ops::Ran
     let mut code = Vec::new();
     for step in steps.iter().chain(root.get("defaults")) {
         code.extend(step.get("run").map(|script| ("`run`", script)));
-        // An untrusted value in `matrix` could reach `run` under another name.
+        // Treat `matrix` as code too, because an untrusted value there could reach `run` as `matrix.NAME`.
         code.extend(step.get("matrix").map(|matrix| ("`matrix`", matrix)));
         let services = step.get("services").map(Node::items).unwrap_or_default();
         let with_commands = services.iter().flat_map(|service| [Some(service), service.get("ready")]).flatten();
