@@ -9,13 +9,14 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The package and its binary, as `supervisor/Cargo.toml` names them.
+/// The name of the supervisor's package and of its binary, as in `supervisor/Cargo.toml`.
 const PACKAGE: &str = "longshore-supervisor";
 
-/// Its other binary, for workers that are not root.
+/// The supervisor package's second binary, which reads Docker's layers for a worker that is not root.
 const VIEWER: &str = "longshore-viewer";
 
-/// Of the workspace's `Cargo.toml`: small, and without the tables for unwinding.
+/// The Cargo profile for the supervisor, defined in the workspace's `Cargo.toml`. It produces a small binary without
+/// unwinding tables.
 const PROFILE: &str = "supervisor";
 
 fn main() {
@@ -50,7 +51,8 @@ fn main() {
     println!("cargo::rustc-env=LONGSHORE_VIEWER={}", viewer.display());
 }
 
-/// Tells one version from another. Not of cryptographic strength: nobody chooses these bytes but we.
+/// Hashes bytes to tell versions apart. A non-cryptographic hash is enough, because the input comes only from our own
+/// build.
 fn hash(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(bytes);

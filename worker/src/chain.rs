@@ -11,12 +11,13 @@ use crate::costs::{COMMIT_AT_LEAST, Costs};
 /// take. Checkpoints then cost at most 5 % of the time.
 const WORTH: u32 = 20;
 
-/// The smallest layer for which moving to a new container can speed up commits. If a smaller layer is slow to commit,
-/// the cause is that the containerd store compares whole file trees. The commit would be just as slow in a new
-/// container.
+/// The minimum size of a container's writable layer at which switching to a new container can speed up commits. A
+/// smaller layer can also be slow to commit, because the containerd store compares whole file trees, but a new
+/// container would not help with that.
 const HEAVY_BYTES_MIN: u64 = 10_000_000;
 
-/// The work done in a container since its last commit: what would be lost with it.
+/// Tracks the work that was done in a container since its last commit, and that would have to be repeated if the
+/// container were lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Chain {
     /// How long commands have run in the container since its last commit, or since it was created.

@@ -36,8 +36,8 @@ pub const OUTPUT_BYTES_MAX: u64 = 4 * SPOOL_BYTES_MAX;
 /// The default of [`Config::outputs_bytes_max`].
 pub const OUTPUTS_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
-/// How long a container stays parked, waiting for a child step. A child that has not arrived by then is not urgent, so
-/// the container is committed and removed.
+/// How long a finished step's container is kept (parked) so that a child step can continue in it. A child that has not
+/// arrived by then is not urgent, so the container is committed and removed.
 pub const PARKED_FOR: Duration = Duration::from_mins(10);
 
 /// P31: how long `longshore worker` and `up` keep the container of a failed step. This is long enough for a user to
@@ -51,8 +51,8 @@ pub const DEBUG_SESSIONS_MAX: usize = 4;
 /// short enough to clean up after a worker that never returns.
 pub const ORPHAN: Duration = Duration::from_mins(10);
 
-/// How long a stopping worker may spend committing parked containers. Service managers kill the worker after 90 s and
-/// orchestrators after 30 s, and the steps' grace period uses part of that time first.
+/// How long a stopping worker may spend committing the containers that it has kept for child steps. Service managers
+/// kill the worker after 90 s and orchestrators after 30 s, and the steps' grace period uses part of that time first.
 pub const LEAVING: Duration = Duration::from_secs(5);
 
 /// How long a stopping worker lets its steps finish. Including their grace period and [`LEAVING`], the worker stops
@@ -86,14 +86,15 @@ pub struct Config {
     pub millicpus: Option<u64>,
     /// The devices for `resources.gpus`, as [`parse_devices`](longshore_engine::parse_devices) returns them.
     pub gpus: Vec<String>,
-    /// The directory for what must survive the process: the worker's id, its attempts and their output. One process
-    /// uses it at a time.
+    /// The directory for data that must survive a restart: the worker's id, its attempts and their output. Only one
+    /// process can use the directory at a time.
     pub state_dir: PathBuf,
     /// The time between two heartbeats (P7).
     pub heartbeat: Duration,
     /// How long the coordinator counts a silent worker as alive. Heartbeats expire in their queue after this time.
     pub lease: Duration,
-    /// The blob store: it has the sources of steps, and pushed snapshots unless there is a registry.
+    /// The blob store, which holds the sources of steps. Snapshots are pushed to it too, unless a registry is
+    /// configured.
     pub blobs: BlobSource,
     /// How many bytes of downloaded sources stay in the state directory. The least recently used are deleted first.
     pub sources_bytes_max: u64,
@@ -109,22 +110,23 @@ pub struct Config {
     pub watches_disk: bool,
     /// Where `/metrics`, `/healthz` and `/readyz` are served, if anywhere.
     pub metrics_listen: Option<SocketAddr>,
-    /// Renders `/metrics`. The process installs its one recorder, the worker only reads it.
+    /// The handle that renders `/metrics`. The caller installs the process-wide metrics recorder, and the worker only
+    /// reads from it.
     pub metrics_render: Option<PrometheusHandle>,
-    /// How often a worker of this id was started with another state directory, if known. Incarnation numbers continue
-    /// from this count (P10).
+    /// How many times a worker with this id was started with another state directory, if known. The worker continues
+    /// numbering its starts from this count (P10).
     pub starts_before: u64,
     /// A fixed id, which is set for the embedded worker. With `None`, the worker creates an id and keeps it in the
     /// state directory.
     pub worker_id: Option<WorkerId>,
-    /// P15: how many bytes of one step's spool may be on the disk before the coordinator has stored them. With a
-    /// supervisor the step waits at this limit; without one the rest of its output is dropped and counted, and the log
-    /// says so. The value must be at least 128 MiB. Space is freed 16 MiB at a time, and only after another 64 KiB of
-    /// output has been stored. That output takes 2 MiB of frames if every line is one byte.
+    /// P15: the maximum disk space for output of one step that the coordinator has not stored yet. At this limit, a
+    /// step with a supervisor waits. A step without one has the rest of its output dropped and counted, and its log
+    /// says so. The value must be at least 128 MiB, because space is freed late: 16 MiB at a time, and only after
+    /// another 64 KiB of output has been stored. Those 64 KiB take 2 MiB on disk if every line is one byte long.
     pub spool_bytes_max: u64,
-    /// P15: how many bytes the spools of all steps may take together, beyond 8 MiB that every step always has. A step
-    /// that finds no space left waits in line if it has a supervisor. `None` means a quarter of the free space on the
-    /// state directory's disk when the worker starts, at least 64 MiB.
+    /// P15: the disk space that all steps share for their buffered output, in addition to the 8 MiB that each step
+    /// always has. A step that finds no space left waits in line if it has a supervisor. `None` means a quarter of the
+    /// free space on the state directory's disk when the worker starts, at least 64 MiB.
     pub spools_bytes_max: Option<u64>,
     /// P15: how many bytes of output one step may write in total, if its pipeline does not say. The rest is dropped and
     /// counted, and the log says so.
@@ -142,10 +144,10 @@ pub struct Config {
     pub runtime: Option<String>,
     /// The Unix user whose cache directories the worker uses, if the worker serves only that user's runs.
     pub caches_of: Option<u32>,
-    /// How many containers may be parked, each for a child that continues in it. `None` means as many as there are
-    /// slots.
+    /// How many containers of finished steps may be kept (parked) so that a child step can continue in them. `None`
+    /// means as many as there are slots.
     pub parked_max: Option<u32>,
-    /// How long a container stays parked.
+    /// How long a finished step's container is kept (parked) for a child step.
     pub parked_for: Duration,
     /// P31: how long the stopped container of a failed step is kept; zero for not at all.
     pub failed_for: Duration,
@@ -154,8 +156,8 @@ pub struct Config {
     /// P34: if set, this opens the connection that carries calls to sandboxes. Otherwise that connection is opened by
     /// an HTTP request to `relay`.
     pub dial: Option<Dial>,
-    /// Use no supervisors, even where they would work: every command is its container's first process, and nothing is
-    /// parked or adopted.
+    /// Whether to run without supervisors, even where they would work. Every command is then its container's first
+    /// process. No container is kept for a child step, or taken over after a restart.
     pub direct: bool,
     /// P17: how long a container lives without its worker.
     pub orphan: Duration,
@@ -171,10 +173,10 @@ pub struct Config {
     pub ca_certificates: Vec<Vec<u8>>,
     /// How long a stopping worker waits for running steps to finish, before it hands them back to the coordinator.
     pub drain: Duration,
-    /// How long a stopping worker may spend committing parked containers. It is zero if no worker will need their
-    /// files.
+    /// How long a stopping worker may spend committing the containers that it has kept for child steps. The time is
+    /// zero if no worker will need those containers' files.
     pub leaving: Duration,
-    /// Whether sandboxes keep running when the worker stops, so that its next incarnation can adopt them (P34).
+    /// Whether sandboxes keep running when the worker stops, so that its next process can adopt them (P34).
     pub keeps_sandboxes: bool,
 }
 
@@ -232,8 +234,8 @@ impl Config {
     /// Applies this host's settings to a step.
     pub(crate) fn adapt(&self, step: &mut StepSpec) {
         self.limits.fill(step);
-        // A sandbox asks for `sudo` wherever that is allowed. Turn it off under a non-default runtime, where `sudo`
-        // gains no privileges.
+        // Turn off `sudo` for a sandbox under a non-default runtime, where `sudo` cannot gain privileges. Sandboxes
+        // request `sudo` automatically wherever it is allowed.
         step.features.shape.sudo &= step.features.sandbox.is_none() || self.runtime.is_none();
         if let Some(uid) = self.caches_of {
             for cache in &mut step.features.shape.caches {
@@ -242,7 +244,7 @@ impl Config {
         }
     }
 
-    /// How many containers may be parked.
+    /// How many containers of finished steps may be kept (parked) for child steps.
     pub(crate) fn parked_max(&self) -> usize {
         self.parked_max.unwrap_or(self.slots) as usize
     }
@@ -293,7 +295,7 @@ impl fmt::Debug for Dial {
 pub enum BlobSource {
     /// Files named by their hash, in directories named by its first two digits: `DIR/ab/abcdef…`.
     Dir(PathBuf),
-    /// `{coordinator}/v1/blobs/{hash}`.
+    /// Blobs are accessed over HTTP, at `{coordinator}/v1/blobs/{hash}`.
     Http {
         /// The base URL, `http://host:port`.
         coordinator: String,
@@ -303,7 +305,7 @@ pub enum BlobSource {
 }
 
 impl fmt::Debug for BlobSource {
-    /// Omits the token (promise 8).
+    /// Omits the token, because secrets must not appear in logs (promise 8).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Dir(dir) => f.debug_tuple("Dir").field(dir).finish(),

@@ -9,7 +9,7 @@ use longshore_engine::clock::averaged;
 /// all the time.
 pub(crate) const COMMIT_AT_LEAST: Duration = Duration::from_millis(90);
 
-/// The assumed time to create a container, for a worker that has only adopted containers so far.
+/// The time that creating a container is assumed to take, until the worker has created and measured one.
 const CREATE_UNMEASURED: Duration = Duration::from_millis(250);
 
 /// The moving averages of how long the Engine's recent commits and container creations took.

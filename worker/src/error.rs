@@ -8,7 +8,7 @@ use longshore_engine::EngineError;
 use longshore_protocol::EngineId;
 use longshore_protocol::broker::BrokerError;
 
-/// Why a worker cannot start, or must stop. No retry helps; each text says what to do.
+/// Why a worker cannot start, or must stop. Retrying does not help. Each error message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
     /// The worker was configured with zero slots, so it could never run a step.
@@ -68,7 +68,7 @@ pub enum WorkerError {
     /// The broker refuses the worker's queues.
     #[error(transparent)]
     Broker(#[from] BrokerError),
-    /// The coordinator rejected this incarnation (P10).
+    /// The coordinator rejected this worker process (P10).
     #[error("the coordinator refused this worker: {reason}")]
     Refused {
         /// The coordinator's message, with a hint.

@@ -6,8 +6,8 @@ use longshore_protocol::capacity::{Size, millicpus};
 use longshore_protocol::job::{Resources, StepSpec};
 use longshore_protocol::observed::{LimitHit, LimitKind};
 
-/// The lower bound of a step's default `pids`, unless that is more than half of the kernel's maximum. Builds, browsers
-/// and JVMs have thousands of threads.
+/// A step's default process limit is at least this number, or half of the kernel's maximum if that is less. Builds,
+/// browsers and JVMs have thousands of threads.
 const PIDS_MIN: u32 = 4096;
 
 /// The limits of one container. `None` means no limit.

@@ -47,8 +47,8 @@ pub(crate) const DISK_INODES: &str = "longshore_worker_disk_inodes";
 pub(crate) const SOURCES: &str = "longshore_worker_source_cache_total";
 pub(crate) const SOURCE_BYTES: &str = "longshore_worker_source_cache_bytes";
 
-/// The `outcome` of a row that has declared itself unscored. That is not the host's fault, so it does not count as
-/// `infra`.
+/// The `outcome` label for a data set row whose command has declared that the row cannot be scored. That is not the
+/// host's fault, so it does not count as `infra`.
 const UNSCORED: &str = "unscored";
 
 /// The values of the label `outcome`.
@@ -306,7 +306,8 @@ pub const METRICS: &[MetricDoc] = &[
 /// timeout is at least 10 minutes.
 const COMMIT_BUCKETS: &[f64] = &[0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
 
-/// The buckets of the histograms, for the recorder that the process installs. Without them it exports summaries.
+/// The histogram buckets for the process's Prometheus recorder. Without buckets, the recorder would export summaries
+/// instead of histograms.
 pub const BUCKETS: &[(&str, &[f64])] = &[
     (COMMIT_SECONDS, COMMIT_BUCKETS),
     (COMMIT_BY_SIZE_SECONDS, COMMIT_BUCKETS),

@@ -46,8 +46,8 @@ use crate::chain::Chain;
 use crate::config::Config;
 use crate::costs::Costs;
 
-/// How long a spare container waits for a sibling step. A queued sibling comes within milliseconds, and a later one
-/// loses little.
+/// How long a container is kept for reuse by a sibling (another step with the same parent). A sibling that is already
+/// queued arrives within milliseconds, and a later sibling loses little time by creating a new container.
 const SPARE_FOR: Duration = Duration::from_secs(5);
 
 /// The maximum number of retired containers, which are kept for debugging failed steps. Such a container uses no
@@ -75,18 +75,19 @@ pub(crate) struct Facts<'a> {
     /// The step's files have been committed to a snapshot.
     pub(crate) is_committed: bool,
     pub(crate) supervised: bool,
-    /// Another command could run in the container, and this worker parks containers.
+    /// Another command could run in the container, and this worker is configured to keep containers for child steps.
     pub(crate) may_park: bool,
-    /// The container can return to its parent's files, and the worker is not stopping.
+    /// The container's files can be reset to those of the parent step, and the worker is not stopping.
     pub(crate) may_reset: bool,
-    /// The number of spare containers. It includes those that are being removed, because the Engine may be slow to
-    /// remove them.
+    /// The number of containers that are kept for reuse by sibling steps. It includes those that are being removed,
+    /// because the Engine may be slow to remove them.
     pub(crate) spares: usize,
-    /// The [`limit`] on spare containers.
+    /// The [`limit`] on the number of containers that are kept for reuse by sibling steps.
     pub(crate) spares_max: usize,
     /// This worker keeps the containers of failed steps, and its disk has room.
     pub(crate) may_retire: bool,
-    /// So many steps fail that their containers stay for less than [`FLOOD`].
+    /// Steps are failing so often that a container kept for debugging is displaced by newer ones in less than
+    /// [`FLOOD`].
     pub(crate) is_flooded: bool,
     pub(crate) chain: Chain,
     pub(crate) costs: Costs,
@@ -114,7 +115,7 @@ pub(crate) fn commit_cause(facts: &Facts<'_>) -> Option<Cause> {
 pub(crate) enum Fate {
     /// The container waits for a child, with the step's files (P19).
     Park,
-    /// The container waits for a sibling, with the parent's files.
+    /// The container is reset to the parent step's files, and kept for another step with the same parent.
     Reset,
     /// The container is stopped, and waits for a debug session (P31).
     Retire,
@@ -128,8 +129,9 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     let serves_a_child = match facts.handover {
         Handover::Nothing | Handover::Always => false,
         Handover::Live => true,
-        // Do not park a container whose commits are slow: the child is likely to commit too, which writes the whole
-        // layer again. Do not park a row's container either, because a row's child starts from the snapshot.
+        // Do not keep the container for a child step if its commits are slow, because the child's commit would probably
+        // write the whole layer again. Do not keep the container of a data set row either, because a row's child starts
+        // from the snapshot.
         Handover::Snapshot | Handover::Cached { .. } => !facts.is_row && !facts.chain.is_heavy(&facts.costs),
     };
     // A container that had secrets is not kept, because the command may have copied them into files that nobody asked
@@ -178,10 +180,11 @@ impl Limit {
 
 pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: bool) -> Limit {
     let (count, time) = match kind {
-        // Parked containers do not expire while the worker is stopping. A stopping worker commits its parked containers
-        // just before it exits, as far as time allows.
+        // Containers that are kept (parked) for child steps do not expire while the worker is stopping. A stopping
+        // worker commits its parked containers just before it exits, as far as time allows.
         Kind::Parked => (config.parked_max(), Some(config.parked_for).filter(|_| !is_stopping)),
-        // Keep at most one spare container per slot, because no more siblings start at once than there are slots.
+        // Keep at most one container per slot for reuse by sibling steps, because no more siblings start at once than
+        // there are slots.
         Kind::Spare => {
             (config.parked_max().min(config.slots as usize), Some(if is_stopping { Duration::ZERO } else { SPARE_FOR }))
         }
@@ -190,16 +193,17 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
     Limit { count, time }
 }
 
-/// Whether a sibling is allowed to reuse this step's container, provided that the container is not committed after all.
-/// If a row's child continues in the container, the sibling gets it after that child. Only coordinators up to 0.3.0 ask
-/// for this.
+/// Whether another step with the same parent may reuse this step's container, provided that the container does not get
+/// committed. Coordinators up to 0.3.0 can also ask for a row's child step to continue in the container. The container
+/// is then reused after that child has run.
 pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
     let features = &job.spec.features;
     let is_passed_on = job.handover == Handover::Live && features.row.is_some() && !job.hands_over_failed;
     (is_passed_on || !may_be_committed(job)) && features.shares_containers() && !features.fresh
 }
 
-/// Whether a step's files could become a snapshot, at its end or from its parked container.
+/// Whether a step's container might be committed, either when the step ends or later while the container is kept for a
+/// child step.
 pub(crate) fn may_be_committed(job: &Job) -> bool {
     job.handover != Handover::Nothing || job.hands_over_failed
 }
@@ -215,21 +219,22 @@ pub(crate) enum Cause {
     Key,
     /// The step has `snapshot: always`.
     Always,
-    /// Losing the container would repeat too much work.
+    /// The commit is a checkpoint, because too much work would have to be repeated if the container were lost.
     Checkpoint,
     /// Without a supervisor no child can continue in the container.
     Direct,
-    /// Parking is disabled, or this container may no longer stay parked.
+    /// The container cannot be kept for a child step, because that feature is disabled or the container is being
+    /// evicted.
     Evicted,
-    /// The container was parked, but the child cannot run in it.
+    /// The container was kept for a child step, but the child cannot run in it.
     Unfit,
-    /// The container was parked, and more than one child wants it.
+    /// The container was kept for one child step, but several children need its files.
     Shared,
     /// The worker is stopping.
     Leaving,
     /// A sandbox is snapshotted, forked, or paused without its processes.
     Sandbox,
-    /// Sources are saved in a staged snapshot, so that later steps need not unpack them again (P36).
+    /// Unpacked sources are saved in a snapshot, so that later steps need not unpack them again (P36).
     Sources,
 }
 

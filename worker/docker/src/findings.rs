@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::notes::BOOT_ID;
 
-/// The saved results of testing an Engine. They are saved only if supervisors work there, because the user could fix a
-/// failure at any time.
+/// The saved results of testing an Engine. Results are saved only if supervisors work on the Engine. A failure is not
+/// saved, because the user could fix its cause at any time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Findings {
     pub(super) subject: Subject,
@@ -19,8 +19,8 @@ pub(super) struct Findings {
     pub(super) lowers_oom_score: bool,
 }
 
-/// The facts that the findings depend on. If something else changes, the first container fails and the test is
-/// repeated.
+/// Identifies the Engine, the boot and the Longshore version for which saved test results are valid. If the results
+/// become wrong for another reason, the worker's first container fails and the test is repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subject {
     /// The Engine's id and version.
@@ -44,7 +44,8 @@ impl Findings {
         serde_json::from_slice(&json).ok().filter(|findings: &Self| findings.subject == *subject)
     }
 
-    /// Replaces the file atomically. If that fails, the next worker repeats the test.
+    /// Saves the results of testing the Engine, replacing the file atomically. If that fails, the next worker repeats
+    /// the test.
     pub(super) async fn write(self, file: PathBuf) {
         let write = move || {
             let mut draft = tempfile::Builder::new().prefix(".engine-").tempfile_in(file.parent().unwrap_or(&file))?;

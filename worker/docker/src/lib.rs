@@ -48,8 +48,8 @@ use self::api::{Api, Endpoint, Environment, Settings, config_dir};
 pub use self::containers::sees_layers;
 use self::parts::Parts;
 
-/// A Docker Engine. Clones share all connections, which close with the last one. The containers keep running, and can
-/// be adopted.
+/// A client for a Docker Engine. Clones share all connections, which close when the last clone is dropped. The
+/// containers keep running, and a later worker process can take them over.
 #[derive(Clone)]
 pub struct DockerEngine {
     parts: Arc<Parts>,

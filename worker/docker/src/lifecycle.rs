@@ -51,8 +51,8 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
 
 async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
     let is_plain = spec.network == Network::None && spec.hosts.is_empty() && parts.supervisors.runtime().is_none();
-    // A sandbox would occupy a pooled namespace for hours. So it gets a namespace that the Engine does not set up,
-    // which is just as quick.
+    // Do not give a sandbox a pooled network namespace, which it would occupy for hours. Disable Docker's network setup
+    // for the sandbox instead, which makes it start just as quickly.
     let is_bare = is_plain && spec.command.provided.sandbox;
     let joined = if is_plain && !is_bare { parts.namespaces.take(&spec.tenant, &spec.name).await } else { None };
     let config = image.config.as_ref();
@@ -75,9 +75,8 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
     given
 }
 
-/// Makes the step's user the owner of the directories that were created above mounts. The Engine makes the missing
-/// directories above a mount with root as their owner. A user with a cache at `~/.cache/pip` could not write to
-/// `~/.cache` then.
+/// Makes the step's user the owner of the parent directories that the Engine created for mount points. They would
+/// otherwise belong to root, so a user with a cache at `~/.cache/pip` could not write to `~/.cache`.
 async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
     if containers::mount_points(&spec.shape).next().is_none() {
         return Ok(());
@@ -101,8 +100,8 @@ pub(super) async fn retire(parts: &Parts, container: &ContainerName) -> Result<(
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
     shut_down(parts, container, containers::remove(&parts.api, container.as_str())).await?;
     parts.snapshots.release(container);
-    // This container may have been the last to use a removed snapshot. The container itself is gone, as was asked for,
-    // so a failure here is only logged.
+    // Delete the images of removed snapshots, in case this container was the last to use one. A failure is only logged,
+    // because the container itself was removed successfully.
     if let Err(error) = parts.snapshots.remove_unused().await {
         tracing::warn!(%container, %error, "a removed snapshot is still here");
     }
@@ -115,8 +114,8 @@ async fn shut_down(
     container: &ContainerName,
     finish: impl Future<Output = Result<(), EngineError>>,
 ) -> Result<(), EngineError> {
-    // The services are removed first, because a pooled namespace must be left clean. But the command must end even if
-    // the Engine does not respond.
+    // Remove the services first, because a pooled network namespace must be left clean. Do not return early on an
+    // error, because the step's command must be stopped even if the Engine does not respond.
     let services = parts.services.remove(container).await;
     let in_order = end(parts, container).await;
     services?;
@@ -127,8 +126,9 @@ async fn shut_down(
     Ok(())
 }
 
-/// Ends a container's supervisor, which makes the removal six times as fast. If the container shares a pooled
-/// namespace, it is cleaned first. Returns whether that worked, so that the namespace can be used again.
+/// Tells a container's supervisor to exit, which makes removing the container six times as fast. A container that uses
+/// a pooled network namespace is cleaned first. Returns whether the cleaning succeeded, in which case the namespace can
+/// be reused.
 async fn end(parts: &Parts, container: &ContainerName) -> bool {
     let supervisors = &parts.supervisors;
     let shares = parts.namespaces.is_used_by(container);

@@ -22,11 +22,11 @@ use super::api::{Api, ProxyEnvironment, QUESTION, errors};
 use super::containers::{self, names_of};
 use super::supervised::{MOUNTED_AT, TrustWrapper};
 
-/// The timeout for a service's readiness probe. The Engine cannot kill a probe, so the probe runs until its container
-/// is removed.
+/// The timeout for a service's readiness probe. The Engine cannot kill a probe, so a probe that has timed out can keep
+/// running until its container is removed.
 const PROBE: Duration = Duration::from_secs(10);
 
-/// How much of a probe's output explains its failure.
+/// The maximum amount of a readiness probe's output that is kept to explain its failure.
 const PROBE_BYTES_MAX: usize = 500;
 
 /// The interval for polling a probe's exit code, which the Engine records a moment after the output has ended.
@@ -38,7 +38,8 @@ const LOG_FILE_SIZE: &str = "16m";
 pub(super) struct ServiceContainers {
     api: Api,
     proxies: Arc<ProxyEnvironment>,
-    /// The containers that are known to have no services. Removing them needs no query for services.
+    /// The step containers that are known to have no services. When such a container is removed, the Engine need not be
+    /// asked for its services.
     without: Mutex<HashSet<ContainerName>>,
 }
 
@@ -188,7 +189,7 @@ fn body(step: &ContainerName, service: &Service, proxies: &ProxyEnvironment) -> 
             config: Some(HashMap::from(rotation)),
         }),
         oom_score_adj: Some(containers::OOM_SCORE_OF_STEPS),
-        // A service needs no tenant: only caches belong to a tenant, and a service has none.
+        // Pass an empty tenant. The tenant is only used for caches, and a service has no caches.
         ..containers::with_shape(containers::host_config(&service.resources), &service.shape, "")
     };
     if service.privileged {
@@ -219,8 +220,8 @@ fn wrap(body: &mut ContainerCreateBody, image: ImageConfig, wrapper: &TrustWrapp
     }
 }
 
-/// Returns the end of some output, starting at a line boundary if there is one. A secret that was cut in two could not
-/// be masked.
+/// Returns the end of some output, starting at a line boundary if there is one. A cut in the middle of a line could
+/// split a secret, which could then not be masked.
 async fn tail<T: AsRef<[u8]>, E>(output: impl Stream<Item = Result<T, E>>, bytes_max: usize) -> Result<Vec<u8>, E> {
     let mut output = pin!(output);
     let mut kept = VecDeque::<u8>::new();

@@ -1,7 +1,7 @@
 //! Prepares the Engine for a worker, and finds out whether supervisors work on it. For that, the Engine's containers
 //! must see the worker's files, be allowed to execute them, and have process ids that the worker can tell apart. The
-//! first container that holds a network namespace tests all of these conditions, unless an earlier worker has left its
-//! [`Findings`].
+//! first container that holds a network namespace tests all of these conditions, unless an earlier worker has saved its
+//! test results as [`Findings`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -53,7 +53,8 @@ pub(super) async fn begin_under_runtime(parts: &Parts, duty: WorkerSetup) -> Res
         |why: String| EngineError::Unusable { reason: format!("steps cannot run under the runtime {runtime}: {why}") };
     parts.supervisors.begin(duty).await.map_err(unusable)?;
     parts.ipv6.set(false);
-    // The container is named like an attempt's, so that the worker removes it after a restart if it is killed now.
+    // Name the test container like an attempt's container. If the worker is killed now, it then removes the container
+    // after its restart.
     let name = ContainerName::of(&Fence {
         execution: ExecutionId(Uuid::new_v4()),
         attempt: Attempt(0),
@@ -79,7 +80,7 @@ pub(super) async fn begin_under_runtime(parts: &Parts, duty: WorkerSetup) -> Res
 }
 
 /// Detects whether supervisors work on this Engine. If they do, keeps the pool of network namespaces filled until the
-/// Engine is dropped. `refused` is the reason against supervisors, if one is already known.
+/// Engine is dropped. `refused` is the reason why supervisors cannot be used, if one is already known.
 async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
     let file = parts.supervisors.duty().and_then(|duty| duty.findings.as_deref());
     let shared = file.zip(parts.identity.get()).map(|(file, engine)| (file, Subject::now(engine)));
@@ -91,8 +92,8 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
         }
         drop(tokio::fs::remove_file(file).await);
     } else if let Err(error) = parts.snapshots.remove_unfinished(&worker).await {
-        // This cleanup runs before anything is created or adopted. Later, it could mistake a snapshot that is being
-        // flattened for the leftover of a crash.
+        // Unfinished snapshots are removed only here, before any container is created or taken over. A later cleanup
+        // could mistake a snapshot that is being flattened for the leftover of a crash.
         tracing::debug!(%error, "unfinished snapshots could not be removed");
     }
     let tried = match refused {
@@ -104,7 +105,8 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
         tracing::info!(because, "there are no supervisors: each command is the first process of its container");
         return parts.supervisors.set_way(Some(ExecMode::Direct { because }));
     }
-    // If no container was started, for example because the worker has stopped, there are no findings to save.
+    // Save the test results for later workers, but only if a container was really started. None is started if the
+    // worker has stopped, for example.
     if let Some((file, subject)) = shared.filter(|_| parts.namespaces.has_begun()) {
         let has_ipv6 = parts.ipv6.is_there();
         let lowers_oom_score = parts.supervisors.lowers_oom_score();
@@ -117,9 +119,9 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
     Box::pin(parts.namespaces.fill()).await; // boxed: it is large, and there is one in a process
 }
 
-/// Trusts an earlier worker's findings, so that steps can start without a test container. Returns `true` once pooling
-/// network namespaces becomes worthwhile. Returns `false` if a container fails first, in which case supervisors must be
-/// tested again.
+/// Trusts an earlier worker's saved test results, so that steps can start without a test container. Returns `true` once
+/// pooling network namespaces becomes worthwhile. Returns `false` if a container fails first, in which case supervisors
+/// must be tested again.
 async fn rely_on(parts: &Parts, findings: &Findings) -> bool {
     parts.ipv6.set(findings.has_ipv6);
     if !findings.lowers_oom_score {

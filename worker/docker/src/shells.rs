@@ -42,8 +42,8 @@ impl Shells for DockerEngine {
             working_dir: given(&command.workdir),
             tty: Some(terminal.is_some()),
             attach_stdin: Some(true),
-            // Set an unlikely key sequence for detaching. Otherwise the Engine holds back Ctrl-P, which may begin its
-            // sequence for detaching.
+            // Set an unlikely key sequence for detaching. The default sequence begins with Ctrl-P, so the Engine would
+            // delay each Ctrl-P that the user types.
             detach_keys: Some("ctrl-@,ctrl-^,ctrl-@,ctrl-^".to_owned()),
             ..ExecConfig::default()
         };
@@ -90,8 +90,8 @@ fn wrapped(argv: &[String], terminal: Option<&Terminal>) -> Vec<String> {
 async fn exec(api: &Api, container: &ContainerName, config: ExecConfig) -> Result<Shell, EngineError> {
     let config = ExecConfig { attach_stdout: Some(true), attach_stderr: Some(true), ..config };
     let id = api.limited("exec", QUESTION, api.client().create_exec(container.as_str(), config)).await?.id;
-    // Without `tty` here the Engine frames a terminal's output too. Unframed, the client would take the bytes 0 to 2
-    // for the start of a frame.
+    // Start the exec without the `tty` option, so that the Engine sends even a terminal's output in frames. In unframed
+    // output, bollard would mistake the byte values 0 to 2 for the start of a frame.
     let started = api.limited("exec", QUESTION, api.client().start_exec(&id, None)).await?;
     let StartExecResults::Attached { output, input } = started else { return Err(api.lost("the shell is detached")) };
     let api = api.clone();

@@ -12,8 +12,8 @@ use super::images::{EMPTY_IMAGE, ensure_empty_image};
 use super::parts::Parts;
 use super::{recovery, snapshots};
 
-/// The repository of the marks by which workers recognise their Engine. Each mark is a tag of the empty image. The
-/// repository is not below `longshore/`, where snapshots are listed.
+/// The repository in which each worker tags the empty image, so that it can recognise its Engine later. The repository
+/// is not below `longshore/`, where snapshots are listed.
 const MARKS: &str = "longshore-worker";
 
 /// Marks the Engine as used by this worker, by tagging the empty image with the worker's id.
@@ -29,7 +29,7 @@ async fn is_marked(api: &Api, worker: &WorkerId) -> Result<bool, EngineError> {
     Ok(api.inspect_image(&format!("{MARKS}:{worker}")).await?.is_some())
 }
 
-/// Whether there is a mark, a container or a snapshot of this worker.
+/// Whether the Engine has this worker's marker tag, or one of its containers or snapshots.
 pub(super) async fn holds(api: &Api, worker: &WorkerId) -> Result<bool, EngineError> {
     Ok(is_marked(api, worker).await? || !have_left(api, vec![worker.clone()]).await?.is_empty())
 }
@@ -65,7 +65,8 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
     let mut workers = BTreeSet::new();
     for (name, ended) in containers(&parts.api).await? {
         let Some(worker) = owner_of_own(&name).filter(|worker| is_dead(worker, ended)) else { continue };
-        // Let the Engine kill the container, because its supervisor and its directory belong to the other worker.
+        // Remove the container through the Engine alone. Its supervisor and its directory belong to the dead worker,
+        // not to this process.
         containers::remove(&parts.api, &name).await?;
         workers.insert(worker);
     }
@@ -76,9 +77,10 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
     recovery::settle(parts, |worker| is_dead(worker, false)).await
 }
 
-/// The worker for which a container was made: `longshore.<worker>.net.<n>`, `longshore.<worker>.flat.<fence>`,
-/// `longshore.<worker>.sync.<random>`, `longshore.<worker>.ipv6` or `longshore.<worker>.view`. `None` for containers of
-/// attempts, and of somebody else.
+/// Extracts the worker's id from the name of a helper container: `longshore.<worker>.net.<n>`,
+/// `longshore.<worker>.flat.<fence>`, `longshore.<worker>.sync.<random>`, `longshore.<worker>.ipv6` or
+/// `longshore.<worker>.view`. Returns `None` for the containers of attempts, and for containers that are not
+/// Longshore's.
 fn owner_of_own(container: &str) -> Option<WorkerId> {
     let mut parts = container.strip_prefix("longshore.")?.split('.');
     let worker = parts.next()?;

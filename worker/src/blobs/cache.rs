@@ -1,5 +1,5 @@
-//! Downloaded sources on the worker's disk, as files named by their hash. A file's time of modification is its last
-//! use. The directory is the only index, so anything in it may be deleted at any time.
+//! A cache of downloaded sources on the worker's disk, in files named by their hash. A file's modification time records
+//! its last use. There is no separate index, so any file may be deleted at any time.
 
 use std::fs;
 use std::io;
@@ -117,8 +117,8 @@ impl Cache {
     }
 }
 
-/// Removes the least recently used blobs beyond the limits. A reader that already has such a blob open can keep
-/// reading.
+/// Removes the least recently used blobs until the cache is within its limits. A reader that already has such a blob
+/// open can keep reading.
 fn trim(dir: &Path, bytes_max: u64) {
     let describe = |entry: fs::DirEntry| {
         let metadata = entry.metadata().ok()?;

@@ -75,8 +75,8 @@ impl Blobs {
         Err(failed(reason))
     }
 
-    /// Reads a manifest or a survey (the record of what a cached step did to its sources) into memory. The error is a
-    /// human-readable message.
+    /// Reads a small metadata blob into memory: a source's manifest, or the record of how a cached step changed its
+    /// sources. The error is a human-readable message.
     pub(crate) async fn read(&self, blob: Blob) -> Result<Vec<u8>, String> {
         let source = Source::whole(blob, "");
         if source.bytes > MANIFEST_BYTES_MAX {

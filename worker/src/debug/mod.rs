@@ -61,7 +61,8 @@ pub(crate) async fn run<E: Engine>(
     user.send(last).await;
 }
 
-/// Checks that the session's steps would be allowed to run now. A session may do no more than they could.
+/// Checks that the steps being debugged would still be allowed to run on this worker. A debug session must not have
+/// more rights than those steps.
 async fn check_allowed<E: Engine>(context: &Context<E>, lineage: &Lineage) -> Result<(), Failed> {
     let mut image = Some(lineage.image.as_str());
     for step in lineage.ancestors.iter().chain([&lineage.step]) {

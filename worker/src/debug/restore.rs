@@ -56,8 +56,8 @@ pub(super) async fn restore<'a, E: Engine>(
             break;
         }
     }
-    // If a cache hit's snapshot is gone, that step is restored as an ancestor with this run's sources, so the sources
-    // need no update.
+    // Do not add the step's sources twice. If the step was a cache hit whose snapshot is gone, it is also listed as its
+    // own last ancestor, and is restored there with this run's sources.
     let is_covered = lineage.ancestors[kept..].last().is_some_and(|parent| parent.name == *name);
     Ok(gone.iter().chain((!is_covered).then_some(step)).collect())
 }

@@ -41,7 +41,8 @@ impl<'a, E: Engine> Scratch<'a, E> {
     pub(super) async fn command(&mut self, step: &PastStep, entrypoint: &Entrypoint) -> CommandSpec {
         let PastStep { name, spec, attempt, .. } = step;
         let mut env = command::environment(self.lineage.run, name, attempt.attempt, spec, Paths::default());
-        // P18: remove the fence variable, because other systems take it as proof that this is the only running attempt.
+        // P18: remove the environment variable with the fencing token. External systems take that token as proof that
+        // the command is the only running attempt of its step.
         env.retain(|(name, _)| name != command::FENCE_VARIABLE);
         let is_supervised = self.context.supervised().await;
         let mut command = command::of(self.next_fence(), spec, entrypoint, env);
@@ -60,7 +61,8 @@ impl<'a, E: Engine> Scratch<'a, E> {
     }
 
     /// Returns a container with the session's current files and the settings of `step`, in which `command` can start.
-    /// Its caches are plain directories: what is written to the real caches would outlive the session.
+    /// The step's caches are replaced with plain directories, because anything written to the real caches would outlive
+    /// the session.
     pub(super) async fn container_for(
         &mut self,
         step: &PastStep,

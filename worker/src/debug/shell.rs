@@ -1,5 +1,5 @@
-//! Runs the user's command in the session's container: as a process of a [sandbox](super::sandbox), or without a
-//! supervisor by the Engine's [`exec`](super::exec).
+//! Runs the user's command in the debug session's container. With a supervisor, the command runs as a process of a
+//! [sandbox](super::sandbox). Otherwise it runs through Docker's [`exec`](super::exec).
 
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ pub(super) async fn run<E: Engine>(
     let context = scratch.context;
     let step = &order.lineage.step;
     let request = &order.request;
-    // Without a supervisor, the container lives as long as this command. The shell runs beside it, and must not find
-    // the passwords of proxies in its environment.
+    // Without a supervisor, this `sleep` keeps the container alive while the user's shell runs. `env -i` clears the
+    // environment of `sleep`, so that the user cannot read proxy passwords from it.
     let wait = format!("PATH=$PATH:/usr/bin:/bin; exec env -i sleep {}", SESSION_MAX.as_secs());
     let mut own =
         CommandSpec { argv: script(&wait), limit: SESSION_MAX, ..scratch.command(step, &Entrypoint::default()).await };

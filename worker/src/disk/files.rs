@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// Replaces a file and returns the new one, open for writing. A crash leaves the old file or the new one, whole; after
-/// `Ok` it is the new one.
+/// Replaces a file and returns the new one, open for writing. The replacement is atomic even in a crash, and is durable
+/// once this returns `Ok`.
 pub(super) fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<File> {
     let unfinished = dir.join(format!("{name}.new"));
     let mut file = File::create(&unfinished)?;

@@ -31,7 +31,7 @@ const ENTRY_BYTES_MAX: usize = 32 * 1024 * 1024;
 const REWRITE_FACTOR: u64 = 4;
 const REWRITE_BYTES_MIN: u64 = 1024 * 1024;
 
-/// What an entry must survive.
+/// The kind of crash that a log entry must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durable {
     /// The entry survives a crash of the worker, because the kernel has it. This is enough for entries about
@@ -51,7 +51,7 @@ pub(crate) struct RecordLog {
 /// Entries that are not in the file yet. The queue is bounded, because each caller waits for its entry to be written.
 #[derive(Debug, Default)]
 struct Queue {
-    /// INVARIANT: every queued entry is applied here, in order.
+    /// The in-memory state. INVARIANT: every queued entry has already been applied to it, in order.
     records: Records,
     frames: Vec<u8>,
     sync: bool,
@@ -83,8 +83,8 @@ impl RecordLog {
         let mut records = Records::default();
         let mut rest = &bytes[..];
         while let Some((payload, behind)) = next_frame(rest) {
-            // An unreadable entry is a fatal error. No crash leaves a whole frame with unreadable contents: another
-            // version wrote it, or the disk is failing.
+            // An unreadable entry is a fatal error. A crash cannot leave an unreadable entry with a valid checksum, so
+            // either another version wrote the entry, or the disk is failing.
             let bad = |error: longshore_protocol::wire::Unreadable| WorkerError::BadState {
                 path: path.clone(),
                 reason: error.to_string(),
@@ -200,7 +200,8 @@ fn next_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     (checksum(payload) == expected).then_some((payload, rest))
 }
 
-/// The first bytes of the payload's hash. A torn frame does not match it.
+/// Computes a frame's checksum, which is the first bytes of the payload's hash. The checksum detects partly written
+/// frames.
 fn checksum(payload: &[u8]) -> [u8; 4] {
     let hash = blake3::hash(payload);
     let [a, b, c, d, ..] = *hash.as_bytes();

@@ -56,11 +56,12 @@ impl Drop for Disk {
     }
 }
 
-/// P10: a worker's id, and the Engine that it is bound to.
+/// P10: a worker's id, and the Docker Engine that the id is bound to.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) worker: WorkerId,
-    /// The Engine's id as the fleet knows it. Never changes: the coordinator knows snapshots by it.
+    /// The Engine's id as the fleet knows it. This id never changes, because the coordinator uses it to track where
+    /// snapshots are.
     pub(crate) engine: EngineId,
     /// The id that the Engine has reported since an upgrade, if it differs from `engine`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -103,8 +104,8 @@ impl Disk {
         }
     }
 
-    /// P10: the worker's id, bound to its Engine. A `given` id replaces the one on disk and removes its records, which
-    /// belong to another worker.
+    /// P10: loads or creates the worker's id, which is bound to its Engine. If `given` differs from the stored id, it
+    /// replaces that id, and the previous worker's records are deleted.
     pub(crate) fn identity(&self, given: Option<&WorkerId>, engine: &EngineId) -> Result<Identity, WorkerError> {
         if let Some(known) = self.stored_identity()? {
             if known.current_engine() != engine {
@@ -162,13 +163,13 @@ impl Disk {
         self.read("boot.json").ok().flatten()
     }
 
-    /// P22: the highest epoch that the worker has obeyed.
+    /// P22: the highest leader epoch in any coordinator message that the worker has accepted.
     pub(crate) fn epoch(&self) -> Result<Epoch, WorkerError> {
         let known: Option<HighestEpoch> = self.read("epoch.json")?;
         Ok(known.map_or(Epoch(0), |known| known.epoch))
     }
 
-    /// P22: stores an epoch before the worker obeys it.
+    /// P22: stores a new leader's epoch. Call before acting on that leader's messages.
     pub(crate) fn set_epoch(&self, epoch: Epoch) -> Result<(), WorkerError> {
         self.write("epoch.json", &HighestEpoch { epoch })
     }
@@ -192,7 +193,8 @@ impl Disk {
         self.write("kept.json", uses)
     }
 
-    /// P10: opens the last incarnation's records, and removes spools that no record names.
+    /// P10: opens the records of the worker's previous process, and deletes the output files of attempts that have no
+    /// record.
     pub(crate) fn open_records(&self) -> Result<RecordLog, WorkerError> {
         let log = RecordLog::open(&self.dir)?;
         self.remove_other_spools(&log.records())?;
@@ -204,13 +206,13 @@ impl Disk {
         self.dir.join(spool::DIR).join(key.spool_name())
     }
 
-    /// Removes an attempt's spool. The caller has removed its record first: a crash in between leaves a spool without a
-    /// record, which the next incarnation removes.
+    /// Deletes the file with an attempt's output. The caller must delete the attempt's record first. A crash in between
+    /// then leaves only an unreferenced file, which the worker deletes at its next start.
     pub(crate) fn remove_spool(&self, key: AttemptKey) -> io::Result<()> {
         remove_if_exists(&self.spool_path(key))
     }
 
-    /// Removes the spools that these records do not name.
+    /// Deletes the output files of all attempts that are not in `records`.
     fn remove_other_spools(&self, records: &Records) -> Result<(), WorkerError> {
         let dir = self.dir.join(spool::DIR);
         let failed = |source| WorkerError::State { path: dir.clone(), source };

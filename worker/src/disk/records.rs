@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::chain::Chain;
 use crate::reports::Inherited;
 
-/// Identifies an attempt within one worker: its fence without the owner.
+/// Identifies an attempt within one worker, by its execution id and attempt number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct AttemptKey {
     execution: ExecutionId,
@@ -48,8 +48,8 @@ pub(crate) fn attempt_id_of(job: &Job) -> AttemptId {
 pub(crate) enum Entry {
     /// P4: the worker claimed a job.
     Claimed { job: Box<Job> },
-    /// P19: the attempt took this parked container. From now on the container no longer counts as a copy of the parent
-    /// step's files.
+    /// P19: the attempt took over the container in which its parent step ran. From now on the container no longer
+    /// counts as a copy of the parent step's files.
     #[serde(rename = "consumed")]
     TookContainer { claim: AttemptId, parked: Box<ParkedContainer> },
     /// The attempt was given these devices. Its container is created next.
@@ -65,23 +65,25 @@ pub(crate) enum Entry {
     /// The attempt was cancelled and its command is being stopped. However the command ends, the outcome is
     /// `cancelled`.
     Cancelled { claim: AttemptId, by: CancelledBy },
-    /// The worker is stopping and stops the command. However the command ends, the attempt is handed back.
+    /// The command is being stopped because the worker is shutting down. However the command ends, the attempt is
+    /// handed back to the coordinator to be retried.
     HandedBack { claim: AttemptId },
     /// P16: the command has ended. The result is recorded before the container is cleaned, because the supervisor then
     /// forgets the result. A commit follows, which the Engine might finish even if the worker dies.
     #[serde(rename = "ended")]
     CommandEnded { claim: AttemptId, ended: Box<CommandResult> },
-    /// A commit of this attempt's parked container begins.
+    /// The worker is about to commit the container that it kept after this attempt.
     Committing { claim: AttemptId },
-    /// The attempt finished (P9), and its container is parked if `parked` is set.
+    /// The attempt finished (P9). If `parked` is set, its container is kept for a child step.
     Finished { finished: Box<Finished>, parked: Option<Box<ParkedContainer>> },
-    /// The attempt was settled or abandoned.
+    /// The attempt's record is deleted, because the coordinator has acknowledged its result or told the worker to
+    /// abandon it.
     Forgotten { claim: AttemptId },
-    /// A container is parked. The attempt whose files it holds may be forgotten already.
+    /// A container is kept (parked) for a child step. The attempt that ran in it may no longer have a record.
     Parked { parked: Box<ParkedContainer> },
-    /// A parked container was committed under this name.
+    /// A container that is kept for a child step was committed as this snapshot.
     Committed { claim: AttemptId, snapshot: SnapshotId },
-    /// A parked container was removed, or will be next.
+    /// A container that was kept for a child step has been removed, or is about to be removed.
     Unparked { claim: AttemptId },
 }
 
@@ -123,7 +125,7 @@ pub(crate) struct ParkedContainer {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Unfinished {
     pub(crate) job: Job,
-    /// P19: the parent's container or a spare container, if the attempt took one.
+    /// P19: the existing container that the attempt took over from its parent or a sibling step, if any.
     pub(crate) taken: Option<ParkedContainer>,
     pub(crate) devices: Vec<String>,
     pub(crate) reports: Option<Inherited>,
@@ -137,7 +139,7 @@ pub(crate) struct Unfinished {
     pub(crate) ended: Option<CommandResult>,
 }
 
-/// The state that all entries add up to.
+/// The worker's attempts and kept containers, as computed by applying all log entries in order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Records {
     attempts: BTreeMap<AttemptKey, AttemptState>,
@@ -217,7 +219,7 @@ impl Records {
         }
     }
 
-    /// The fewest entries that add up to this state.
+    /// Returns the shortest list of log entries that reproduces this state.
     pub(super) fn to_entries(&self) -> Vec<Entry> {
         let mut entries = Vec::new();
         for attempt in self.attempts.values() {
@@ -240,8 +242,8 @@ impl Records {
                     entries.extend(cancelled.clone().map(|by| Entry::Cancelled { claim, by }));
                 }
                 AttemptState::Finished(finished) => {
-                    // Parked containers have their own entries below: the attempt may be forgotten before its
-                    // container.
+                    // Leave out the attempt's container here. Kept containers get their own entries below, because a
+                    // container can outlive its attempt's record.
                     entries.push(Entry::Finished { finished: finished.clone(), parked: None });
                 }
             }
@@ -250,12 +252,12 @@ impl Records {
         entries
     }
 
-    /// The attempts whose spools are kept.
+    /// All attempts that have a record, and whose output files must therefore be kept.
     pub(super) fn keys(&self) -> impl Iterator<Item = AttemptKey> {
         self.attempts.keys().copied()
     }
 
-    /// Attempts that finished and are not settled (P9).
+    /// The finished attempts whose results the coordinator has not acknowledged yet (P9).
     pub(crate) fn finished(&self) -> impl Iterator<Item = &Finished> {
         self.attempts.values().filter_map(|attempt| match attempt {
             AttemptState::Finished(finished) => Some(&**finished),
@@ -271,14 +273,14 @@ impl Records {
         })
     }
 
-    /// The parked containers.
+    /// The containers that are kept (parked) for child steps.
     pub(crate) fn parked(&self) -> impl Iterator<Item = &ParkedContainer> {
         self.parked.values()
     }
 }
 
 impl Unfinished {
-    /// The record that the coordinator gets (P10).
+    /// Describes the attempt as it is reported to the coordinator (P10).
     pub(crate) fn record(&self) -> AttemptRecord {
         let phase = if self.running { Phase::Running } else { Phase::Preparing };
         AttemptRecord { claim: attempt_id_of(&self.job), phase }

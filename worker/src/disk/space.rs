@@ -13,12 +13,13 @@ use tokio::sync::Semaphore;
 /// The unit in which space is counted: one piece of output, as it is read.
 const UNIT_BYTES: u64 = 64 * 1024;
 
-/// The space that every step may use, regardless of other steps. It equals the amount of output that may be in flight
-/// to the coordinator (P15). A waiting step therefore always has output in flight, which frees space when it arrives.
+/// The disk space that every step may use for its output, regardless of other steps. It equals the amount of output
+/// that may be in flight to the coordinator (P15). So a step that is waiting for space always has output in flight, and
+/// regains space once the coordinator has stored that output.
 pub(crate) const OWN_BYTES: u64 = 8 * 1024 * 1024;
 
-/// By default the spools get the space that is free when the worker starts, divided by this number. The rest is for the
-/// Engine and everything else on the host.
+/// By default, the output files of steps may use the disk space that is free at startup, divided by this number. The
+/// rest is for the Engine and everything else on the host.
 const SHARE_OF_FREE: u64 = 4;
 
 /// The minimum shared space. With less, a step would have to wait for every line.
@@ -31,7 +32,7 @@ pub(crate) struct SpoolSpace {
     /// for.
     free: Semaphore,
     units: u32,
-    /// How many steps wait in line.
+    /// How many steps are waiting for disk space for their output.
     waiting: watch::Sender<u32>,
 }
 
@@ -55,7 +56,7 @@ impl SpoolSpace {
         Arc::new(Share { of: Arc::clone(self), units: Mutex::new(0) })
     }
 
-    /// How many steps wait in line.
+    /// Subscribes to the number of steps that are waiting for disk space for their output.
     pub(crate) fn waiting(&self) -> watch::Receiver<u32> {
         self.waiting.subscribe()
     }
@@ -65,7 +66,7 @@ impl SpoolSpace {
 #[derive(Debug)]
 pub(crate) struct Share {
     of: Arc<SpoolSpace>,
-    /// The units that the step holds in addition to its own space.
+    /// How many units of the shared disk space the step holds, in addition to the space that every step is guaranteed.
     units: Mutex<u32>,
 }
 
@@ -95,7 +96,8 @@ impl Share {
             return std::future::pending().await;
         }
         let more = wanted.saturating_sub(*self.units.lock());
-        // The semaphore is never closed. If the step holds less by now, the next `shrink` returns the surplus.
+        // Acquiring cannot fail, because the semaphore is never closed. If the step needs less space by the time that
+        // the wait ends, the next `shrink` releases the surplus.
         if let Ok(permits) = self.of.free.acquire_many(more).await {
             permits.forget();
             *self.units.lock() += more;
@@ -128,7 +130,7 @@ impl Drop for Share {
     }
 }
 
-/// Counts a waiting step until it is dropped.
+/// A guard that counts a step as waiting for space until the guard is dropped.
 struct Waiting<'a>(&'a watch::Sender<u32>);
 
 impl<'a> Waiting<'a> {

@@ -32,7 +32,8 @@ const STDERR: u8 = 2;
 const NOTE: u8 = 3;
 const STDOUT_MISSING: u8 = 4;
 const STDERR_MISSING: u8 = 5;
-/// The frame kind that says where the first frame after the freed space is. It overwrites the beginning of the file.
+/// The kind of frame that is written at the beginning of the file after old output has been freed. The frame holds the
+/// position of the first remaining output.
 const START: u8 = 6;
 const START_BYTES: usize = HEADER_BYTES + META_BYTES + 40;
 
@@ -68,7 +69,8 @@ impl Position {
         self.notes += if author == Author::Worker { run.bytes.len() as u64 } else { 0 };
     }
 
-    /// How much of the command's own output is in the log or was dropped: the worker never reads that again.
+    /// How many bytes of the command's own output have been logged or dropped. The worker never needs to read those
+    /// bytes from the command again.
     pub(crate) fn command_output(&self) -> Offsets {
         let Self { offsets, notes, missing, .. } = self;
         Offsets { stdout: offsets.stdout + missing.stdout, stderr: offsets.stderr - notes + missing.stderr }
@@ -155,7 +157,8 @@ pub(crate) fn read(file: &File, from: Position, to: u64) -> io::Result<Chunk> {
             }
         }
     }
-    // Every full read contains a whole frame, so a read without one ended in a torn frame.
+    // If data was read but contained no complete frame, the frame is damaged, because one read is large enough for any
+    // frame.
     chunk.torn |= chunk.next == from && filled > 0;
     Ok(chunk)
 }
@@ -176,8 +179,8 @@ fn read_at(file: &File, bytes: &mut [u8], from: u64) -> io::Result<usize> {
 pub(crate) fn free(path: &Path, position: Position) -> io::Result<bool> {
     debug_assert!(position.byte >= START_BYTES as u64);
     let file = File::options().write(true).open(path)?;
-    // First test hole punching far past the end of the file, where there is no data. Once the first frame says that the
-    // space is free, freeing it must work.
+    // First test hole punching far past the end of the file, where there is no data. The test must come before the
+    // file's first frame is overwritten to mark the space as freed.
     match punch(&file, file.metadata()?.len() + FAR_BYTES, 1) {
         Err(rustix::io::Errno::OPNOTSUPP) => return Ok(false),
         tried => tried?,
@@ -284,7 +287,8 @@ fn decode_payload(payload: &[u8]) -> Option<Frame> {
     Some(Frame::Segment(Segment { stream, offset: number(2), at_ms: number(10), ending, bytes }, author))
 }
 
-/// Truncates a last frame that a crash left incomplete. Returns the first position that was not freed, and the end.
+/// Truncates a last frame that a crash left incomplete. Returns the start and end positions of the output that is still
+/// in the file.
 pub(crate) fn recover(path: &Path) -> io::Result<[Position; 2]> {
     let file = match File::options().read(true).write(true).open(path) {
         // A missing spool file means that there is no output, because the file is created with the first line.
@@ -306,7 +310,7 @@ pub(crate) fn recover(path: &Path) -> io::Result<[Position; 2]> {
     Ok([start, end])
 }
 
-/// The first position that was not freed.
+/// Returns the position of the oldest output that is still in the file.
 fn start(file: &File) -> io::Result<Position> {
     let mut bytes = [0; START_BYTES];
     let filled = read_at(file, &mut bytes, 0)?;

@@ -15,8 +15,8 @@ const fn v6(first: u16, second: u16, bits: u8) -> Ipv6Net {
     Ipv6Net::new_assert(Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0), bits)
 }
 
-/// The ranges that IANA has reserved, and the one address of a cloud provider's internal services that lies outside
-/// those ranges.
+/// The IPv4 ranges that are not public: those that IANA has reserved, and one other address that a cloud provider uses
+/// for internal services.
 const NOT_PUBLIC: [(Ipv4Net, &str); 15] = [
     (v4([0, 0, 0, 0], 8), "an address of this host"),
     (v4([10, 0, 0, 0], 8), PRIVATE),
@@ -52,7 +52,8 @@ pub struct EgressConfig {
     pub allow: Vec<Destination>,
     /// Destinations that steps may never reach.
     pub deny: Vec<Destination>,
-    /// The hosts of broker and coordinator, which may have public addresses.
+    /// The hosts of the broker and the coordinator. They are listed so that they can be blocked even if they have
+    /// public addresses.
     pub fleet: Vec<String>,
     /// Variables such as `HTTPS_PROXY`. They take precedence over the Engine's proxy settings.
     pub proxies: Vec<(String, String)>,

@@ -22,8 +22,8 @@ use super::requests::{NoConnection, Target, Upstream, Via};
 /// The connect timeout, chosen to match how long curl and pip wait.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
 
-/// A short timeout for DNS lookups. On a network whose only way out is the operator's proxy, a lookup may never be
-/// answered.
+/// The timeout for DNS lookups when the operator has configured a proxy. It is short, because a lookup may never be
+/// answered on a network whose only way out is that proxy.
 const LOOKUP_BESIDE_PROXY_MAX: Duration = Duration::from_secs(2);
 
 /// After this delay, a host's next address is tried in parallel with the previous one (RFC 8305).
@@ -52,7 +52,8 @@ pub(crate) struct Seen {
 }
 
 impl Gate {
-    /// Creates the gate for a step. `of_engine` holds the Engine's proxy variables, which apply if `config` has none.
+    /// Creates the gate that checks and opens a step's outgoing connections. `of_engine` holds the Engine's proxy
+    /// variables, which apply if `config` has none.
     pub(crate) fn new(wanted: Egress, config: EgressConfig, of_engine: &[(String, String)]) -> Self {
         let variables = if config.proxies.is_empty() { of_engine } else { &config.proxies };
         let of = |wanted: &str| {
@@ -117,8 +118,8 @@ impl Gate {
                 None => addresses.push(*address),
             }
         }
-        // With the operator's proxy, one forbidden address is enough to refuse. The proxy resolves the name again, and
-        // could pick any of the addresses.
+        // If the connection would go through the operator's proxy, refuse it if any of the host's addresses is
+        // forbidden. The proxy resolves the name again, and could pick any of the addresses.
         if let Some(what) = refusal.filter(|_| addresses.is_empty() || proxy.is_some()) {
             return Err(refused(format!(
                 "it leads to {what}; an operator can list it with `--network-allow {target}`"

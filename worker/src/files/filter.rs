@@ -10,7 +10,7 @@ use super::entries::{BLOCK, Entry, next_entry};
 /// The end-of-archive marker of a tar.
 pub(crate) const END_MARK: [u8; 2 * BLOCK] = [0; 2 * BLOCK];
 
-/// What becomes of an entry.
+/// Whether a tar entry is copied or skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Choice {
     Skip,

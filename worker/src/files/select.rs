@@ -16,12 +16,13 @@ pub(crate) enum Selected {
     Found,
     /// The path is not among the outputs.
     Missing,
-    /// This hard link was left out, because its file is not below the path.
+    /// This hard link was left out, because its target is outside the selected path.
     LinkLeadsOut(PathBuf),
 }
 
-/// Copies the file at `path`, or the content of that directory. An empty `path` selects all but the logs of services.
-/// Outputs have no modification times, so all files get `mtime` (seconds): build tools must see them as new.
+/// Copies the file at `path`, or the contents of the directory at `path`, from a tar of outputs. An empty `path`
+/// selects everything except service logs. Outputs are stored without modification times, so all files get `mtime` (in
+/// seconds), which makes build tools see them as new.
 pub(crate) async fn select(
     mut from: impl AsyncBufRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
@@ -54,7 +55,8 @@ pub(crate) async fn select(
     Ok(selected)
 }
 
-/// The name of an entry in the input, if it is selected. Empty for the selected directory itself.
+/// Returns the name that an output file gets in the receiving step's input, or `None` if the file is not selected. The
+/// selected directory itself gets an empty name.
 fn rename(name: &Path, path: &Path, is_dir: bool) -> Option<PathBuf> {
     if path.as_os_str().is_empty() && name.starts_with(SERVICE_LOGS_DIR) {
         return None;

@@ -1,4 +1,5 @@
-//! The worker's [link](longshore_protocol::link) to the leader, through which its sandboxes get their [`orders`] (P34).
+//! The worker's [link](longshore_protocol::link) to the leading coordinator, which carries the requests ([`orders`])
+//! for the worker's sandboxes (P34).
 
 mod orders;
 

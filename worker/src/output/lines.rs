@@ -31,7 +31,8 @@ impl LineSplitter {
     /// segments as possible. `at_ms` is when they were read, ms since the Unix epoch.
     pub fn push(&mut self, at_ms: u64, mut bytes: &[u8], out: &mut Vec<Segment>) {
         while !bytes.is_empty() {
-            // If the window contains a newline, `partial` is not too long, and no line within the window is either.
+            // Search only as many bytes as still fit into the current line. Any line that ends within this window is
+            // therefore within the length limit.
             let space = LINE_BYTES_MAX + 1 - self.partial.len();
             let window = &bytes[..bytes.len().min(space)];
             let taken = memchr::memrchr(b'\n', window).map_or(window.len(), |newline| newline + 1);

@@ -16,7 +16,8 @@ const SHOWN_AFTER: Duration = Duration::from_secs(1);
 /// time, so longer lines are sent less often.
 const BYTES_PER_SEC: u64 = 16 * 1024;
 
-/// How often an unchanged line is sent again: a new leader does not have it.
+/// How often an unfinished line is resent even if it has not changed, because a newly elected coordinator would not
+/// have the line.
 const REPEATED_AFTER: Duration = Duration::from_secs(30);
 
 /// The unfinished lines of both streams.
@@ -43,14 +44,15 @@ impl PartialLines {
         Self { shown, ..Self::default() }
     }
 
-    /// Reads the ends of the streams, and shows the lines that are due.
+    /// Checks the unfinished last line of each stream, and publishes it to live viewers if it is due.
     pub(crate) fn update(&mut self, splitters: &[(Stream, LineSplitter); 2], at_ms: u64) {
         let now = Instant::now();
         for (line, (stream, splitter)) in self.streams.iter_mut().zip(splitters) {
             let start = splitter.line_start();
             let end = splitter.bytes_read();
             if start != line.start {
-                // Do not wake the sender, because the finished line is sent anyway.
+                // Remove the unfinished version of the line without waking the sender task, which sends the finished
+                // line anyway.
                 self.shown.send_if_modified(|shown| {
                     shown.retain(|run| run.stream != *stream);
                     false
@@ -73,7 +75,7 @@ impl PartialLines {
         }
     }
 
-    /// Waits until a line is due.
+    /// Waits until it is time to show an unfinished line.
     pub(crate) async fn due(&self) {
         match self.streams.iter().filter_map(|line| line.due).min() {
             Some(due) => tokio::time::sleep_until(due).await,

@@ -21,23 +21,23 @@ use crate::metrics::SPOOL_BYTES;
 use crate::state::context::Context;
 use crate::state::handle::{AttemptHandle, SpoolProgress};
 
-/// The sender remembers a position this often, so that a resend need not read the whole spool.
+/// The sender indexes the spool file at intervals of this many bytes, so that a resend need not read the whole file.
 const INDEX_EVERY_BYTES: u64 = 1024 * 1024;
 
 /// Checks that the smallest flow-control window can hold a whole frame.
 const _: () = assert!(WINDOW_BYTES_MIN > spool::FRAME_BYTES_MAX as u64);
 
-/// Stored output is freed in parts of this size, because each costs an fsync. While a step waits for space, any size is
-/// freed.
+/// Output that the coordinator has stored is deleted from the worker's disk in batches of this size, because each
+/// deletion costs an fsync. Smaller amounts are deleted too while a step is waiting for space.
 const FREE_EVERY_BYTES: u64 = 16 * 1024 * 1024;
 
 /// How long the sender waits for an acknowledgement before it repeats a message, while its step is waiting for spool
-/// space. Only acknowledged output can be freed. The time doubles up to the lease, because without a coordinator the
-/// broker stores every repeat.
+/// space. Only acknowledged output can be freed. The wait doubles up to the length of the worker's lease, because
+/// repeated messages pile up in the broker while no coordinator is running.
 const ASK_AFTER: Duration = Duration::from_secs(1);
 
-/// Sends an attempt's output until the attempt is forgotten, or until the worker is shutting down and all output has
-/// been sent.
+/// Sends an attempt's output until the attempt's record is deleted, or until the worker is shutting down and all output
+/// has been sent.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, attempt: AttemptHandle) {
     let forgotten = attempt.forgotten.clone();
     let mut sender = Sender::new(&context, &attempt);
@@ -85,7 +85,7 @@ struct Status {
     progress: SpoolProgress,
     /// Whether any step of this worker is waiting for spool space.
     scarce: bool,
-    /// The last known position before which all output is stored.
+    /// The last known position in the spool file up to which the coordinator has stored all output.
     stored: Position,
     /// The offset up to which output may be sent now (P15).
     window_end: u64,
@@ -173,7 +173,7 @@ impl<'a, E: Engine> Sender<'a, E> {
         self.context.publish_until_confirmed(vec![message], "output").await
     }
 
-    /// Reads the next batch while the one before it is on its way, then publishes it.
+    /// Reads the next batch of output while the previous batch is still being sent, and then publishes the new batch.
     async fn send_next(&mut self, status: Status) -> io::Result<bool> {
         let before = self.in_flight.take();
         let confirmed = async {
@@ -198,7 +198,8 @@ impl<'a, E: Engine> Sender<'a, E> {
 
     async fn read_next(&mut self, status: Status) -> io::Result<Vec<Outgoing>> {
         let file = self.open()?;
-        // A small window may be exceeded by the last message, but not by a whole batch.
+        // Limit the batch to the rest of the flow-control window. A small window may be exceeded by one message, but
+        // not by a whole batch.
         let allowed = status.window_end.saturating_sub(self.next.offsets.total()).max(WINDOW_BYTES_MIN);
         let to = status.progress.written.min(self.next.byte + allowed);
         let messages = read(self.context, self.attempt, file, &mut self.next, to, status.progress.stored).await?;
@@ -272,8 +273,8 @@ enum Answer {
     WorkerStopped,
 }
 
-/// Waits until there are partial lines to send, or until a step begins to wait for spool space. In the second case, any
-/// amount of stored output is worth freeing.
+/// Waits until there are partial lines to send, or until a step begins to wait for spool space. A waiting step matters
+/// because the sender should then free even small amounts of disk space.
 async fn other_news(
     attempt: &AttemptHandle,
     partials: &mut watch::Receiver<Vec<Segment>>,
@@ -305,7 +306,7 @@ async fn limit_rate<E: Engine>(context: &Context<E>, attempt: &AttemptHandle, me
     }
 }
 
-/// Reads a batch from `next` on, up to byte `to`, without what is stored already.
+/// Reads a batch of output from position `next` up to byte `to`. Skips output that the coordinator has already stored.
 async fn read<E: Engine>(
     context: &Context<E>,
     attempt: &AttemptHandle,
@@ -365,7 +366,7 @@ async fn free(attempt: &AttemptHandle, position: Position) {
     });
 }
 
-/// Whether everything before a position is stored.
+/// Whether the coordinator has stored all output before `position`.
 fn is_before(position: &Position, stored: Offsets) -> bool {
     position.offsets.stdout <= stored.stdout && position.offsets.stderr <= stored.stderr
 }

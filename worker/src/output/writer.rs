@@ -53,7 +53,8 @@ pub(crate) struct OutputLimits {
 }
 
 impl SpoolWriter {
-    /// Starts an empty spool and removes an old file, or continues a `found` spool at its end (P10).
+    /// Opens the attempt's output file. If `found` is set, writing continues at the end of the file from before the
+    /// worker's restart (P10). Otherwise any old file is deleted.
     pub(crate) async fn open(
         path: &Path,
         found: Option<Position>,
@@ -230,7 +231,7 @@ impl SpoolWriter {
 
 /// P15: methods that reserve spool space for the next piece of output.
 impl SpoolWriter {
-    /// Whether one more piece fits, by the step's own limit and by that of all spools.
+    /// Whether one more piece of output fits within both the step's own disk limit and the limit that all steps share.
     fn has_space(&self) -> bool {
         !self.is_full() && self.share.try_reserve(self.bytes_with_next_piece())
     }

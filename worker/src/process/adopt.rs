@@ -26,13 +26,14 @@ use crate::step::task::{Found, FoundState};
 use crate::workspace::adopt::adopt_parked;
 use crate::workspace::{Workspace, container};
 
-/// The attempts of the last incarnation. They are in the tables, but have not been resumed yet.
+/// The attempts that were taken over from the worker's previous process. They are registered, but have not been resumed
+/// yet.
 pub(super) struct AdoptedAttempts {
     finished: Vec<(Finished, AttemptHandle)>,
     unfinished: Vec<(Unfinished, AttemptHandle, Found)>,
 }
 
-/// Adopts all attempts and parked containers.
+/// Takes over all attempts of the worker's previous process, and the containers that it kept for child steps.
 pub(super) async fn adopt<E: Engine>(context: &Arc<Context<E>>, records: &Records) -> AdoptedAttempts {
     let mut finished = Vec::new();
     for result in records.finished() {
@@ -54,15 +55,15 @@ pub(super) async fn adopt<E: Engine>(context: &Arc<Context<E>>, records: &Record
     AdoptedAttempts { finished, unfinished }
 }
 
-/// Continues all adopted attempts. Call after `hello` is queued.
+/// Resumes the attempts that were taken over after a restart. Call after the worker's `hello` event is queued.
 pub(super) async fn resume<E: Engine>(context: &Arc<Context<E>>, adopted: AdoptedAttempts) {
     for (finished, attempt) in adopted.finished {
-        // Report the result again, with an event number from this incarnation.
+        // Report the result again, with an event number from this worker process.
         drop(context.reporter.send(Event::Finished(finished)).await);
         context.sender_tasks.spawn(sender::run(Arc::clone(context), attempt));
     }
     for (record, attempt, found) in adopted.unfinished {
-        // If there are fewer slots than before, the attempt continues without one.
+        // If the worker was restarted with fewer slots and none is free, the attempt continues without a slot.
         let slot = Arc::clone(&context.slots).try_acquire_owned().ok();
         if let Some(by) = record.cancelled {
             let _ = context.attempts.stop(attempt.key, StopReason::Cancelled(by));
@@ -117,16 +118,16 @@ async fn state_after_reboot<E: Engine>(
         Some(result) if is_removed => ("ended", FoundState::Result(result)),
         _ if record.handed_back => ("handed_back", FoundState::Lost(InfraCause::HandedBack.into())),
         _ => {
-            // Record the attempt as having started, for the worker's next process, which will not know about the
-            // reboot.
+            // Record the attempt as started, so that it is not run again if the worker restarts once more. The next
+            // process would not know about the reboot.
             context.attempts.running(&record.record().claim, record.image).await;
             ("lost", FoundState::Lost("its host was restarted".into()))
         }
     }
 }
 
-/// Finds out how far an attempt has come, by its record and its container. Also returns the value of the metric's
-/// label.
+/// Works out how far an attempt got before the restart, from its record and its container. Also returns the label for
+/// the metric that counts adopted attempts.
 async fn find_state<E: Engine>(
     context: &Context<E>,
     record: &Unfinished,
@@ -138,8 +139,8 @@ async fn find_state<E: Engine>(
     context.containers.add(container);
     let answer = context.retrying("adopt", || context.engine.adopt(container, have)).await;
     if let Some(result) = record.ended.clone() {
-        // The result counts, whatever happened to the container since. The commit will reveal any problem with the
-        // container.
+        // Use the recorded result, whatever has happened to the container since. Any problem with the container will
+        // show when it is committed.
         return ("ended", FoundState::Result(result));
     }
     if record.handed_back {
@@ -152,7 +153,8 @@ async fn find_state<E: Engine>(
             ("followed", FoundState::Command { ran, running })
         }
         Ok(Adopted::Idle) if record.taken.is_some() && !record.running => ("taken", FoundState::TakenContainer),
-        // No command was started, and the container is the attempt's own: a new one replaces it, whatever is in it.
+        // The container was created for this attempt, and no command was started in it. Remove it, so that the attempt
+        // starts over in a new container.
         Ok(Adopted::Idle) | Err(_) if record.taken.is_none() && !record.running => {
             if container::remove(context, container).await || !record.job.spec.exclusive {
                 ("prepared_again", FoundState::Nothing)
@@ -177,7 +179,8 @@ async fn find_state<E: Engine>(
     }
 }
 
-/// Returns the end of an attempt's spool, and how far its output has come.
+/// Recovers an attempt's output file after a restart. Returns the file's end position, and how much output has been
+/// written, stored and freed.
 async fn recover_spool<E: Engine>(context: &Context<E>, key: AttemptKey) -> (Position, SpoolProgress) {
     let path = context.disk.spool_path(key);
     let recovered = blocking(move || spool::recover(&path)).await;

@@ -28,14 +28,14 @@ use crate::workspace::{commit, evict};
 const PREFETCH: u16 = 16;
 
 /// How many removals can be queued for the Engine. Each takes a few hundred bytes, and a first cleanup may order
-/// thousands. If the queue is full, the files stay until disk space is needed, because an unresponsive Engine must not
-/// delay an `abandon`.
+/// thousands. If the queue is full, further removals are dropped, and their files stay until disk space is needed.
+/// Waiting instead would let an unresponsive Engine delay urgent messages such as `abandon`.
 const REMOVALS_MAX: usize = 65_536;
 
 /// What is to be removed from the Engine.
 enum Removal {
     Snapshot(SnapshotId),
-    /// The parked container and the snapshot of an attempt.
+    /// An attempt's snapshot, and the container that was kept for its child step.
     FilesOf(AttemptId),
 }
 
@@ -82,7 +82,7 @@ async fn consume<E: Engine>(context: &Context<E>) -> Option<Consumer> {
 
 struct Controller<'a, E> {
     context: &'a Arc<Context<E>>,
-    /// The highest epoch that the worker has obeyed.
+    /// The highest leader epoch in any control message that the worker has accepted.
     epoch: Epoch,
     removals: mpsc::Sender<Removal>,
     orders: Arc<Orders<E>>,
@@ -99,7 +99,7 @@ impl<E: Engine> Controller<'_, E> {
                 self.obey(message.control, &mut settled).await?;
             }
         }
-        // Forget the attempts concurrently, so that their records share one write.
+        // Delete the attempts' records concurrently, so that the deletions share one disk write.
         join_all(settled.into_iter().map(|key| self.context.attempts.forget(key))).await;
         if let Some(reason) = unreadable {
             // P1: an unreadable message is dead-lettered.
@@ -140,7 +140,8 @@ impl<E: Engine> Controller<'_, E> {
         Ok(true)
     }
 
-    /// Obeys one message. Settled attempts are only collected: the caller forgets them.
+    /// Applies one control message. Attempts whose results the coordinator acknowledges are only added to `settled`,
+    /// and the caller deletes their records.
     async fn obey(&self, control: Control, settled: &mut Vec<AttemptKey>) -> Result<(), WorkerError> {
         let attempts = &self.context.attempts;
         match control {
@@ -166,7 +167,8 @@ impl<E: Engine> Controller<'_, E> {
                 }
             }
             Control::Cancel { claim, by, at_once } => {
-                // A cancel changes nothing if the attempt has finished, was settled or was never accepted.
+                // A cancellation has no effect if the attempt has already finished, or if this worker has no record of
+                // it.
                 let _ = attempts.stop(AttemptKey::of(&claim), StopReason::Cancelled(by));
                 if at_once {
                     attempts.stop_collecting(AttemptKey::of(&claim));

@@ -1,5 +1,5 @@
-//! Keeps the Engine's disk usage between the low and high watermarks (P27). The worker offers the snapshots that were
-//! used least recently; the coordinator says which of them no run needs.
+//! Keeps the Engine's disk usage between the low and high watermarks (P27). The worker proposes its least recently used
+//! snapshots for eviction, and the coordinator approves the ones that no run needs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,8 +106,8 @@ async fn evict<E: Engine>(context: &Context<E>, mut allowed: watch::Receiver<Vec
         let snapshots = allowed.borrow_and_update().clone();
         measure(context).await;
         for id in snapshots {
-            // Evict only snapshots that this worker still offers for eviction, because those are ours and not in use. A
-            // later `evict` message replaces the current one.
+            // Skip the snapshot unless it is still one of this worker's eviction candidates, which are never in use.
+            // Also skip it if the coordinator's latest `evict` message no longer allows it.
             if !disk.evictable().contains(&id) || !allowed.borrow().contains(&id) {
                 continue;
             }

@@ -26,9 +26,10 @@ const IDLE_MS_MIN: u64 = 10 * 60 * 1000;
 /// The interval between two checks of the Engine while there is no disk pressure.
 const ROUND: Duration = Duration::from_hours(1);
 
-/// Under disk pressure, the interval between two checks is this many heartbeats, which is one minute by default. A
-/// pulled image is protected for the same time after a use, because rows that each have their own image would fill a
-/// disk within [`IDLE_MS_MIN`]. An image that was pulled further in advance may have to be pulled again.
+/// Under disk pressure, the interval between two checks is this many heartbeats, which is one minute by default. This
+/// is also how long a pulled image is protected from removal after a use. [`IDLE_MS_MIN`] would be too long, because a
+/// data set with one image per row would fill the disk in that time. An image that is not used soon after its pull may
+/// therefore have to be pulled again.
 const ROUND_HEARTBEATS: u32 = 12;
 
 /// The minimum interval between two writes of the last-use times.

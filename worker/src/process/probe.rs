@@ -24,8 +24,8 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 /// seen under load.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// How often leftover containers are looked for while the Engine answers. A removal rarely fails, and only costs a
-/// container's disk space until then.
+/// How often leftover containers are looked for while the Engine answers. A removal rarely fails, and a leftover
+/// container only wastes disk space until the next search.
 const SWEEP_EVERY: Duration = Duration::from_secs(30);
 
 /// Watches the Engine until the worker has stopped.
@@ -36,8 +36,8 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
 
 async fn watch_engine<E: Engine>(context: &Context<E>) {
     let mut known = context.engine_info.id.clone();
-    // A worker marks its Engine in order to recognize it after an upgrade. A worker whose id comes from its
-    // configuration never restarts with that id, so it needs no mark.
+    // A worker leaves a marker tag on its Engine in order to recognize the Engine after a Docker upgrade. A worker
+    // whose id comes from its configuration never restarts with that id, so it needs no mark.
     let mut marked = context.config.worker_id.is_some();
     let mut swept = Instant::now();
     let mut wait = WAIT_FIRST;

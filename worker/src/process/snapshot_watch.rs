@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use crate::state::context::Context;
 
-/// Lists the snapshots, and returns the changes from then on. After an error the old list stays.
+/// Refreshes the list of snapshots, and returns a channel with all later changes. After an error, the old list is kept.
 pub(super) async fn list<E: Engine>(context: &Context<E>) -> Option<mpsc::Receiver<SnapshotChange>> {
     context.snapshots.begin_listing();
     match context.engine.watch_snapshots().await {
@@ -30,7 +30,8 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>, mut changes: Option
     let stopped = context.shutdown.stopped.clone();
     let following = async {
         loop {
-            // An Engine that ends each watch at once is asked no more often than heartbeats are sent.
+            // Leave at least one heartbeat interval between listings, in case the Engine closes each event stream
+            // immediately.
             let pause = tokio::time::sleep(context.config.heartbeat);
             if let Some(changes) = changes.take() {
                 follow(&context, changes).await;
@@ -43,7 +44,8 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>, mut changes: Option
     let _: Option<()> = stopped.run_until_cancelled(following).await;
 }
 
-/// Applies changes until some may have been missed.
+/// Applies snapshot changes from the Engine's events. Returns when events may have been missed, so that a new listing
+/// is needed.
 async fn follow<E: Engine>(context: &Context<E>, mut changes: mpsc::Receiver<SnapshotChange>) {
     let mut reachable = context.reachable.subscribe();
     loop {

@@ -1,5 +1,5 @@
-//! Removes leftover containers: those of the last incarnation that were not adopted, and those that could not be
-//! removed earlier.
+//! Removes leftover containers: those of the worker's previous process that were not adopted, and those that could not
+//! be removed earlier.
 //!
 //! Only containers that have this worker's id in their name are removed (promise 7).
 

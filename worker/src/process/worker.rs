@@ -36,19 +36,20 @@ use crate::transfer::Orders;
 use crate::workspace::evict;
 use crate::{debug, link, metrics};
 
-/// How long a stopping worker keeps sending queued events and output. The rest is on its disk for the next incarnation.
+/// How long a stopping worker keeps sending queued events and output. Anything unsent stays on disk, and is sent after
+/// the worker's next start.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
 
 /// The pause before retrying to declare the queues. The broker's own backoff controls reconnection. This wait only
 /// keeps a failing declare from spinning.
 const DECLARE_WAIT: Duration = Duration::from_secs(1);
 
-/// One process beside one Engine (see the [crate's page](crate)).
+/// A worker, which runs steps on one container Engine. See the [crate documentation](crate).
 pub struct Worker<E> {
     context: Arc<Context<E>>,
     events: EventQueue,
     epoch: Epoch,
-    /// P10: the records of the last incarnation.
+    /// P10: the records of the worker's previous process.
     records: Records,
     listener: Option<TcpListener>,
     ready: watch::Sender<bool>,
@@ -62,14 +63,14 @@ impl<E> fmt::Debug for Worker<E> {
 }
 
 impl<E: Engine> Worker<E> {
-    /// Locks the state directory, binds the worker's id to the Engine's, and begins an incarnation (P10). Sends nothing
-    /// yet. Needs the Engine, but not the broker.
+    /// Locks the state directory, binds the worker's id to the Engine's, and increments the worker's start count (P10).
+    /// Sends nothing yet. Needs the Engine, but not the broker.
     pub async fn open(config: Config, broker: Arc<dyn Broker>, engine: E) -> Result<Self, WorkerError> {
         Self::open_knowing(config, broker, engine, None).await
     }
 
-    /// Like [`open`](Self::open), but can reuse Engine info that the caller has just fetched. Docker starts three
-    /// programs to answer that request.
+    /// Like [`open`](Self::open), but can reuse Engine info that the caller has just fetched. Fetching the info again
+    /// would be slow, because Docker starts three programs to produce it.
     pub async fn open_knowing(
         mut config: Config,
         broker: Arc<dyn Broker>,
@@ -86,8 +87,9 @@ impl<E: Engine> Worker<E> {
             Some(info) => info,
             None => engine.info().await?,
         };
-        // Treat a default runtime of gVisor as if it were configured. Otherwise containers would get no supervisor, and
-        // snapshots would silently lack the files that their steps wrote.
+        // If gVisor is the Engine's default runtime, behave as if the worker had been configured to use gVisor.
+        // Otherwise containers would get no supervisor, and snapshots would silently lack the files that their steps
+        // wrote.
         config.runtime = config.runtime.or_else(|| info.gvisor_by_default.clone());
         probe::check_identity(&disk, &engine, &info.id).await?;
         let given = config.worker_id.clone();
@@ -113,12 +115,12 @@ impl<E: Engine> Worker<E> {
         Ok(Self { context: Arc::new(context), events, epoch, records, listener, ready: watch::Sender::new(false) })
     }
 
-    /// The worker's id: given, or kept in the state directory.
+    /// The worker's id, which comes from the configuration or from the state directory.
     pub fn id(&self) -> &WorkerId {
         &self.context.id
     }
 
-    /// The number of this start of the worker.
+    /// How many times this worker has been started, including this start.
     pub fn incarnation(&self) -> Incarnation {
         self.context.incarnation
     }
@@ -129,7 +131,8 @@ impl<E: Engine> Worker<E> {
         self.listener.as_ref().and_then(|listener| listener.local_addr().ok())
     }
 
-    /// Becomes true when the queues exist and `hello` was confirmed. From then on jobs are claimed.
+    /// Returns a flag that becomes true once the worker's queues exist and the broker has confirmed its `hello` event.
+    /// From then on, the worker takes jobs.
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
     }
@@ -174,8 +177,8 @@ impl<E: Engine> Worker<E> {
         context.take_failure().map_or(Ok(()), Err)
     }
 
-    /// Instead of [`run`](Self::run): serves one debug session for this process, and sends nothing to the broker. It
-    /// ends early if `outputs` is closed.
+    /// Serves one debug session for a caller in this process, without using the broker. Call this instead of
+    /// [`run`](Self::run). The session ends early if `outputs` is closed.
     pub fn debug(
         self,
         order: DebugOrder,
@@ -227,7 +230,8 @@ async fn start<E: Engine>(
     context.attempts.request_leases(BootTime::now()); // P18: before `hello` lists the attempts
     let hello = context.reporter.send(Event::Hello(hello(context))).await;
     adopt::resume(context, adopted).await;
-    // Evict surplus containers, because the configuration may allow fewer parked containers than before.
+    // Evict surplus containers, because the new configuration may allow fewer containers to be kept for child steps
+    // than before the restart.
     let evicting = Arc::clone(context);
     context.cleanups.start_now(async move { evict::evict_surplus(&evicting, Kind::Parked).await });
     tasks.spawn(evict::evict_expired(Arc::clone(context)));
@@ -237,7 +241,7 @@ async fn start<E: Engine>(
     context.check_token_briefly().await; // P33: before `hello` is sent
     context.sender_tasks.spawn(events::run(Arc::clone(context), events));
     // Start handling control messages before `hello` is confirmed, because the response to `hello` may reject this
-    // incarnation.
+    // worker process.
     tasks.spawn(control::run(Arc::clone(context), epoch, Orders::new(context, tasks), evictions));
     tasks.spawn(probe::run(Arc::clone(context)));
     tasks.spawn(link::run(Arc::clone(context)));
@@ -257,7 +261,7 @@ async fn begin_engine<E: Engine>(context: &Context<E>) -> Result<(), WorkerError
     let duty = WorkerSetup {
         worker: context.id.clone(),
         dir,
-        // One network namespace for each slot's container and for each parked one.
+        // Pool one network namespace for each slot, and one for each container that can be kept for a child step.
         namespaces: config.slots as usize + config.parked_max(),
         direct: config.direct,
         orphan: config.orphan,
@@ -325,7 +329,7 @@ async fn stop<E: Engine>(context: &Context<E>, tasks: &Tasks) {
         tasks.close();
         tasks.wait().await;
     }
-    // No more events or output come. What is queued and spooled is sent, if there is a broker.
+    // No more events or output will be produced. Tell the sender tasks to send the rest, if the broker is reachable.
     context.shutdown.flushing.cancel();
     context.sender_tasks.close();
     let flushed = timeout(FLUSH_MAX, context.sender_tasks.wait());

@@ -1,5 +1,6 @@
-//! Where blobs are kept for all hosts: the coordinator's [`store`], or an OCI [`registry`]. Each call tries once; its
-//! [`RemoteError`] says whether to try again. The coordinator knows a worker by its [`pass`].
+//! Clients for the places where all hosts share blobs: the coordinator's [`store`], or an OCI [`registry`]. Calls do
+//! not retry, but a [`RemoteError`] says whether a retry could help. A worker proves its identity to the coordinator
+//! with a [`pass`].
 
 mod http;
 pub(crate) mod pass;

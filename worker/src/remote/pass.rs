@@ -28,7 +28,8 @@ impl Pass {
         Self { client, coordinator, answer: Mutex::default() }
     }
 
-    /// Renews the pass. If no coordinator responds, nothing changes.
+    /// Renews the worker's pass, which proves its identity to the coordinator. If no coordinator responds, nothing
+    /// changes.
     pub(crate) async fn renew(&self, worker: &WorkerId, pool: &PoolName, key: &PrivateKey) {
         match self.ask(worker, pool, key).await {
             Ok(answer) => *self.answer.lock() = Some(answer),
@@ -43,8 +44,8 @@ impl Pass {
             request = request.bearer_auth(token);
         }
         let answer = http::send(request.json(&PassRequest { key: key.public(), pool: pool.clone() }), None).await?;
-        // Continue without a pass. Either the coordinator is older than 0.3.0, or the worker has no token because its
-        // steps need no blobs.
+        // Continue without a pass (a proof of identity). Either the coordinator is older than 0.3.0, or the worker has
+        // no token because its steps need no blobs.
         if answer.status() == StatusCode::NOT_FOUND || (token.is_none() && answer.status() == StatusCode::UNAUTHORIZED)
         {
             return Ok(Answer::default());

@@ -22,7 +22,7 @@ use crate::metrics::TOKEN_REFUSED;
 /// The directory of unfinished uploads. The coordinator removes those that a killed process left.
 const INCOMING: &str = "incoming";
 
-/// The directory in which sources have a second name, in case somebody deletes the first.
+/// The directory with a second hard link to each source blob, in case somebody deletes the blob's main file.
 const HELD: &str = "held";
 
 /// A client for the blob store, in which blobs are named by their blake3 hash.
@@ -107,7 +107,7 @@ impl BlobStore {
         }
     }
 
-    /// Whether the store has a part of a snapshot. If so, this also postpones the blob's expiry.
+    /// Whether the store has this blob of a snapshot. If it does, the check also postpones the blob's expiry.
     pub(crate) async fn has(&self, hash: &BlobHash) -> Result<bool, RemoteError> {
         match self.place(Method::HEAD, hash) {
             Place::Request(request) => http::exists(self.send(request.query(&[("layer", true)]), None).await?),
@@ -132,7 +132,7 @@ impl BlobStore {
         }
     }
 
-    /// Uploads a part of a snapshot, which the store may refuse when it is short of room.
+    /// Uploads one blob of a snapshot. The store may refuse the blob if it is low on space.
     pub(crate) async fn put(&self, hash: &BlobHash, content: &Content) -> Result<(), RemoteError> {
         match self.place(Method::PUT, hash) {
             Place::Request(request) => {
@@ -145,8 +145,8 @@ impl BlobStore {
         }
     }
 
-    /// Uploads the outputs of a step. They could not be uploaded again if they were lost, so they are on the store's
-    /// disk when this returns.
+    /// Uploads the outputs of a step. The store syncs them to disk before this returns, because lost outputs could not
+    /// be uploaded again.
     pub(crate) async fn put_outputs(
         &self,
         tenant: &str,

@@ -21,7 +21,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, mut queue: EventQue
     while next_batch(&context, &mut queue, &mut batch).await {
         let mut messages = Vec::new();
         for Queued { content, .. } in &batch {
-            // P9: events that share a message keep their order too.
+            // P9: several events can be combined into one broker message, and stay in order within it.
             queue.number(content, |number| message(&context, number, content)).join(&mut messages);
         }
         if !context.publish_until_confirmed(messages, "events").await {

@@ -49,9 +49,9 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
 
 fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
     let BootTime(stamp_ms) = BootTime::now(); // P18: before the attempts are listed, and before the message is sent
-    // P7: read the event number before listing the attempts. An attempt enters the table before its `accepted` event
-    // gets a number. So the list below has every attempt that was accepted up to this number, unless the coordinator
-    // has settled or abandoned it.
+    // P7: read the event number before listing the attempts. An attempt is registered before its `accepted` event gets
+    // a number. So the list below includes every attempt that was accepted up to this event, except those that the
+    // coordinator has told the worker to forget.
     let last_event = context.reporter.last_sent();
     let disk_free_bytes = *context.host_disk.free_bytes.borrow();
     let disk_full = *context.host_disk.full.borrow();

@@ -16,15 +16,15 @@ const DEPTH_MAX: usize = 100;
 /// The name of a failure that belongs to no test.
 const OUTSIDE: &str = "(outside a test)";
 
-/// The root element names that identify test runners in which two different tests can have the same title. These
-/// runners write a retried test only once.
+/// The root element names written by test runners that allow two different tests to have the same title. These runners
+/// report a retried test only once, so a repeated title is not a retry.
 const WITH_EQUAL_TITLES: [&str; 3] = ["jest tests", "vitest tests", "Mocha Tests"];
 
 /// The messages with which `CTest` marks a test that it could not start. It writes such a test as skipped, but counts
 /// it as failed.
 const NOT_STARTED: [&str; 3] = ["Unable to find executable", "Required Files Missing", "Fixture dependency failed"];
 
-/// An element that is open.
+/// An XML element whose closing tag has not been read yet.
 enum Open {
     Suite(Suite),
     Case,
@@ -51,7 +51,7 @@ struct Parser {
     output: String,
     /// The key by which retries of `case` are recognized.
     identity: Option<Identity>,
-    /// Whether `case` may fail without counting as failed, as a `todo` of Node does.
+    /// Whether the current test case is allowed to fail, like a `todo` test in Node's test runner.
     is_todo: bool,
     /// How many cases have begun.
     cases: usize,
@@ -59,7 +59,8 @@ struct Parser {
     root: Option<String>,
 }
 
-/// Passes each test to `found`. Error messages refer to the file as "it".
+/// Parses a JUnit report, and passes each test to `found`. Error messages do not include the file's name, and call the
+/// file "it".
 pub(super) fn read(
     bytes: Vec<u8>,
     mut found: impl FnMut(TestCase, Option<Identity>) -> Result<(), String>,

@@ -28,13 +28,13 @@ const MESSAGE_BYTES_MAX: usize = 2 * 1024;
 const DETAILS_BYTES_MAX: usize = 8 * 1024;
 
 /// The test reports that a container already had before the step's files were added. Each is stored as a hash of its
-/// name, modification time and content. Comparing hashes needs no clock, and still detects a report that is rewritten
-/// with the same content.
+/// name, modification time and content. Comparing hashes needs no clock, and the modification time reveals a report
+/// that the step has rewritten with the same content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inherited(BTreeSet<BlobHash>);
 
 impl Inherited {
-    /// Hashes the files of a tar, without those whose names `is_own` accepts.
+    /// Hashes the reports in a tar. Skips each file for which `is_own` returns true.
     pub(crate) fn of(tar: impl Read, is_own: impl Fn(&str) -> bool) -> io::Result<Self> {
         let mut stamps = BTreeSet::new();
         for_each_file(tar, |name, _, stamp| stamps.extend((!is_own(&name)).then_some(stamp))).map(|()| Self(stamps))
@@ -75,7 +75,7 @@ pub fn read(tar: impl Read, inherited: &Inherited, mask: &mut dyn FnMut(&str) ->
     Ok(reports)
 }
 
-/// Passes on the name and the content of each file, and its hash for [`Inherited`].
+/// Calls `found` for each file in a tar, with the file's name, its content and the hash that [`Inherited`] uses.
 fn for_each_file(tar: impl Read, mut found: impl FnMut(String, Vec<u8>, BlobHash)) -> io::Result<()> {
     for entry in tar::Archive::new(tar).entries()? {
         let mut entry = entry?;

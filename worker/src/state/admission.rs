@@ -1,8 +1,8 @@
 //! Admits attempts, in order of arrival, when the host has enough memory, CPUs and devices for them.
 //!
-//! The coordinator sends a job to a host where it fits. But older coordinators do not, and a shared queue cannot, so
-//! only this module reliably keeps the host from being overcommitted. An attempt that is waiting here holds no
-//! container and no lock, so it never blocks an admitted attempt.
+//! The coordinator sends a job to a host where it fits. But older coordinators do not check that, and a job in a shared
+//! queue can go to any host. So only this module reliably keeps the host from being overcommitted. An attempt that is
+//! waiting here holds no container and no lock, so it never blocks an admitted attempt.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ pub(crate) struct Admission {
     /// The admitted and waiting attempts, oldest first, with about one entry per slot. INVARIANT: no device is assigned
     /// to two entries.
     line: Mutex<Vec<Place>>,
-    /// True while an attempt is waiting, or needs the host to itself. Another job would wait here too, so the pool's
-    /// queues are left to other hosts.
+    /// True while an attempt is waiting for capacity, or needs the whole host. The worker then takes no jobs from the
+    /// pool's shared queues, because those jobs would have to wait too.
     pub(crate) is_full: watch::Sender<bool>,
 }
 
@@ -57,8 +57,8 @@ impl Admission {
         (self.add(Place { claim: claim.clone(), size, devices: Vec::new(), waits: Some(waits) }), admitted)
     }
 
-    /// P10: counts an attempt that the last incarnation had admitted, whether it fits or not. Call before any new
-    /// attempt asks for admission.
+    /// P10: reserves capacity for an attempt that was admitted before the worker's restart, even if the attempt no
+    /// longer fits. Call before any new attempt asks for admission.
     pub(crate) fn adopt(self: &Arc<Self>, claim: &AttemptId, size: Size, devices: Vec<String>) -> Room {
         self.add(Place { claim: claim.clone(), size, devices, waits: None })
     }

@@ -29,8 +29,8 @@ use crate::disk::space::SpoolSpace;
 use crate::metrics::SPOOL_BYTES;
 use crate::reports::Inherited;
 
-/// How many forgotten attempts the worker remembers, at some tens of bytes each. This is far more than the number of
-/// attempts that can end while a new leader is republishing the old leader's jobs.
+/// How many ids of deleted attempts the worker remembers in order to recognize duplicate jobs. Each takes some tens of
+/// bytes. Far fewer attempts than this can end while a new leader is republishing the old leader's jobs.
 const FORGOTTEN_MAX: usize = 4096;
 
 /// All attempts of this worker.
@@ -45,9 +45,11 @@ pub(crate) struct Attempts {
 #[derive(Default)]
 struct Table {
     attempts: BTreeMap<AttemptKey, Row>,
-    /// The attempts whose records are being written. They are not reported yet, and cannot be claimed twice.
+    /// The new attempts whose records are still being written. They are not reported to the coordinator yet, but a
+    /// duplicate of their job is already rejected.
     claiming: BTreeSet<AttemptKey>,
-    /// The most recently forgotten attempts, oldest first: their jobs may be delivered again (P3).
+    /// The attempts whose records were deleted most recently, oldest first. They are remembered because the broker may
+    /// deliver their jobs again (P3).
     forgotten: VecDeque<AttemptKey>,
 }
 
@@ -82,14 +84,14 @@ impl Table {
     }
 }
 
-/// How attempts enter and leave the table.
+/// Methods that add attempts to the worker's table and remove them from it.
 impl Attempts {
     pub(crate) fn new(disk: Arc<Disk>, log: RecordLog, space: Arc<SpoolSpace>) -> Self {
         Self { disk, log, space, table: Mutex::default(), values: UnsettledValues::default() }
     }
 
-    /// Claims an attempt: its record is on disk when this returns (P4). Returns `None` if the attempt is in the table
-    /// or was forgotten recently, because a second run would reuse the names of its snapshot and its parked container.
+    /// Registers a job's attempt, and writes its record to disk (P4). Returns `None` if the worker has this attempt or
+    /// had it recently. Running the attempt twice would reuse the names of its snapshot and its container.
     pub(crate) async fn claim(&self, job: &Job) -> io::Result<Option<AttemptHandle>> {
         let claim = attempt_id_of(job);
         let key = AttemptKey::of(&claim);
@@ -106,7 +108,8 @@ impl Attempts {
                 Ok(Some(self.insert(record, parent_of(&job.base), Secrets::of(job), SpoolProgress::default())))
             }
             Err(error) => {
-                // Cancel the claim's entry in the record log, because it might have reached the disk despite the error.
+                // Append an entry that deletes the attempt's record, because the record might have reached the disk
+                // despite the error.
                 self.append(Entry::Forgotten { claim }).await;
                 Err(error)
             }
@@ -115,13 +118,13 @@ impl Attempts {
         claimed
     }
 
-    /// P10: adopts an attempt that the last incarnation had not finished.
+    /// P10: adopts an attempt that the worker's previous process had not finished.
     pub(crate) fn adopt(&self, attempt: &Unfinished, progress: SpoolProgress) -> AttemptHandle {
         let waits_for = parent_of(&attempt.job.base).filter(|_| attempt.taken.is_none() && !attempt.running);
         self.insert(attempt.record(), waits_for, Secrets::of(&attempt.job), progress)
     }
 
-    /// P10: adopts an attempt that finished and is not settled.
+    /// P10: after a restart, registers a finished attempt whose result the coordinator has not acknowledged yet.
     pub(crate) fn adopt_finished(&self, finished: &Finished, progress: SpoolProgress) -> AttemptHandle {
         let phase = Phase::Finished(Box::new(finished.clone()));
         let record = AttemptRecord { claim: finished.claim.clone(), phase };
@@ -174,7 +177,8 @@ impl Attempts {
         row.forgotten.cancel();
         let held = row.progress.borrow().held();
         metrics::gauge!(SPOOL_BYTES).decrement(held as f64);
-        // This entry need not be synced. If the record reappears after a crash, it is settled or abandoned again.
+        // This entry need not be synced. If the record reappears after a crash, the coordinator tells the worker again
+        // to delete it.
         self.append(Entry::Forgotten { claim: row.record.claim }).await;
         let disk = Arc::clone(&self.disk);
         if let Err(error) = blocking(move || disk.remove_spool(key)).await {
@@ -183,7 +187,7 @@ impl Attempts {
     }
 }
 
-/// What an attempt's task records while it runs.
+/// Methods with which a running attempt records its progress.
 impl Attempts {
     /// Records that the attempt is no longer waiting for its parent's files, because it has them or will never get
     /// them.
@@ -201,7 +205,7 @@ impl Attempts {
     }
 
     /// P10: records the attempt's devices, so that a restarted worker does not give them to another attempt. The entry
-    /// has the same durability as the entry for a taken container.
+    /// is written but not synced, because a crash of the host also ends the container that uses the devices.
     pub(crate) async fn take_devices(&self, claim: &AttemptId, devices: &[String]) -> io::Result<()> {
         self.log.append(Entry::TookDevices { claim: claim.clone(), devices: devices.to_vec() }, Durable::Process).await
     }
@@ -244,14 +248,14 @@ impl Attempts {
         }
     }
 
-    /// Records the result and the parked container, on disk first (P9). `false` if the attempt was abandoned meanwhile:
-    /// then nothing is reported.
+    /// Records an attempt's result and any container that is kept for its child, first on disk and then in memory (P9).
+    /// Returns `false` if the attempt was abandoned in the meantime, in which case the result must not be reported.
     pub(crate) async fn finish(&self, key: AttemptKey, finished: &Finished, parked: Option<&ParkedContainer>) -> bool {
         let boxed = Box::new(finished.clone());
         let entry = Entry::Finished { finished: boxed.clone(), parked: parked.cloned().map(Box::new) };
         if let Err(error) = self.log.append(entry, Durable::Host).await {
             // Only log the failed write. The result is still reported from memory. It would only be lost if the worker
-            // crashed before `settled` arrives.
+            // crashed before the coordinator has acknowledged the result.
             tracing::error!(%error, "cannot write the record of a finished attempt");
         }
         let mut table = self.lock();
@@ -274,7 +278,7 @@ impl Attempts {
     }
 }
 
-/// What the coordinator's messages change.
+/// Methods that apply the coordinator's control messages.
 impl Attempts {
     /// Tells an attempt's task to stop. Returns the result if the attempt has finished already.
     pub(crate) fn stop(&self, key: AttemptKey, reason: StopReason) -> Option<Finished> {
@@ -321,7 +325,7 @@ impl Attempts {
         }
     }
 
-    /// P18: changes what is known about an attempt's lease.
+    /// P18: applies `change` to the lease of an exclusive attempt.
     pub(crate) fn update_lease(&self, key: AttemptKey, change: impl FnOnce(&mut Lease)) {
         if let Some(row) = self.lock().attempts.get(&key) {
             row.lease.send_modify(change);
@@ -336,8 +340,8 @@ impl Attempts {
         }
     }
 
-    /// P18: records the time from which the leases of all adopted attempts are counted. Call just before `hello`
-    /// reports these attempts.
+    /// P18: after a restart, sets the start time of the leases of all attempts that were taken over. Call just before
+    /// the worker's `hello` event reports these attempts.
     pub(crate) fn request_leases(&self, now: BootTime) {
         for row in self.lock().attempts.values() {
             row.lease.send_modify(|lease| lease.request(now));
@@ -357,7 +361,7 @@ impl Attempts {
         self.lock().attempts.values().filter(|row| !row.is_finished()).count()
     }
 
-    /// Whether another attempt has not finished.
+    /// Whether any attempt other than `claim` is still unfinished.
     pub(crate) fn others_run(&self, claim: &AttemptId) -> bool {
         self.lock().attempts.values().any(|row| !row.is_finished() && row.record.claim != *claim)
     }
@@ -372,12 +376,12 @@ impl Attempts {
         self.lock().attempts.values().filter(|row| row.waits_for == Some(parent)).count()
     }
 
-    /// All records (P7, P9, P10).
+    /// The current state of every attempt, as it is reported to the coordinator (P7, P9, P10).
     pub(crate) fn records(&self) -> Vec<AttemptRecord> {
         self.lock().attempts.values().map(|row| row.record.clone()).collect()
     }
 
-    /// P15: the attempts whose commands wait until more of their output is stored.
+    /// P15: the attempts whose commands are blocked until the coordinator has stored more of their output.
     pub(crate) fn waiting_for_space(&self) -> Vec<AttemptId> {
         let waiting = |row: &&Row| row.progress.borrow().waiting;
         self.lock().attempts.values().filter(waiting).map(|row| row.record.claim.clone()).collect()
@@ -390,12 +394,13 @@ impl Attempts {
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
-        // Every change is one assignment, so a panic elsewhere leaves nothing half done.
+        // The table stays consistent even if another task panics while holding the lock, because every change is a
+        // single assignment.
         self.table.lock()
     }
 }
 
-/// The parent whose files a job starts on.
+/// The parent attempt from whose files a job starts, if there is one.
 fn parent_of(base: &Base) -> Option<AttemptKey> {
     match base {
         Base::Parent { execution, attempt, .. } => Some(AttemptKey::new(*execution, *attempt)),

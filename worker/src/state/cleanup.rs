@@ -1,5 +1,5 @@
-//! Work that continues after a step has finished: its container is removed, or cleaned for the next step. No step waits
-//! for it, but its amount is limited and the worker waits for it before it exits.
+//! Work that continues after a step has finished: its container is removed, or cleaned for the next step. These
+//! cleanups run in the background. Their number is limited, and the worker waits for them before it exits.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use tokio::sync::Semaphore;
 
 use crate::metrics::CLEANUPS;
 
-/// How many cleanups may be unfinished for each slot. Beyond that the slot waits, so that an Engine that removes
-/// containers more slowly than it starts them is not overloaded.
+/// How many cleanups may be unfinished for each slot. At this limit, a finished step keeps its slot until a cleanup
+/// ends, so that an Engine that removes containers more slowly than it starts them is not overloaded.
 const CLEANUPS_PER_SLOT: usize = 2;
 
 /// The cleanups that are running.

@@ -77,7 +77,8 @@ pub(crate) struct Context<E> {
     pub(crate) host_caches: HostCacheUses,
     /// The images that were built again for `--no-cache`.
     pub(crate) rebuilt: OncePerRun,
-    /// The images to which a pull policy was applied.
+    /// The images whose pull policy has already been applied in each run, so that it is not applied again for every
+    /// step.
     pub(crate) refreshed: OncePerRun,
     /// The tasks that run attempts and debug sessions.
     pub(crate) attempt_tasks: Tasks,
@@ -172,7 +173,8 @@ impl<E: Engine> Context<E> {
         Ok((context, events))
     }
 
-    /// The fence of one of this worker's attempts (P12).
+    /// Builds the fence of one of this worker's attempts: its execution id, its attempt number and this worker's id
+    /// (P12).
     pub(crate) fn fence(&self, claim: &AttemptId) -> Fence {
         Fence { execution: claim.execution, attempt: claim.attempt, owner: self.id.clone() }
     }
@@ -214,13 +216,13 @@ impl<E: Engine> Context<E> {
         Capabilities::of_worker(self.admission.capacity)
     }
 
-    /// How many containers of a kind may wait now, and for how long.
+    /// The current limits on how many idle containers of a kind are kept, and for how long.
     pub(crate) fn limit(&self, kind: Kind) -> Limit {
         policy::limit(kind, &self.config, *self.host_disk.pressure.borrow(), self.shutdown.stopping.is_cancelled())
     }
 
-    /// Whether commands run under a supervisor here: only then can a child continue in their containers. `false` if the
-    /// Engine cannot tell.
+    /// Whether this worker runs commands under a supervisor, which a child step needs in order to reuse its parent's
+    /// container. Returns `false` if the Engine cannot tell.
     pub(crate) async fn supervised(&self) -> bool {
         match self.engine.exec_mode().await {
             Ok(way) => way == ExecMode::Supervised,

@@ -11,19 +11,20 @@ use crate::disk::records::AttemptKey;
 /// one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fork {
-    /// The parent attempt, or `None` for rows that start from an image. The snapshot's name alone is not enough,
-    /// because the files under a cache key can change.
+    /// The parent attempt, or `None` for data set rows that start from an image. The snapshot's name alone would not
+    /// identify the files, because a cached snapshot can be replaced under the same name.
     pub(crate) parent: Option<AttemptKey>,
     /// The parent's snapshot, or the image's id for rows that start from an image.
     pub(crate) snapshot: SnapshotId,
-    /// The step's user, for rows that start from an image. The directories above a container's mounts belong to the
-    /// user for whom the container was created.
+    /// The step's user, for data set rows that start from an image. Rows with different users cannot share a container,
+    /// because the parent directories of its mounts belong to the user for whom it was created.
     pub(crate) user: Option<String>,
     pub(crate) made_with: MadeWith,
 }
 
 impl Fork {
-    /// The fork of a job that starts from this snapshot of its parent's files.
+    /// Identifies the group of sibling steps that can share a container with `job`, which starts from this snapshot of
+    /// its parent.
     pub(crate) fn of_parent(parent: AttemptKey, snapshot: SnapshotId, job: &Job) -> Self {
         Self { parent: Some(parent), snapshot, user: None, made_with: MadeWith::of(&job.tenant, &job.spec) }
     }

@@ -22,7 +22,7 @@ pub(crate) struct AttemptHandle {
     /// The path of the attempt's spool.
     pub(crate) spool: PathBuf,
     pub(crate) progress: watch::Sender<SpoolProgress>,
-    /// Lines that have not ended yet, to be shown meanwhile.
+    /// The unfinished last lines of the output, which are shown to people who follow the log.
     pub(crate) partials: watch::Sender<Vec<Segment>>,
     /// P15: the attempt's share of the space for all spools.
     pub(crate) share: Arc<Share>,
@@ -35,7 +35,7 @@ pub(crate) struct AttemptHandle {
     pub(crate) forgotten: CancellationToken,
 }
 
-/// How far an attempt's output has come.
+/// How much of an attempt's output has been written to disk, stored by the coordinator, and freed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SpoolProgress {
     /// Bytes written to the spool (P16).
@@ -44,9 +44,9 @@ pub(crate) struct SpoolProgress {
     pub(crate) freed: u64,
     /// What the coordinator has stored.
     pub(crate) stored: Offsets,
-    /// How often the coordinator asked to send again what follows `stored` (P14).
+    /// How many times the coordinator has asked the worker to resend the output after `stored` (P14).
     pub(crate) resends: u64,
-    /// Nothing can be freed: the file system does not support it, or failed.
+    /// The output file's disk space cannot be freed, because punching holes is unsupported or has failed.
     pub(crate) cannot_free: bool,
     /// The command has a supervisor, which can make it wait for space.
     pub(crate) can_wait: bool,

@@ -20,7 +20,7 @@ impl HostCacheUses {
         });
     }
 
-    /// Notes a use of an image now, if this worker has pulled it.
+    /// Records that an image was just used. Does nothing unless this worker pulled the image.
     pub(crate) fn note_image(&self, image: ImageHash) {
         let prefix = image.to_string();
         self.0.send_if_modified(|uses| {
@@ -45,9 +45,9 @@ impl HostCacheUses {
         self.0.borrow().get(cache.name()).map_or(0, |at| wall_ms().saturating_sub(*at))
     }
 
-    /// Forgets entries that the Engine no longer has, and adds the pulled images to `present`, because only this worker
-    /// knows them. Anything that this worker has never used counts as just used, because another worker may be using
-    /// it.
+    /// Reconciles the last-use times with `present`, the caches and images that the Engine has listed. Times of missing
+    /// items are deleted. The images that this worker has pulled are added to `present`, because the Engine does not
+    /// track who pulled an image. An item without a time counts as just used, because another worker may be using it.
     pub(crate) fn set_present(&self, present: &mut Vec<HostCache>) {
         self.0.send_if_modified(|uses| {
             let pulled = uses.keys().filter(|name| HostCache::parse_pulled(name).is_some());

@@ -14,8 +14,8 @@ use tokio::sync::Notify;
 /// A snapshot's use is reported to the Engine at most once per this interval, however many steps start from it.
 const TOUCH_EVERY_MS: u64 = 60_000;
 
-/// How many heartbeats offer the same snapshots for eviction. If none of them is evicted in that time, the next
-/// snapshots are offered. The coordinator normally responds within one heartbeat.
+/// How many heartbeats in a row propose the same snapshots to the coordinator for eviction. If none is evicted in that
+/// time, the worker proposes the next oldest snapshots. The coordinator normally responds within one heartbeat.
 const OFFERS_MAX: u32 = 3;
 
 #[derive(Default)]
@@ -39,11 +39,12 @@ struct EvictionState {
     /// When this process last used each snapshot, in ms since the Unix epoch. These times are more exact than the
     /// Engine's.
     used: BTreeMap<SnapshotId, u64>,
-    /// Uses that have not been reported to the Engine yet.
+    /// The snapshots whose last-use time still has to be updated on the Engine.
     untouched: BTreeSet<SnapshotId>,
     /// All snapshots, least recently used first. The list is only filled under disk pressure.
     ranked: Vec<SnapshotId>,
-    /// How many of the ranked snapshots are skipped, because none of them could be evicted.
+    /// How many snapshots at the start of `ranked` are skipped, because they were proposed for eviction without
+    /// success.
     skipped: usize,
     /// Heartbeats since the last eviction, or since `skipped` last increased.
     offers: u32,
@@ -55,7 +56,7 @@ impl EvictionState {
     }
 }
 
-/// Keeps snapshots from eviction until it is dropped.
+/// A guard that protects snapshots from eviction until the guard is dropped.
 pub(crate) struct InUse {
     disk: Arc<HostDisk>,
     names: Vec<SnapshotId>,
@@ -73,13 +74,14 @@ impl Drop for InUse {
 }
 
 impl HostDisk {
-    /// Protects the snapshots [under](SnapshotId::is_under) these names. They need not exist.
+    /// Protects from eviction all snapshots that [match](SnapshotId::is_under) one of these names. The snapshots need
+    /// not exist yet.
     pub(crate) fn hold(self: &Arc<Self>, names: Vec<SnapshotId>) -> InUse {
         self.state.lock().held.extend_from_slice(&names);
         InUse { disk: Arc::clone(self), names }
     }
 
-    /// Whether a snapshot is [held](Self::hold).
+    /// Whether [`hold`](Self::hold) currently protects a snapshot from eviction.
     pub(crate) fn is_held(&self, snapshot: &SnapshotId) -> bool {
         self.state.lock().is_held(snapshot)
     }
@@ -102,13 +104,13 @@ impl HostDisk {
         }
     }
 
-    /// Waits for uses that should be reported to the Engine.
+    /// Waits until snapshots have been used, and returns those whose last-use time should be updated on the Engine.
     pub(crate) async fn untouched(&self) -> BTreeSet<SnapshotId> {
         self.touches.notified().await;
         std::mem::take(&mut self.state.lock().untouched)
     }
 
-    /// Replaces the order of eviction.
+    /// Sorts the snapshots by their last use, and stores the result as the new order of eviction.
     pub(crate) fn rank(&self, mut snapshots: Vec<SnapshotInfo>) {
         let mut state = self.state.lock();
         snapshots.sort_by_key(|info| state.used.get(&info.id).map_or(info.used_at_ms, |at| info.used_at_ms.max(*at)));
@@ -122,8 +124,8 @@ impl HostDisk {
         state.offers = 0;
     }
 
-    /// The snapshots that the next heartbeat offers for eviction. The offer moves on to newer snapshots if nothing is
-    /// evicted, because the oldest might all be needed or belong to another fleet.
+    /// Returns the eviction candidates that the next heartbeat proposes to the coordinator. If none gets evicted, later
+    /// calls move on to newer snapshots, because the oldest might all be needed or belong to another fleet.
     pub(crate) fn offer(&self) -> Vec<SnapshotId> {
         let mut state = self.state.lock();
         state.offers += 1;

@@ -11,8 +11,8 @@ use longshore_protocol::lease::{DEAD_BEFORE_END, VOID_BEFORE_END};
 /// What the worker knows about the lease of one attempt. Only exclusive attempts use it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lease {
-    /// When the coordinator was first told that the attempt is here: by `accepted`, or by the `hello` of a later
-    /// incarnation.
+    /// When the worker first reported this attempt to the coordinator, either in the `accepted` event or, after a
+    /// restart, in the `hello` event.
     requested: Option<BootTime>,
     /// Whether the coordinator's `go`, its permission to start the command, arrived in time.
     go: bool,
@@ -43,7 +43,8 @@ impl Lease {
         }
     }
 
-    /// While no `go` has arrived, the time after which a `go` would be too late.
+    /// The deadline for the coordinator's `go`, its permission to start the command. Returns `None` once the `go` has
+    /// arrived.
     pub(crate) fn go_void_at(&self, length: Duration) -> Option<BootTime> {
         self.requested.filter(|_| !self.go).map(|requested| void(requested, length))
     }

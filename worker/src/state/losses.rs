@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 
 use super::fork::Fork;
 
-/// The maximum number of entries. An active fork (a group of siblings) has about one entry per slot. Any further
-/// entries belong to forks that have ended.
+/// The maximum number of remembered reasons. A group of sibling steps that is still running has about one entry per
+/// slot, so any further entries belong to groups that have finished.
 const LOSSES_MAX: usize = 256;
 
 /// The reasons why containers could not be reused, each with its group of siblings, oldest first.
@@ -31,8 +31,8 @@ impl Losses {
         }
     }
 
-    /// Takes the oldest reason why a container of this fork could not be reused. `None` means that the fork's
-    /// containers are all in use, or that it never had one.
+    /// Removes and returns the oldest reason why a container could not be reused within this group of sibling steps.
+    /// `None` means that the group's containers are all in use, or that it never had one.
     pub(crate) fn take(&self, fork: &Fork) -> Option<ContainerUse> {
         let mut losses = self.0.lock();
         let oldest = losses.iter().position(|(other, _)| other == fork)?;

@@ -1,7 +1,7 @@
 //! The containers that wait after their step: for a child (P19), for a sibling, or for a debug session (P31).
 //!
-//! A task holds a container's lock while it prepares, commits or takes the container. Only parked containers have a
-//! record on the disk, so the next incarnation sweeps the others.
+//! A task holds a container's lock while it prepares, commits or takes the container. Only the containers that wait for
+//! a child (parked containers) are recorded on disk. The others are removed after a restart of the worker.
 
 use std::io;
 use std::sync::Arc;
@@ -25,25 +25,27 @@ use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
 use crate::metrics::PARKED;
 use crate::policy::{Kind, Limit};
 
-/// A container that can be reset to the files of a parent step, for the next of its children.
+/// A container that can be reset to a parent step's files, so that the parent's next child can reuse it.
 #[derive(Clone, Debug)]
 pub(crate) struct Spare {
     pub(crate) fork: Fork,
     pub(crate) container: ContainerName,
-    /// The container's record of uncommitted work, as it was before the first sibling ran.
+    /// The container's uncommitted work at the point to which it is reset, before any child of the parent step ran in
+    /// it.
     pub(crate) chain: Chain,
     /// Whether a snapshot of this container would be identical to a snapshot of a new container.
     pub(crate) commits_exactly: bool,
-    /// Whether a reset has recreated a directory. A row's command could notice the difference.
+    /// Whether a reset has had to recreate a directory. The command of a data set row could then tell this container
+    /// from a new one.
     pub(crate) recreated_directory: bool,
 }
 
-/// Whether a container will serve the next sibling.
+/// Whether a container can be reused by the next step with the same parent.
 #[derive(Clone, Debug)]
 pub(crate) enum Next {
-    /// The container can be reset to the files of this fork's parent.
+    /// The container can be reset to the parent step's files and reused.
     Reset(Spare),
-    /// A sibling of this fork will need a new container.
+    /// The container cannot be reused, for this reason. The next step in this group of siblings needs a new container.
     Lost(Fork, ContainerUse),
 }
 
@@ -83,7 +85,7 @@ pub(crate) enum WaitsFor {
 pub(crate) struct Row {
     waits_for: WaitsFor,
     since: Instant,
-    /// For a parked container, whether it can be reused after the child has run in it.
+    /// For a container that is waiting for a child step, whether it can be reset and reused after that child has run.
     pub(crate) next: Option<Next>,
     container: Arc<tokio::sync::Mutex<Waiting>>,
 }
@@ -110,7 +112,7 @@ impl Row {
 }
 
 impl Locked {
-    /// Takes the container. Whoever locks the row next finds it gone.
+    /// Takes the container out of its pool entry. The next task that locks the entry finds `Waiting::Gone`.
     pub(crate) fn take(&mut self) -> Waiting {
         std::mem::replace(&mut self.container, Waiting::Gone { because: None })
     }
@@ -139,8 +141,8 @@ impl Pool {
         Self { log, rows: Mutex::default(), changed: Notify::new(), losses: Losses::default() }
     }
 
-    /// Adds a container to the pool. Nobody can take it until the returned lock is dropped. For a parked container, the
-    /// caller writes the record.
+    /// Adds a container to the pool. Nobody can take it until the returned lock is dropped. If the container is kept
+    /// for a child step, the caller must record it on disk.
     pub(crate) fn add(&self, container: Waiting) -> Locked {
         self.add_with(container, None)
     }
@@ -186,14 +188,14 @@ impl Pool {
         self.rows.lock().iter().filter(|(row, _)| row.kind() == kind).count()
     }
 
-    /// P7: the attempts whose containers are parked.
+    /// P7: the finished attempts whose containers are kept for a child step.
     pub(crate) fn parked_claims(&self) -> Vec<AttemptId> {
         let claim =
             |row: Arc<Row>| if let WaitsFor::ChildOf(claim) = &row.waits_for { Some(claim.clone()) } else { None };
         self.all().into_iter().filter_map(claim).collect()
     }
 
-    /// The parked container of an attempt.
+    /// Finds the container that a finished attempt has left for its child step.
     pub(crate) fn parked(&self, attempt: AttemptKey) -> Option<Arc<Row>> {
         self.find(|waits_for| matches!(waits_for, WaitsFor::ChildOf(claim) if AttemptKey::of(claim) == attempt))
     }
@@ -203,8 +205,9 @@ impl Pool {
         self.find(|waits_for| *waits_for == WaitsFor::SessionOn(attempt))
     }
 
-    /// Takes the newest ready container of a fork, so that surplus ones expire. If no container is ready but one is
-    /// being reset, waits for it. Nothing is taken if the future is dropped.
+    /// Takes an idle container that this group of sibling steps can reuse. The newest one is chosen, so that surplus
+    /// containers stay idle and expire. If none is ready but one is being reset, this waits for the reset. This method
+    /// is cancel-safe.
     pub(crate) async fn take_spare(&self, fork: &Fork) -> Option<Spare> {
         loop {
             let of_fork = |row: &Arc<Row>| matches!(&row.waits_for, WaitsFor::Sibling(other) if other == fork);
@@ -226,8 +229,8 @@ impl Pool {
         }
     }
 
-    /// Requests the removal of these forks' spare containers, and waits for it. The removals continue if the future is
-    /// dropped.
+    /// Removes the idle containers of the groups of sibling steps that `is_unneeded` selects, and waits until they are
+    /// gone. The removals continue if the future is dropped.
     pub(crate) async fn discard_spares(&self, is_unneeded: impl Fn(&Fork) -> bool) {
         let rows = self.give_up(|waits_for| matches!(waits_for, WaitsFor::Sibling(fork) if is_unneeded(fork)));
         loop {
@@ -288,7 +291,7 @@ impl Pool {
         self.changed.notified()
     }
 
-    /// P19: records that a commit of a parked container begins.
+    /// P19: records on disk that the worker is about to commit a container that it kept for a child step.
     pub(crate) async fn begin_commit(&self, claim: AttemptId) -> io::Result<()> {
         self.log.append(Entry::Committing { claim }, Durable::Process).await
     }

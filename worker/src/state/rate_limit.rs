@@ -5,9 +5,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// The limit for all attempts of a worker together. At this rate output takes half of one CPU on the reference machine,
-/// which also runs the store, and the lines of a quiet step arrive as fast as without other output. At twice the rate
-/// they take a third longer, and without a limit six times as long (`docs/internals/decisions/output.md`).
+/// The limit for all attempts of a worker together. At this rate, handling output takes half of one CPU on the
+/// reference machine, which also runs the store. The lines of a step that prints little are not delayed at all. At
+/// twice the rate those lines take a third longer, and without a limit six times as long
+/// (`docs/internals/decisions/output.md`).
 const BYTES_PER_SEC: u64 = 8 * 1024 * 1024;
 
 /// The smallest batch to which the rate limit applies. Smaller batches, such as the lines of a quiet step, neither wait

@@ -10,8 +10,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::disk::records::Records;
 
-/// How many responses to transfer orders can be awaiting the broker's confirmation. Further responses wait, which takes
-/// milliseconds while the broker is reachable.
+/// The maximum number of unconfirmed events that answer the coordinator's requests to transfer snapshots. Further
+/// answers wait for the broker's confirmations, which takes milliseconds while the broker is reachable.
 pub(crate) const ANSWERS_MAX: usize = 8;
 
 /// The queue capacity that is reserved for the events of sandboxes. Each sandbox may add its `started` and `finished`,
@@ -41,8 +41,8 @@ pub(crate) struct Queued {
 
 pub(crate) enum Content {
     Event(Box<Event>),
-    /// A `records` event. The records are read only when the event gets its number, so they reflect every event with a
-    /// smaller number (P9).
+    /// A `records` event, which reports the state of all attempts. That state is read only when the event gets its
+    /// sequence number, so it reflects every earlier event (P9).
     Records,
 }
 
@@ -55,10 +55,11 @@ struct Shared {
     records_queued: AtomicBool,
 }
 
-/// Resolves when the event was confirmed. Fails if the worker ended before.
+/// Resolves when the broker has confirmed the event. Fails if the worker stops first.
 pub(crate) type Confirmation = oneshot::Receiver<()>;
 
-/// The queue for a worker with this many slots and these adopted attempts.
+/// Creates the event queue, with enough capacity for the worker's slots and for the attempts that it took over after a
+/// restart.
 pub(crate) fn queue(slots: u32, adopted: &Records) -> (Reporter, EventQueue) {
     // INVARIANT: the queue is never full. Otherwise a worker whose broker accepts nothing could not even be stopped. It
     // holds `hello`, a `finished` for each adopted attempt that has finished, and `Records` once. For each slot, and
@@ -108,7 +109,8 @@ impl EventQueue {
     pub(crate) fn number<T>(&self, content: &Content, encode: impl FnOnce(u64) -> T) -> T {
         let number = self.shared.last_sent.load(Ordering::Relaxed) + 1;
         if matches!(content, Content::Records) {
-            // Clear the flag before the records are read, because a later sync needs a new response.
+            // Clear the flag before the attempts' records are read, so that a later `sync` request from the coordinator
+            // gets a new response.
             self.shared.records_queued.store(false, Ordering::Release);
         }
         let message = encode(number);

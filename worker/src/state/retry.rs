@@ -10,8 +10,8 @@ use longshore_protocol::broker::{Outgoing, PublishError};
 use super::context::Context;
 use crate::metrics::RETRIES;
 
-/// How often a failed Engine call is retried. The retries wait 0.2, 0.4 and 0.8 s. After that it is faster to report
-/// `infra`, so that the step is retried on another worker.
+/// How often a failed Engine call is retried. The retries wait 0.2, 0.4 and 0.8 s. After that it is faster to report an
+/// infrastructure failure, so that the step is retried on another worker.
 const CALL_RETRIES_MAX: usize = 3;
 
 /// The pause before the first retry. It is long enough for a conflict in the Engine to pass, such as a removal that is
@@ -65,7 +65,8 @@ impl<E: Engine> Context<E> {
         Ok(self.retrying("find_image", || self.engine.find_image(reference)).await?.map(|found| found.image))
     }
 
-    /// Publishes a batch, in order, until all of it is confirmed. `false` if the worker stopped before.
+    /// Publishes a batch in order, and retries until the broker has confirmed all of it. Returns `false` if the worker
+    /// stops first.
     pub(crate) async fn publish_until_confirmed(&self, messages: Vec<Outgoing>, what: &'static str) -> bool {
         let mut wait = PUBLISH_WAIT_FIRST;
         loop {

@@ -1,4 +1,5 @@
-//! The sandboxes that take calls (P34), and whether the worker needs a connection to the coordinator for them.
+//! Tracks the sandboxes that are running on this worker (P34), and whether the worker needs a connection to the
+//! coordinator for their API calls.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +17,17 @@ pub(crate) struct Sandboxes {
     /// The sandboxes, by attempt. An entry is `None` until its sandbox is ready for calls.
     all: Mutex<BTreeMap<AttemptKey, Option<Arc<Served>>>>,
     changed: watch::Sender<()>,
-    /// Cancelled when the first sandbox arrives. A worker that never has a sandbox opens no link.
+    /// Cancelled when the first sandbox arrives. A worker that never has a sandbox does not open the connection that
+    /// carries sandbox calls from the coordinator.
     pub(crate) wanted: CancellationToken,
 }
 
-/// A sandbox that takes calls.
+/// A running sandbox that is ready for API calls.
 pub(crate) struct Served {
     pub(crate) container: ContainerName,
     pub(crate) calls: tokio::sync::Mutex<Calls>,
-    /// The network access that the coordinator last granted. `None` until the coordinator has told this incarnation.
+    /// The network access that the coordinator last granted to the sandbox. `None` if the coordinator has sent no rules
+    /// since the worker started.
     pub(crate) reach: watch::Sender<Option<Reach>>,
     /// Cancelled when the sandbox no longer accepts calls.
     pub(crate) ended: CancellationToken,
@@ -60,7 +63,7 @@ impl Sandboxes {
         self.all.lock().values().flatten().count()
     }
 
-    /// Removes a sandbox that has ended, or that is left to the next incarnation.
+    /// Unregisters a sandbox that has ended, or that keeps running while the worker restarts.
     pub(crate) fn remove(&self, key: AttemptKey) {
         self.all.lock().remove(&key).flatten().inspect(|served| served.ended.cancel());
         self.changed.send_replace(());

@@ -1,5 +1,5 @@
-//! The secrets of this worker's attempts (P29). They and their key are in memory only, so the next incarnation asks for
-//! them again.
+//! The secrets of this worker's attempts (P29). The secrets and their decryption key are kept only in memory, so a
+//! restarted worker asks for the secrets again.
 
 use std::collections::BTreeMap;
 

@@ -72,7 +72,7 @@ impl Snapshots {
         self.0.lock().known.contains(snapshot)
     }
 
-    /// The snapshots [under](SnapshotId::is_under) a name.
+    /// The known snapshots that match `name`, as defined by [`SnapshotId::is_under`].
     pub(crate) fn under(&self, name: &SnapshotId) -> Vec<SnapshotId> {
         self.0.lock().known.iter().filter(|known| known.is_under(name)).cloned().collect()
     }

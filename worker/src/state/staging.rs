@@ -1,5 +1,5 @@
-//! Lets one attempt at a time make a staged snapshot, and remembers those that could not be made (P36). A staged
-//! snapshot is an image or a cached snapshot with sources already unpacked into it.
+//! Coordinates the creation of staged snapshots (P36), which are images or cached snapshots with sources already
+//! unpacked into them. Only one attempt at a time creates a given snapshot, and failures are remembered.
 
 use std::collections::VecDeque;
 
@@ -7,8 +7,8 @@ use longshore_engine::locks::{Locked, Locks};
 use longshore_protocol::SnapshotId;
 use parking_lot::Mutex;
 
-/// How many failures are remembered. A worker's open runs need fewer staged snapshots than this, and forgetting a
-/// failure only costs one more try.
+/// How many failures to create a staged snapshot (one with sources already unpacked) are remembered. A worker's open
+/// runs need fewer staged snapshots than this, and forgetting a failure only costs one more try.
 const FAILURES_MAX: usize = 256;
 
 #[derive(Default)]

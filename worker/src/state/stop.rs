@@ -5,8 +5,8 @@ use std::time::Duration;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::process::watch;
 
-/// How long a stopping worker spends on each of reading, packing and uploading the outputs of a command that has ended.
-/// After that it hands the step back.
+/// While the worker is stopping, the time limit for each stage of collecting a finished command's outputs: reading,
+/// packing and uploading. If a stage takes longer, the step is handed back to the coordinator.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 
 /// Why an attempt is stopped before its end.
@@ -70,8 +70,8 @@ impl Stop {
         self.wait(|request| Some(request.reason.clone())).await
     }
 
-    /// Waits until there is no more time to collect a command's outputs. The first cancellation does not limit that
-    /// time.
+    /// Waits until a stop request's deadline for collecting the command's outputs has passed. Cancelling an attempt
+    /// once sets no such deadline, but cancelling it a second time does.
     pub(crate) async fn out_of_time(&mut self) -> StopReason {
         let (reason, grace) = self.wait(|request| Some((request.reason.clone(), request.grace?))).await;
         if !grace.is_zero() {

@@ -1,27 +1,29 @@
-//! Limits the size of the output values in results that the coordinator has not settled yet. These values are repeated
-//! in every heartbeat, `hello` and `records` message (P9).
+//! Limits the size of the output values in results that the coordinator has not acknowledged (settled) yet. These
+//! values are repeated in every heartbeat, `hello` and `records` message (P9).
 //!
 //! The broker refuses a message above 16 MiB, and results that the coordinator never hears of are never settled. So the
-//! worker claims no job while there are too many, and a step that has ended waits until there is room for its values.
+//! worker claims no job while these values are too large in total, and a step that has ended waits until there is room
+//! for its values.
 
 use std::collections::BTreeMap;
 
 use longshore_protocol::event::Phase;
 use longshore_protocol::process::watch;
 
-/// The maximum total size of unsettled values, which is half of the broker's maximum message size. The values of one
-/// step are less than a MiB, even if JSON must escape them all.
+/// The maximum total size of the output values in results that the coordinator has not acknowledged. This is half of
+/// the broker's maximum message size. The values of one step are less than a MiB, even if JSON must escape them all.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Above this size the worker claims no jobs. That leaves room for the values of the steps that still run, so that they
-/// seldom wait.
+/// The worker takes no new jobs while the unacknowledged output values exceed this size. That leaves room for the
+/// values of steps that are still running, so those steps seldom have to wait.
 const CLAIMING_BYTES_MAX: usize = BYTES_MAX / 2;
 
-/// The total size of the unsettled values, as JSON.
+/// The total JSON size of the output values in results that the coordinator has not acknowledged yet.
 #[derive(Default)]
 pub(crate) struct UnsettledValues(watch::Sender<usize>);
 
-/// Room for the values of a result that is not in its record yet. They count as unsettled until this is dropped.
+/// A reservation for the output values of a result that has not been recorded yet. The values count towards the size
+/// limit until the reservation is dropped.
 pub(crate) struct ValuesRoom {
     sum: watch::Sender<usize>,
     bytes: usize,
@@ -57,7 +59,7 @@ impl UnsettledValues {
         }
     }
 
-    /// Subtracts a forgotten attempt's output values from the total.
+    /// Subtracts an attempt's output values from the total when the attempt's record is deleted.
     pub(super) fn remove(&self, phase: &Phase) {
         if let Some(bytes) = bytes_of(phase) {
             self.0.send_modify(|sum| *sum = sum.saturating_sub(bytes));
@@ -68,13 +70,15 @@ impl UnsettledValues {
         *self.0.borrow() > CLAIMING_BYTES_MAX
     }
 
-    /// Waits until the unsettled values are so large that the worker must stop claiming jobs.
+    /// Waits until the output values that the coordinator has not acknowledged are so large that the worker must stop
+    /// taking jobs.
     pub(crate) async fn too_many(&self) {
         // Waiting cannot fail, because `self` is the channel's sender.
         let _ = self.0.subscribe().wait_for(|sum| *sum > CLAIMING_BYTES_MAX).await;
     }
 
-    /// Waits until the unsettled values are small enough for the worker to claim jobs.
+    /// Waits until the output values that the coordinator has not acknowledged are small enough for the worker to take
+    /// jobs again.
     pub(crate) async fn few_enough(&self) {
         let _ = self.0.subscribe().wait_for(|sum| *sum <= CLAIMING_BYTES_MAX).await;
     }

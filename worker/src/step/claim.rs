@@ -70,7 +70,8 @@ async fn consume<E: Engine>(
     last: &mut FromConsumer,
 ) -> Result<(), BrokerError> {
     let mut no_room = context.admission.is_full.subscribe();
-    // Work out how many of the pool's jobs the worker may claim. Jobs in its own queue cannot go to any other worker.
+    // Work out how many jobs the worker may take from the pool's shared queue. The worker's own queue is read even if
+    // the host is full, because no other worker can take those jobs.
     let has_room = !*no_room.borrow_and_update();
     let free = || if has_room { context.slots.available_permits() + 1 } else { 0 };
     let mut consumers = Consumers::open(context, free()).await?;
@@ -97,8 +98,8 @@ async fn consume<E: Engine>(
             consumers.cancel().await;
             return Ok(());
         };
-        // P4: for the last slot all consumers are cancelled before anything is acked, because an ack fetches the next
-        // job. Jobs that they have received already go back to the queue.
+        // P4: if this job takes the last slot, cancel all consumers before acknowledging it, because an acknowledgement
+        // makes the broker deliver the next job. Jobs that the consumers have already received go back to the queue.
         let Ok(another) = Arc::clone(&context.slots).try_acquire_owned() else {
             context.attempt_tasks.spawn(take(Arc::clone(context), delivery, slot, consumers.cancel()));
             return Ok(());
@@ -131,7 +132,7 @@ async fn take<E: Engine>(
             log_lost_ack(delivery.ack().await);
             (job, attempt)
         }
-        // The delivery is dropped with its connection, and the job goes back to the queue.
+        // Do not acknowledge the delivery. The broker requeues the job when the stopping worker's connection closes.
         Claimed::Unconfirmed(job, attempt) => (job, attempt),
         Claimed::Duplicate => return log_lost_ack(delivery.ack().await),
         Claimed::Unreadable(reason) => {
@@ -181,10 +182,10 @@ fn use_snapshots<E: Engine>(context: &Context<E>, job: &Job) -> InUse {
 enum Claimed {
     /// The broker has confirmed the `accepted` event.
     Accepted(Box<Job>, AttemptHandle),
-    /// The worker stops before `accepted` is confirmed. The coordinator may have received it, so the end is reported
-    /// too.
+    /// The worker began to stop before the broker confirmed the `accepted` event. The coordinator may have received
+    /// that event, so the attempt's end must be reported too.
     Unconfirmed(Box<Job>, AttemptHandle),
-    /// This worker has or had the attempt.
+    /// The job is a duplicate of an attempt that this worker is running or has already run.
     Duplicate,
     /// The job cannot be decoded (P1).
     Unreadable(wire::Unreadable),
@@ -192,7 +193,7 @@ enum Claimed {
     Failed,
 }
 
-/// Writes the record, then gets `accepted` confirmed (P4).
+/// Records the job's attempt on disk, sends the `accepted` event, and waits for the broker to confirm it (P4).
 async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed {
     let count = |result| metrics::counter!(CLAIMS, "result" => result).increment(1);
     let mut job: Box<Job> = match wire::decode(&delivery.body) {
@@ -203,14 +204,15 @@ async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed 
         }
     };
     context.config.adapt(&mut job.spec);
-    // P33: the coordinator may have become reachable since this worker last asked for a pass (its proof of identity).
+    // P33: if the job needs the worker's pass (its proof of identity) and the worker has none, ask for it again. The
+    // coordinator may have become reachable since the last try.
     let needs_pass = !job.spec.features.secrets.is_empty() || job.spec.blobs().next().is_some();
     if needs_pass && context.blobs.store.pass.as_ref().is_some_and(|pass| !pass.was_answered()) {
         context.check_token_briefly().await;
     }
     let claim = attempt_id_of(&job);
-    // If the attempt's container is parked, or a child is running in it, then the attempt ran here and was settled long
-    // ago.
+    // Treat the job as a duplicate if its container still exists, either kept for a child step or in use by one. The
+    // attempt then ran here so long ago that the worker no longer remembers its id.
     let ran_here = context.pool.parked(AttemptKey::of(&claim)).is_some();
     if ran_here || context.containers.has(&ContainerName::of(&context.fence(&claim))) {
         count("duplicate");

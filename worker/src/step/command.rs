@@ -8,8 +8,8 @@ use longshore_protocol::features::{SUMMARY_VARIABLE, VALUES_VARIABLE};
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{Attempt, Fence, RunId, StepName};
 
-/// P17: how much longer a supervisor lets a command run than its timeout and its grace period together. If the worker
-/// is alive, it stops the command first.
+/// P17: the margin that the supervisor's own time limit adds to a command's timeout and grace period. The margin lets
+/// the worker stop the command first, if the worker is alive.
 const LIMIT_SLACK: Duration = Duration::from_secs(10);
 
 /// P18: the environment variable with the number of an exclusive attempt.
@@ -23,7 +23,8 @@ pub(crate) struct Paths {
     pub(crate) summary: Option<&'static str>,
 }
 
-/// Builds a command that has no lease and nothing [`Provided`].
+/// Builds a step's basic command, without the lease of an exclusive step and without extras such as secrets
+/// ([`Provided`]).
 pub(crate) fn of(fence: &Fence, spec: &StepSpec, entrypoint: &Entrypoint, env: Vec<(String, String)>) -> CommandSpec {
     CommandSpec {
         attempt: fence.to_string(),

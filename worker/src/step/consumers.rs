@@ -20,8 +20,9 @@ const PREFETCH: u16 = 1;
 /// events. Each consumer costs the broker a channel.
 const CONSUMERS_MAX: usize = 16;
 
-/// While the worker's own queue is delivering jobs, it gets one consumer per this many free slots. Rows arrive through
-/// that queue. It gets fewer consumers than the pool's queue, because both may deliver jobs for the same slots.
+/// While the worker's own queue is delivering jobs, it gets one consumer per this many free slots. Data set rows arrive
+/// through that queue. That queue gets fewer consumers than the pool's queue, because both may deliver jobs for the
+/// same slots.
 const SLOTS_PER_OWN_CONSUMER: usize = 4;
 
 /// All consumers of jobs. A queue may have several.
@@ -120,8 +121,8 @@ impl Consumers {
         }
         match delivered {
             FromConsumer::Pool(n) if self.pool.len() > of_pool => Some(self.pool.remove(n)),
-            // Keep these consumers until they outnumber the free slots, because the number of free slots changes
-            // constantly.
+            // Remove an extra consumer of the worker's own queue only when that queue has more consumers than there are
+            // free slots. The number of free slots changes too often to follow it exactly.
             FromConsumer::Own(n) if n >= SHARDS && self.own.len() > free => Some(self.own.remove(n)),
             FromConsumer::Pool(_) | FromConsumer::Pool2 | FromConsumer::Own(_) => None,
         }

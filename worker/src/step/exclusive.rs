@@ -84,7 +84,8 @@ pub(super) async fn wait_for_go<E: Engine>(context: &Context<E>, task: &mut Task
     }
 }
 
-/// Extends the supervisor's timer with every heartbeat that was answered. Never returns.
+/// Postpones the deadline at which the supervisor kills an exclusive command, each time that the coordinator answers a
+/// heartbeat. Never returns.
 pub(super) async fn extend_lease<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,

@@ -31,15 +31,15 @@ const AFTER_STOP_MAX: Duration = Duration::from_secs(10);
 /// s, orchestrators after 30.
 const SHUTDOWN_GRACE_MAX: Duration = Duration::from_secs(10);
 
-/// How long a step waits before it asks for a locked cache again. The wait doubles up to the maximum. The kernel keeps
-/// the lock, perhaps for another worker's step, and tells nobody when it is free.
+/// How long a step waits before it asks for a locked cache again. The wait doubles up to the maximum. Polling is needed
+/// because this is a kernel lock, which another worker's step may hold, and its release sends no notification.
 const BUSY_WAIT_FIRST: Duration = Duration::from_millis(20);
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// How long a `started` event is held back, so that it can be sent with the next event. A short command has ended by
 /// then, and both events take one publish, one confirm and one transaction. If `started` were sent at once, `finished`
-/// and the next step would have to wait for its confirmation. For rows throughput matters more than an exact start
-/// time, so their delay is long enough for a test in Python.
+/// and the next step would have to wait for its confirmation. For data set rows, throughput matters more than an exact
+/// start time, so their delay is long enough for a Python test to finish.
 const LINGER: Duration = Duration::from_millis(10);
 const LINGER_OF_ROW: Duration = Duration::from_millis(50);
 
@@ -72,10 +72,12 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
     match started {
         Ok(running) => follow(context, task, running, Duration::ZERO, listeners).await,
         Err(EngineError::CannotStart { reason, exit: Some(exit) }) => {
-            // A shell would fail with this exit status, so this counts as the user's failure. The log gives the reason.
+            // Count a command that cannot start as the user's failure, with the exit status that a shell would give.
+            // Write the reason to the step's log.
             let reason = task.mask_text(&format!("the command cannot be started: {reason}"));
             task.note(&reason).await;
-            // A row whose command could not start has given no answer, so report an error, which is not scored.
+            // For a data set row, report an error instead of a failure. A failure would be scored as a wrong answer,
+            // although the command never ran.
             if task.job.spec.features.row.is_some() { End::error(reason) } else { End::of(Outcome::Failed { exit }) }
         }
         Err(EngineError::CannotStart { reason, exit: None }) if !task.job.spec.features.shape.is_empty() => {
@@ -90,7 +92,7 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
     }
 }
 
-/// Writes the step's own error to its log.
+/// If the outcome is an error in the step itself, writes the reason to the step's log.
 async fn noted(task: &mut Task, end: End) -> End {
     if let Outcome::Error { reason } = &end.outcome {
         task.note(reason).await;
@@ -136,7 +138,8 @@ async fn start<E: Engine>(context: &Context<E>, task: &Task, command: &CommandSp
     context.engine.start(task.workspace.container(), command).await
 }
 
-/// P10: follows a command that an earlier incarnation has started `ran` ago.
+/// P10: resumes watching a command that was started before the worker's restart. `ran` is the time since the command
+/// started.
 pub(super) async fn resume<E: Engine>(context: &Context<E>, task: &mut Task, running: Running, ran: Duration) -> End {
     match listen(context, task).await {
         Ok(listeners) => follow(context, task, running, ran, listeners).await,
@@ -180,7 +183,8 @@ async fn follow<E: Engine>(
     };
     let followed = tokio::select! {
         biased;
-        // This branch comes first, so that a sandbox that is left for the next incarnation is not also stopped.
+        // This branch has priority, so that a shutdown does not stop a sandbox that should keep running across the
+        // worker's restart.
         () = attended => None,
         followed = write_output_until_end(context, task, running, started, began + timeout) => Some(followed),
     };
@@ -350,8 +354,9 @@ impl Watcher {
     }
 }
 
-/// Waits until another step has noticed the loss of a layer that this container has too. The command's result would not
-/// count, and the Engine cannot store a new copy of the layer while the container exists.
+/// Waits until another step discovers that an image layer is missing from the disk, and this container uses that layer
+/// too. The command should then be stopped, because its result would be invalid, and the Engine cannot restore the
+/// layer while the container exists.
 async fn layer_is_lost<E: Engine>(context: &Context<E>, container: &ContainerName) -> EngineError {
     let mut news = context.host_disk.image_lost.subscribe();
     loop {
@@ -423,8 +428,8 @@ fn started(task: &Task, ran: Duration) -> Started {
 fn end_of<E: Engine>(context: &Context<E>, ended: Ended, timeout: Duration) -> End {
     match ended {
         Ended::Exited(Ok(exit)) => End::of(outcome(exit, timeout)),
-        // The measured run time decides. A command that ended in time has not timed out, even if the worker was late to
-        // read its output or to stop it.
+        // Decide from the command's measured run time whether it has timed out. A command that ended in time has not
+        // timed out, even if the worker was late to read its output or to stop it.
         Ended::TimedOut(Some(exit)) if exit.ran.is_some() => End::of(outcome(exit, timeout)),
         Ended::TimedOut(_) => End::of(Outcome::TimedOut),
         Ended::Exited(Err(EngineError::OutOfMemory { .. })) => End::of(Outcome::OomKilled),

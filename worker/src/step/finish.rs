@@ -21,7 +21,8 @@ use crate::workspace::commit;
 
 /// How long an attempt waits for an unreachable Engine, so that its processes can be stopped before its end is reported
 /// (P11). A restart of dockerd takes a few seconds. After this time it is better to run the step on another host. If
-/// the Engine comes back, the fence makes the old command harmless and the sweep removes it.
+/// the Engine comes back, the old command is harmless because its attempt has been superseded, and the periodic cleanup
+/// removes its container.
 const ENGINE_RETURN_MAX: Duration = Duration::from_secs(10);
 
 /// Reports the end of an attempt, and releases its workspace.
@@ -31,8 +32,8 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
         end = Box::pin(snapshot::commit_cancelled(context, &mut task, end, by)).await;
     }
     let output = finish_spool(&mut task, &mut end).await;
-    // With `hands_over_failed`, ignore a cancellation here. Either it was handled above, or it came too late for the
-    // files to be committed.
+    // Ignore a cancellation here if a clean-up step needs this step's files (`hands_over_failed`). The cancellation was
+    // either handled above, or came too late for the files to be committed.
     let stop =
         task.attempt.stop.reason().filter(|stop| !(hands_over_failed && matches!(stop, StopReason::Cancelled(_))));
     let abandoned = stop == Some(StopReason::Abandoned);
@@ -68,8 +69,8 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     }
 }
 
-/// Returns who cancelled the attempt, if anyone did. After adoption, the recorded outcome may be the only evidence of
-/// the cancellation.
+/// Returns who cancelled the attempt, if anyone did. After a restart of the worker, the recorded outcome may be the
+/// only evidence of the cancellation.
 fn cancelled_by(task: &Task, end: &End) -> Option<CancelledBy> {
     match (task.attempt.stop.reason(), &end.outcome) {
         (Some(StopReason::Cancelled(by)), _) => Some(by),
@@ -115,8 +116,8 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
     Finished { claim: task.attempt.claim.clone(), result }
 }
 
-/// Writes the record, then queues `finished` (P9). If the attempt was abandoned at the last moment, forgets it and
-/// returns `false`.
+/// Records the attempt's result on disk, and then queues the `finished` event (P9). If the attempt was abandoned at the
+/// last moment, deletes its record instead and returns `false`.
 pub(super) async fn report<E: Engine>(
     context: &Context<E>,
     attempt: &AttemptHandle,
@@ -129,13 +130,15 @@ pub(super) async fn report<E: Engine>(
     }
     tracing::info!(attempt = %context.fence(&attempt.claim), outcome = %finished.result.outcome, "finished");
     metrics::counter!(STEPS, "outcome" => outcome_label(&finished.result.outcome)).increment(1);
-    // Nobody waits for the confirmation: the record stays on disk until the coordinator sends `settled`.
+    // Do not wait for the broker's confirmation. The result stays on disk until the coordinator acknowledges it with
+    // `settled`.
     drop(context.reporter.send(Event::Finished(finished)).await);
     true
 }
 
 /// P12: removes a stopped attempt's snapshot, unless the snapshot has a cache key. Other runs might be using a cached
-/// snapshot. It stays in the result, because the cleanup of runs removes only snapshots that the journal names (P27).
+/// snapshot. A cached snapshot is also still reported in the result, because the coordinator only cleans up snapshots
+/// that its journal mentions (P27).
 async fn discard_ephemeral<E: Engine>(context: &Context<E>, fence: &Fence, snapshot: &mut Option<SnapshotId>) {
     if let Some(ephemeral) = snapshot.take_if(|id| *id == SnapshotId::ephemeral(fence)) {
         commit::remove_snapshot(context, &ephemeral).await;

@@ -9,15 +9,15 @@ use super::task::End;
 use crate::metrics::IMAGE_PULLS;
 use crate::state::images::RunImages;
 
-/// Pulls the image if the run's rules demand it. P24: if the run has `pinned` the image's content, no other content is
-/// accepted.
+/// Finds the step's image, and pulls it if the run's pull policy requires that. P24: if `pinned` is set, only an image
+/// with that content hash is accepted.
 pub(crate) async fn find<E: Engine>(
     mut images: RunImages<'_, E>,
     reference: &str,
     pinned: Option<ImageHash>,
 ) -> Result<Image, End> {
-    // Pin the image by its hash alone if the rules lack it, because debug sessions and older coordinators give only the
-    // hash.
+    // Add the pinned content hash to the rules if they have no entry for this image. Debug sessions and older
+    // coordinators send only that hash.
     if let Some(image) = pinned {
         images.rules.pinned.entry(reference.to_owned()).or_insert(PinnedImage { image, digest: None, id: None });
     }
@@ -33,8 +33,8 @@ pub(crate) async fn find<E: Engine>(
     })
 }
 
-/// P24: fails if the run could not resolve an image that this Engine has. Other hosts may have different content under
-/// that name.
+/// P24: fails if this Engine has an image that was missing when the run pinned its images. Using the image is unsafe,
+/// because other hosts may have different content under the same name.
 pub(super) fn check_resolved(rules: &ImageRules, name: &str) -> Result<(), End> {
     if !rules.unresolved.contains(name) {
         return Ok(());
@@ -42,7 +42,7 @@ pub(super) fn check_resolved(rules: &ImageRules, name: &str) -> Result<(), End> 
     Err(End::infra(InfraStage::Prepare, InfraCause::ImageDiffers.with(has_appeared(name))))
 }
 
-/// The message for an attempt that found an image which its run had failed to resolve.
+/// The error message for an image that exists now, but was missing when the run pinned its images.
 pub(super) fn has_appeared(name: &str) -> String {
     format!("image {name}: it was missing when the run asked for it, and is here now; a retry asks again")
 }

@@ -22,13 +22,13 @@ use crate::workspace::commit;
 
 /// The result of preparing a step.
 pub(super) enum Prepared {
-    /// A container with the sources in it, in which no command runs.
+    /// The container is ready and has the step's sources. The command has not been started yet.
     Container,
     /// The Engine has the snapshot of the step's cache key: nothing has to run.
     Cached(SnapshotId),
 }
 
-/// Prepares the container, or returns how the attempt ended without one.
+/// Prepares the step's container. An `Err` says how the attempt ended before its command could start.
 pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Prepared, End> {
     let began = Instant::now();
     let prepared = prepare_container(context, task).await;
@@ -131,8 +131,8 @@ async fn start_from_staged<E: Engine>(
     staged: StagedSnapshot,
     fork: Option<Fork>,
 ) -> Result<Prepared, End> {
-    // Only the row that created the snapshot reports it. Cleanup reads every row that names a snapshot, and one row is
-    // enough.
+    // Report the snapshot with the unpacked sources in the result. Among the rows of a data set, only the row that
+    // created the snapshot reports it, because the coordinator's cleanup has to read every row that does.
     if staged.is_new || task.job.spec.features.row.is_none() {
         task.staged = Some(Box::new(staged.id.clone()));
     }
@@ -140,7 +140,7 @@ async fn start_from_staged<E: Engine>(
     inject_files(context, task, Some(staged.has)).await.map(|()| Prepared::Container)
 }
 
-/// Takes a container that a sibling in `fork` has left, or else creates a container from `image`.
+/// Reuses an idle container of the step's group of siblings (`fork`), or else creates a container from `image`.
 async fn start_from<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -190,8 +190,8 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
             // Have the container removed, because it might exist although the Engine did not respond.
             Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
         };
-    // Warn about volumes only in the log of the step that starts from the image, and only if a child might need their
-    // files.
+    // Warn that snapshots do not include the image's volumes. Do so only for the step that starts from the image, and
+    // only if a child step might need its files.
     let has_children = task.job.handover != Handover::Nothing && matches!(task.job.base, Base::Image { .. });
     if has_children && !volumes.is_empty() {
         let volumes = volumes.join(", ");
@@ -200,8 +200,8 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
     Ok(())
 }
 
-/// Handles an image or snapshot that is missing or damaged. If it has one of Longshore's names, its remains are
-/// removed, so that it is fetched or rebuilt.
+/// Handles an image or snapshot that is missing or damaged. If Longshore created the image, whatever is left of it is
+/// removed, so that it will be fetched or rebuilt.
 async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: String, error: EngineError) -> End {
     context.host_disk.image_lost.send_replace(());
     let image = SnapshotId(image);

@@ -23,8 +23,8 @@ use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
 use crate::workspace::Workspace;
 
-/// Runs a claimed attempt in a task of its own, or continues an adopted one from what was `found`. `held` is dropped
-/// when the task ends.
+/// Spawns the task that runs an attempt. After a restart of the worker, the attempt continues from the state in
+/// `found`. `held` is dropped when the task ends.
 pub(crate) fn spawn<E: Engine>(
     context: &Arc<Context<E>>,
     job: Job,
@@ -59,8 +59,8 @@ async fn run<E: Engine>(
     let fence = context.fence(&attempt.claim);
     match open_spool(context, &job, &attempt, spool).await {
         Ok(spool) => {
-            // An adopted attempt has a supervisor. For a new attempt, wait until the Engine has detected whether
-            // supervisors work.
+            // An attempt that continues after a restart of the worker always has a supervisor. For a new attempt, wait
+            // until the Engine has detected whether supervisors work.
             let supervised = !matches!(state, FoundState::Nothing) || context.supervised().await;
             let workspace = Workspace::new(&job, &fence, taken.as_deref(), supervised);
             let mut task = Task {

@@ -1,4 +1,4 @@
-//! Commits the files of a step whose command has ended, and says what a failed commit means for its outcome.
+//! Commits a step's container after its command has ended, and adjusts the step's outcome if the commit fails.
 
 use longshore_engine::{Engine, EngineError};
 use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraReason};
@@ -14,8 +14,8 @@ use crate::state::stop::StopReason;
 /// The reason of the outcome when the Engine's disk is full. The log has the Engine's error message.
 const DISK: &str = "disk";
 
-/// Commits the container if the job asks for it, or as a checkpoint: when losing it would repeat too much work
-/// ([`commit_cause`](crate::policy::commit_cause)).
+/// Commits the container if the job asks for it, or as a checkpoint if losing the container would mean repeating too
+/// much work ([`commit_cause`](crate::policy::commit_cause)).
 pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
     // Do not commit if a process might still be writing to the container, or if nobody will need its files.
     let stopped = matches!(task.attempt.stop.reason(), Some(StopReason::Cancelled(_) | StopReason::Abandoned));

@@ -33,14 +33,16 @@ pub(crate) struct Task {
     pub(crate) workspace: Workspace,
     /// The attempt's share of the host, held from before it has a container until all its processes have ended.
     pub(crate) room: Option<Room>,
-    /// The image that the attempt's files come from. `None` while that is not known, and if no worker knows it any
-    /// more.
+    /// The content hash of the image that the attempt's files are based on. `None` if the image has not been determined
+    /// yet, or if no worker remembers it.
     pub(crate) image: Option<ImageHash>,
-    /// The images of the step's services and the bases of its builds, as far as this incarnation has found them.
+    /// The service images and the base images of builds that the worker has found for this step since the worker
+    /// started.
     pub(crate) other_images: ImageContents,
-    /// The snapshot with unpacked sources that the attempt started from, which its run must keep (P36).
+    /// If the attempt started from a snapshot with its sources already unpacked, that snapshot's name. The run must
+    /// keep the snapshot (P36).
     pub(crate) staged: Option<Box<SnapshotId>>,
-    /// The slot that a sandbox holds until it is running (P34).
+    /// The worker slot that a sandbox occupies while it starts. The slot is released once the sandbox is running (P34).
     pub(crate) slot_to_start: Option<OwnedSemaphorePermit>,
     /// The attempt is a sandbox that keeps running while this worker stops. The worker does nothing more with it.
     pub(crate) is_left: bool,
@@ -54,20 +56,22 @@ pub(crate) struct Task {
     pub(crate) wrote_summary: bool,
     /// The entrypoint that receives the command. It is empty unless the step asks for its image's entrypoint.
     pub(crate) entrypoint: Entrypoint,
-    /// The service that did not get ready. The log has its last lines already.
+    /// The name of the service that did not become ready. That service's last log lines have already been copied into
+    /// the step's log.
     pub(crate) failed_service: Option<String>,
     /// The outputs that have been collected. The files are in the blob store.
     pub(crate) outputs: Option<Box<Outputs>>,
-    /// The limits that the command has hit, and the hosts that it has requested through this incarnation's proxy.
+    /// The limits that the command has hit, and the hosts that it has requested through the proxy since the worker
+    /// started.
     pub(crate) observed: Observed,
-    /// Space reserved for the attempt's values until they are in its record (P9).
+    /// Reserves room for the attempt's output values in the worker's messages, until its result is recorded (P9).
     pub(crate) values_room: Option<ValuesRoom>,
     pub(crate) spool: SpoolWriter,
     pub(crate) phases: Phases,
     pub(crate) delivered: Instant,
 }
 
-/// The existing state of an attempt when its task begins. It is empty for an attempt that was just claimed.
+/// The state that an attempt had reached before the worker restarted. It is empty for a new attempt.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     /// The end of the attempt's spool, if a spool may exist.
@@ -76,7 +80,8 @@ pub(crate) struct Found {
     pub(crate) taken: Option<Box<ParkedContainer>>,
     /// The image that the attempt's files come from, if the record has it.
     pub(crate) image: Option<ImageHash>,
-    /// The attempt's share of the host, unless the attempt starts from the beginning.
+    /// The memory, CPUs and devices that are still reserved for the attempt. `None` if the attempt starts from the
+    /// beginning.
     pub(crate) room: Option<Room>,
     /// The test reports that the container had before the attempt began.
     pub(crate) inherited_reports: Inherited,
@@ -190,7 +195,8 @@ impl Task {
         self.workspace.add_run(self.phases.exec_ms);
     }
 
-    /// Writes a message from the worker to the step's log. If the disk fails here, finishing the spool fails too.
+    /// Writes a message from the worker to the step's log. A disk error is ignored here, because it is reported when
+    /// the log is closed.
     pub(crate) async fn note(&mut self, text: &str) {
         let _ = self.spool.note(text).await;
     }

@@ -8,8 +8,8 @@ use longshore_engine::Engine;
 
 use super::shared::{PushedManifest, Shared};
 
-/// How long a manifest is kept if the coordinator has not released it. Its snapshot might have been removed from the
-/// Engine by hand while a run still needs it.
+/// How long a pushed manifest is kept if the coordinator has not ordered its snapshot's removal. The snapshot might
+/// have been removed from the Engine by hand while a run still needs it.
 const UNRELEASED_FOR: Duration = Duration::from_hours(24);
 
 /// Deletes unneeded manifests periodically, until the future is dropped. Returns at once if the worker has no registry.

@@ -23,7 +23,8 @@ use crate::workspace::commit;
 /// on one side does not block the other.
 const PIECES_MAX: usize = 4;
 
-/// How many of the newest snapshots an Engine searches for layers that it cannot look up. Each costs it a call.
+/// How many of the newest snapshots are searched for existing layers, if the Engine cannot look up a layer directly.
+/// Each snapshot costs one API call.
 const HINTS_MAX: usize = 64;
 
 pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress: &mut Progress) -> TransferEnd {
@@ -94,7 +95,8 @@ async fn fetch_once<E: Engine>(
     let unpushed = layers.len().checked_sub(blobs.len());
     let unpushed = unpushed.ok_or_else(|| RemoteError::Refused("the manifest has too many layers".to_owned()))?;
 
-    // Another fetch may be loading some of the missing layers. Wait for it, then look again.
+    // Find out which layers are missing. Another fetch may be loading some of them, so the code below waits for that
+    // fetch and then checks again.
     let before = find_layers(context, order, &layers, unpushed, route).await?;
     if before.spoils_pulls && before.count < layers.len() {
         pull_bases(shared, order).await?;

@@ -1,4 +1,4 @@
-//! OCI manifests. What Longshore needs beyond the standard is in annotations.
+//! The OCI manifests of pushed snapshots. Longshore's own additional fields are stored in annotations.
 
 use bytes::Bytes;
 use longshore_engine::layers::Digest;
@@ -55,8 +55,8 @@ impl Descriptor {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Annotations {
-    /// The blob's name in the blob store. Downloads from a registry are also checked against this hash, which is faster
-    /// to compute than the digest.
+    /// The blob's BLAKE3 hash, which is its name in the blob store. Downloads from a registry are also checked against
+    /// this hash, which is faster to compute than the SHA-256 digest.
     #[serde(rename = "longshore.blake3")]
     pub(super) blake3: BlobHash,
     /// The blob's uncompressed size, which a streamed archive must state in advance.

@@ -24,14 +24,15 @@ use crate::state::context::Context;
 use crate::state::images::RunImages;
 use crate::state::reporter::ANSWERS_MAX;
 
-/// How many orders may be unanswered. Further ones are dropped, and the coordinator repeats them.
+/// The maximum number of transfer requests from the coordinator that can be in progress. Further requests are dropped,
+/// and the coordinator repeats them.
 const ORDERS_MAX: usize = 256;
 
 /// How many pushes run at once, and how many fetches. One transfer saturates a disk or a network, but running several
 /// keeps small layers from waiting behind a large one. Each takes up to 24 MiB of memory.
 const RUNNING_MAX: usize = 4;
 
-/// What the coordinator asks for.
+/// A request from the coordinator to push or fetch a snapshot, or to resolve an image name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     Push(Push),
@@ -39,7 +40,7 @@ pub(crate) enum Order {
     Resolve { run: RunId, reference: String, pull: bool, images: ImageRules },
 }
 
-/// The orders that a worker is working on.
+/// Runs the coordinator's requests to push, fetch or resolve images, and tracks which are in progress.
 pub(crate) struct Orders<E> {
     shared: Shared<E>,
     unanswered: Mutex<Vec<Order>>,
@@ -65,14 +66,16 @@ impl<E: Engine> Orders<E> {
         orders
     }
 
-    /// Starts on an order, unless it is being worked on. Never waits.
+    /// Starts a task for the coordinator's request, unless the same request is already in progress. Returns
+    /// immediately.
     pub(crate) fn start(self: &Arc<Self>, order: Order) {
         let mut unanswered = self.unanswered();
         if unanswered.len() == ORDERS_MAX || unanswered.contains(&order) {
             return;
         }
         unanswered.push(order.clone());
-        // Hold the snapshot before the task starts, so that an `evict` that follows this order sees that it is in use.
+        // Protect the snapshot from eviction before the task starts, because the coordinator's next message could be an
+        // `evict`.
         let in_use = self.shared.context.host_disk.hold(match &order {
             Order::Push(Push { snapshot, .. }) | Order::Fetch(Fetch { snapshot, .. }) => vec![snapshot.clone()],
             Order::Resolve { .. } => Vec::new(),
@@ -82,7 +85,8 @@ impl<E: Engine> Orders<E> {
             let event = Box::pin(this.execute(&order)).await;
             drop(in_use);
             let _permit = this.answers.acquire().await;
-            // Remove the order before answering, because the coordinator may reply with the same order.
+            // Mark the request as finished before answering. The coordinator may send the same request again at once,
+            // and it must not be dropped as a duplicate.
             this.unanswered().retain(|other| *other != order);
             let _ = this.shared.context.reporter.send(event).await.await;
         });

@@ -25,7 +25,8 @@ use crate::remote::Upload;
 const CHUNKS: usize = 4;
 
 /// The size of each sample that tests whether a chunk is compressible. A chunk is compressed only if samples of it
-/// shrink by a tenth. Archives and media do not, and storing them uncompressed is many times faster.
+/// shrink by a tenth. Archives and media files do not shrink that much, and storing them uncompressed is many times
+/// faster.
 const SAMPLE_BYTES: usize = 2048;
 const SAMPLE_EVERY: usize = CHUNK_BYTES / 4;
 

@@ -18,7 +18,8 @@ const WAIT_FIRST: Duration = Duration::from_millis(200);
 /// fails the transfer, so that the steps that depend on it end and show the reason.
 const WAIT_MAX: Duration = Duration::from_mins(10);
 
-/// How many errors a transfer lists. This is enough for troubleshooting, and keeps the event small.
+/// The maximum number of retried errors that a transfer reports to the coordinator. This is enough for troubleshooting,
+/// and keeps the event small.
 const LISTED_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +70,7 @@ impl Progress {
         Ok(())
     }
 
-    /// Lists an error after which the transfer goes on.
+    /// Records a non-fatal error, so that it is included in the transfer's report.
     pub(super) fn note(&mut self, error: &TransferError) {
         tracing::info!(%error, "a part of a transfer failed and is retried");
         metrics::counter!(TRANSFER_RETRIES).increment(1);

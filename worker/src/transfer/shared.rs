@@ -17,8 +17,8 @@ use crate::remote::RemoteError;
 use crate::remote::registry::{Address, Registry};
 use crate::state::context::Context;
 
-/// How many compressed layers are remembered. This many entries take about 2 MB. A forgotten layer is packed again, and
-/// a large one is sent to the coordinator again.
+/// How many descriptors of compressed layers are cached. This many take about 2 MB. A layer that is not in the cache
+/// must be compressed again to learn its hash, and a large layer is also uploaded to the coordinator again.
 const PACKED_MAX: usize = 4096;
 
 /// How long a registry client keeps its connections and its token. Then credentials and certificate authorities are
@@ -45,7 +45,7 @@ pub(super) struct Shared<E> {
     pub(super) pushing: Locks<Digest>,
     /// Locks on the layers that are being fetched, by chain id.
     pub(super) fetching: Locks<Digest>,
-    /// The manifests of ephemeral snapshots that this incarnation has put into the registry.
+    /// The manifests of ephemeral (uncached) snapshots that the worker has pushed to the registry since it started.
     pub(super) manifests: Mutex<BTreeMap<SnapshotId, PushedManifest>>,
     /// The blobs of the layers that were pushed or fetched, by diff id, oldest first.
     packed: Mutex<IndexMap<Digest, Descriptor>>,

@@ -1,4 +1,5 @@
-//! Packs a layer and uploads it. A blob's name is its hash, which is known only at its end.
+//! Compresses a layer and uploads it. A blob is named by its hash, which is known only after the whole layer has been
+//! compressed.
 //!
 //! A small blob is kept in memory until its hash is known. A large one goes to the coordinator while it is packed, and
 //! gets its name there. For other targets a large blob is kept in a temporary file.

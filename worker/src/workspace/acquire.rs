@@ -1,5 +1,5 @@
-//! Gives a workspace its container: the parent's parked one (P19), a spare one that a sibling has left
-//! ([`siblings`](super::siblings)), or a new one.
+//! Gives a step its container. That is either the container that its parent step has left (a parked container, P19), a
+//! container that one of its [`siblings`](super::siblings) has left, or a new container.
 //!
 //! Whoever cleans, commits, takes or removes a parked container holds its lock. So a child cannot start during a clean
 //! or a commit.
@@ -25,15 +25,16 @@ use crate::state::pool::{Next, Waiting};
 pub(crate) enum Inherited {
     /// The files are in the container that the workspace has now.
     Container,
-    /// The files are in the snapshot of this fork, which the Engine has. [`create`](Workspace::create) a container from
-    /// it.
+    /// The parent's files are in a snapshot on the Engine, which the `Fork` names. The caller must
+    /// [`create`](Workspace::create) a container from that snapshot.
     Snapshot(Fork),
     Lost,
 }
 
 impl Workspace {
-    /// Finds the parent's files in its parked container, or else in a spare container or a snapshot. Every name that
-    /// the snapshot could have is tried. If the parked container cannot be used, the reason is written to `log`.
+    /// Finds the parent step's files. Tries the parent's own container first, and then a container that a sibling step
+    /// has left, or a snapshot under any of its possible names. If the parent's container cannot be used, the reason is
+    /// written to `log`.
     pub(crate) async fn inherit<E: Engine>(
         &mut self,
         context: &Context<E>,
@@ -56,7 +57,8 @@ impl Workspace {
                     context.pool.losses.extend(next.map(|next| next.lost(ContainerUse::FilesKept)));
                     self.set_baseline(context, job, fork_of(id)).await;
                 } else if let Some(next) = next {
-                    // The last step of a row gives the container to the first step of another row.
+                    // Keep the container reusable, so that it can go to another data set row after the last step of
+                    // this row.
                     self.pass_on(context, job, *next);
                 }
                 return found("parked", Inherited::Container);
@@ -64,7 +66,7 @@ impl Workspace {
             Taken::Snapshot(id) => Some(id),
             Taken::Nothing { because: None } => None,
             Taken::Nothing { because: Some(because) } => {
-                // Ignore the error. If the disk fails here, finishing the spool fails too and reports it.
+                // Ignore a disk error here, because it is reported when the step's log is closed.
                 let _ = log
                     .note(&format!("the step cannot use its parent's container and gets a new one: {because}"))
                     .await;
@@ -100,8 +102,8 @@ impl Workspace {
         let hosts = job.spec.features.services.iter().map(|service| service.name.clone()).collect();
         let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
         let created = container::create(context, &spec).await?;
-        // What an earlier worker had detected about the Engine was outdated, so the command was wrongly built for a
-        // supervisor. A retry will use the correct mode.
+        // Fail if the command was built for a supervisor, but supervisors turn out not to work. This happens when the
+        // test results that an earlier worker saved for this Engine are outdated. A retry will use the correct mode.
         if context.config.findings.is_some() && context.supervised().await != self.supervised {
             let reason = "supervisors no longer work here".to_owned();
             return Err(EngineError::Refused { operation: "create", status: 409, reason });
@@ -116,16 +118,16 @@ impl Workspace {
     }
 }
 
-/// What a child gets of its parent's parked container.
+/// What a child step gets when it tries to take over its parent's container.
 enum Taken {
     /// The child has taken the container, and that is recorded on disk. The second value says whether a sibling can
     /// reuse the container afterwards.
     Container(Box<ParkedContainer>, Option<Box<Next>>),
     /// The child cannot continue in the container, but this snapshot has the same files.
     Snapshot(SnapshotId),
-    /// The parent has no parked container.
+    /// No container was kept for the parent step, or the container is gone.
     Nothing {
-        /// The reason, if there is one, for the child's log.
+        /// The reason why the parent's container is unavailable, if known. It is written to the child step's log.
         because: Option<String>,
     },
 }
@@ -148,8 +150,8 @@ pub(crate) enum TakeError {
     Engine(#[from] EngineError),
 }
 
-/// P19: gives a child its parent's parked container if the child can run in it. Otherwise tries to give the child a
-/// snapshot of that container. Waits until nobody else works with the container.
+/// P19: gives a child the container that its parent step has left, if the child can run in it. Otherwise tries to give
+/// the child a snapshot of that container. Waits until nobody else works with the container.
 async fn take_parked<E: Engine>(
     context: &Context<E>,
     child: &AttemptHandle,
@@ -184,7 +186,8 @@ async fn take_parked<E: Engine>(
     locked.take();
     context.pool.forget(&locked.row);
     if let Err(error) = context.attempts.take_container(&child.claim, &parked).await {
-        // Remove the container here. It has no owner but is still marked as in use, so the sweep would not remove it.
+        // Remove the container here. It has no owner but is still marked as in use, so the periodic cleanup would not
+        // remove it.
         tracing::error!(container = %parked.container, %error, "removes a parked container: cannot record who takes it");
         unpark(context, &locked.row, &parked).await;
         return Err(error.into());
@@ -195,8 +198,8 @@ async fn take_parked<E: Engine>(
     Ok(Taken::Container(parked, locked.row.next.clone().map(Box::new)))
 }
 
-/// Returns the reason, if any, why a step cannot run in a parked container. If the step fits, this also gives the
-/// container the step's resource limits.
+/// Returns the reason, if any, why a step cannot run in the container that its parent has left. If the step fits, this
+/// also gives the container the step's resource limits.
 async fn misfit<E: Engine>(
     context: &Context<E>,
     job: &Job,
@@ -207,7 +210,8 @@ async fn misfit<E: Engine>(
     }
     match context.retrying("fit", || context.engine.set_limits(&parked.container, &job.spec.resources)).await {
         Ok(()) => Ok(None),
-        // The Engine failed, not the container, which stays parked for the next try.
+        // The error is a temporary failure of the Engine and not a problem with the container, so the container is kept
+        // for the next try.
         Err(error) if error.class() == ErrorClass::Retry => Err(error.into()),
         Err(error) => Ok(Some(error.to_string())),
     }

@@ -13,8 +13,8 @@ use crate::policy::Cause;
 use crate::state::context::Context;
 use crate::state::pool::Waiting;
 
-/// Adopts a parked container if a child can still continue in it. Cleaning or removing it happens after `hello`; a
-/// child waits for that.
+/// After a restart, takes over a container that was kept for a child step, if the container is still usable. Any
+/// cleaning or removal happens after the worker's `hello` event, and the child step waits until it is done.
 pub(crate) async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &ParkedContainer) {
     let container = &parked.container;
     context.containers.add(container);

@@ -26,8 +26,8 @@ pub(crate) struct Committed {
 }
 
 impl Workspace {
-    /// Cleans and commits the container. P16: call when the command's output and result are on disk, because the
-    /// supervisor forgets them.
+    /// Cleans and commits the container. P16: call only after the command's output and result are on disk, because
+    /// cleaning makes the supervisor discard them.
     pub(crate) async fn commit<E: Engine>(
         &mut self,
         context: &Context<E>,
@@ -48,8 +48,8 @@ impl Workspace {
     }
 
     /// Cleans the container before a commit. An Engine's commit ignores sockets: if a step replaced a file by a socket,
-    /// the old file would be in the snapshot. A cleaned container has neither the socket nor the old file, whether it
-    /// is parked or restored from the snapshot.
+    /// the old file would be in the snapshot. Cleaning deletes the socket. A child step then sees neither the socket
+    /// nor the old file, whether it reuses the container or starts from the snapshot.
     async fn clean<E: Engine>(&mut self, context: &Context<E>) {
         match clean(context, &self.container).await {
             Ok(()) if self.condition == Condition::Used => self.condition = Condition::Clean,
@@ -101,7 +101,8 @@ pub(crate) async fn commit<E: Engine>(
     Ok(Committed { bytes: committed.bytes, took, note: committed.note, in_doubt })
 }
 
-/// Removes a snapshot that nobody needs, and its spare containers. If that fails, heartbeats keep listing the snapshot.
+/// Removes a snapshot that nobody needs, and the idle containers that were created from it. If that fails, heartbeats
+/// keep listing the snapshot.
 pub(crate) async fn remove_snapshot<E: Engine>(context: &Context<E>, id: &SnapshotId) {
     context.pool.discard_spares(|fork| fork.snapshot == *id).await;
     match context.retrying("remove_snapshot", || context.engine.remove_snapshot(id)).await {

@@ -1,4 +1,5 @@
-//! Creates and removes containers, and keeps the list of those in use, which the sweep leaves alone.
+//! Creates and removes containers. Also tracks which containers are in use, so that the periodic cleanup does not
+//! remove them.
 
 use std::sync::Arc;
 
@@ -16,9 +17,9 @@ pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec
         let _permit = context.call_limits.start.acquire().await;
         let began = Instant::now();
         match context.engine.create(spec).await {
-            // Replace the existing container. The container was created by an earlier try that got no response, or by
-            // an earlier incarnation. Only this attempt has a record with this name, so nothing in the container needs
-            // to be kept.
+            // Replace the existing container. The container was created by an earlier try that got no response, or
+            // before a restart of the worker. No other attempt refers to this container, so nothing in the container
+            // needs to be kept.
             Err(EngineError::Exists { .. }) => {
                 context.engine.destroy(&spec.name).await?;
                 context.engine.create(spec).await
@@ -29,7 +30,7 @@ pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec
     context.retrying("create", call).await
 }
 
-/// Removes a container. `false` if that failed: then the sweep tries again later.
+/// Removes a container. Returns `false` if that failed, in which case the periodic cleanup tries again later.
 pub(crate) async fn remove<E: Engine>(context: &Context<E>, container: &ContainerName) -> bool {
     context.containers.remove(container);
     let began = Instant::now();

@@ -1,5 +1,5 @@
-//! Removes waiting containers that cannot stay. A parked one is committed first, under the name that its children look
-//! for.
+//! Evicts idle containers from the pool. A container that was kept (parked) for a child step is committed first, so
+//! that the child can start from the snapshot.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -53,12 +53,12 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
     }
 }
 
-/// Empties the pool when the worker stops. Parked containers are committed until `time` runs out, starting with those
-/// that hold the most work. Lost files are later rebuilt by running their steps again (P20).
+/// Empties the pool when the worker stops. Containers that were kept for child steps are committed until `time` runs
+/// out, starting with those that hold the most work. Lost files are later rebuilt by running their steps again (P20).
 pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
     let deadline = Instant::now() + time;
-    // Handle the parked containers first. A debug session might hold a retired container's lock for longer than the
-    // worker can wait.
+    // Handle the containers that were kept for child steps first. A debug session might hold the lock of a failed
+    // step's container for longer than the worker can wait.
     let (parked, others): (Vec<_>, Vec<_>) = context.pool.all().into_iter().partition(|row| row.kind() == Kind::Parked);
     let mut all = Vec::new();
     for row in parked {
@@ -81,7 +81,8 @@ pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
     join_all(others.into_iter().map(|row| evict(context, row))).await;
 }
 
-/// Removes an attempt's parked and spare containers and its own snapshot, once its files are no longer needed.
+/// Removes an attempt's own snapshot and all idle containers that hold its files. Called when those files are no longer
+/// needed.
 pub(crate) async fn discard_files<E: Engine>(context: &Context<E>, claim: &AttemptId) {
     if let Some(row) = context.pool.parked(AttemptKey::of(claim)) {
         remove(context, row.lock().await).await;
@@ -102,7 +103,8 @@ async fn evict<E: Engine>(context: &Context<E>, row: Arc<Row>) {
     }
 }
 
-/// Commits a parked container if necessary, and removes it. Returns the snapshot with its files, or why there is none.
+/// Removes a container that was kept for a child step, after committing it if necessary. Returns the snapshot with the
+/// container's files, or the reason why there is no snapshot.
 pub(super) async fn evict_parked<E: Engine>(
     context: &Context<E>,
     locked: &mut Locked,
@@ -127,8 +129,9 @@ pub(super) async fn evict_parked<E: Engine>(
     parked.committed.ok_or(because)
 }
 
-/// Commits a parked container under the name that its children look for, unless it is committed already. After an error
-/// no child is allowed to continue in the container, because a commit might still be running.
+/// Commits a container that was kept for a child step, unless it is already committed. The snapshot gets the name that
+/// child steps look for. After an error no child is allowed to continue in the container, because a commit might still
+/// be running.
 pub(super) async fn commit_parked<E: Engine>(
     context: &Context<E>,
     parked: &mut ParkedContainer,
@@ -181,7 +184,8 @@ pub(super) async fn remove<E: Engine>(context: &Context<E>, mut locked: Locked) 
     context.pool.forget(&row);
 }
 
-/// Removes a parked container. Deletes the record first, because a half-removed container must not be adopted.
+/// Removes a container that was kept for a child step. Deletes its record first, so that a restarted worker does not
+/// take over a half-removed container.
 pub(super) async fn unpark<E: Engine>(context: &Context<E>, row: &Arc<Row>, parked: &ParkedContainer) {
     context.pool.append(Entry::Unparked { claim: parked.claim.clone() }).await;
     context.pool.forget(row);

@@ -7,9 +7,9 @@
 //!                                        └ commit ┘  └─ Remove ─────────────────────────────┘
 //! ```
 //!
-//! [`policy`] makes the decisions, which [`acquire`], [`siblings`], [`commit`] and [`release`] carry out. [`evict`]
-//! removes containers from the [pool](crate::state::pool), and [`adopt`] takes over parked containers after a restart.
-//! [`container`] creates and removes any container.
+//! [`policy`] decides what happens to a container. [`acquire`], [`siblings`], [`commit`] and [`release`] apply those
+//! decisions. [`evict`] removes containers from the [pool](crate::state::pool), and [`adopt`] takes over parked
+//! containers after a restart. [`container`] creates and removes any container.
 
 mod acquire;
 pub(crate) mod adopt;
@@ -43,8 +43,8 @@ pub(crate) struct Workspace {
     condition: Condition,
     /// The work in the container that has not been committed.
     chain: Chain,
-    /// Where the container came from, once the workspace has one. The reason for a new container is lost when the
-    /// worker restarts.
+    /// Whether the container was reused, or else why a new one was needed. It is set once the workspace has a
+    /// container. The reason for a new container does not survive a restart of the worker.
     origin: Option<ContainerUse>,
     /// Whether the next sibling can reuse the container. `None` if this step does not share containers with siblings.
     next: Option<Next>,
@@ -102,7 +102,8 @@ impl Workspace {
         self.chain.add_run(ms);
     }
 
-    /// Records that a commit without a response may still be running, so that no other command runs in the container.
+    /// Marks the container as unusable for further commands, because a commit that got no response may still be
+    /// running.
     pub(crate) fn doubt(&mut self) {
         self.condition = Condition::Spent;
     }

@@ -1,6 +1,6 @@
-//! Carries out a workspace's [`Fate`] in two parts, before and after the step's result is reported. Children and
-//! siblings start when `finished` arrives, so the container is added to the pool before the report. It is cleaned after
-//! the report, while they wait (P11).
+//! Keeps or removes a step's container, as its [`Fate`] says. This happens in two parts. The container is added to the
+//! pool before the step's result is reported, because child and sibling steps start as soon as the `finished` event
+//! arrives. The container is cleaned after the report, while those steps wait (P11).
 
 use std::sync::Arc;
 
@@ -45,7 +45,8 @@ impl Workspace {
                 let since_ms = now_ms();
                 let parked =
                     ParkedContainer { claim, container, made_with, chain, committed, committing: false, since_ms };
-                // If the container cannot be reset, tell the siblings now rather than after the child has run.
+                // Store `next` with the container only if the container can be reset. Otherwise sibling steps should
+                // learn now that they cannot reuse it, and not after the child step has run.
                 let passed_on = next.take_if(|next| matches!(next, Next::Reset(_)));
                 Some(context.pool.add_with(Waiting::Parked(Box::new(parked)), passed_on))
             }
@@ -64,20 +65,21 @@ impl Workspace {
 }
 
 impl Release {
-    /// The parked container, if there is one, to be recorded with the step's result.
+    /// Returns the container if it is kept for a child step, so that it can be recorded with the step's result.
     pub(crate) fn parked(&self) -> Option<&ParkedContainer> {
         let Waiting::Parked(parked) = &*self.in_pool.as_ref()?.container else { return None };
         Some(parked)
     }
 
-    /// Starts the rest of the release in the background. P16: call when the step's result is on disk, because the
-    /// supervisor forgets it. If the result was not `reported`, nobody will ask for the step's files.
+    /// Starts the rest of the release in the background. P16: call only after the step's result is on disk, because
+    /// cleaning makes the supervisor discard the result. If the result was not `reported`, nobody will ask for the
+    /// step's files.
     pub(crate) async fn complete<E: Engine>(self, context: &Arc<Context<E>>, reported: bool) {
         let Self { claim, container, in_pool, is_clean } = self;
         let shared = Arc::clone(context);
         let Some(locked) = in_pool else {
-            // A container that is not in use either never existed, or was already removed because the step's processes
-            // might still have been running.
+            // Remove the container only if it is still marked as in use. A container that is not in use either never
+            // existed, or was already removed because the step's processes might still have been running.
             if context.containers.has(&container) {
                 container::remove_later(context, container).await;
             }

@@ -23,7 +23,8 @@ use crate::state::pool::{Next, Spare};
 const RESET_WAIT: Duration = Duration::from_millis(150);
 
 impl Workspace {
-    /// The fork (group of siblings) of a row that starts from an image. Other steps without a parent have no siblings.
+    /// For a data set row that starts from an image, identifies the group of rows that can reuse each other's
+    /// containers. Returns `None` for any other step without a parent.
     pub(crate) fn fork_of_image(&self, job: &Job, image: &str) -> Option<Fork> {
         let snapshot = SnapshotId(image.to_owned());
         let made_with = self.made_with.clone();
@@ -47,10 +48,11 @@ impl Workspace {
             container::remove(context, &spare.container).await;
             return Ok(false);
         }
-        // P19: record the spare container like a parked one, so that a restarted worker adopts it in the same way.
+        // P19: record the sibling's container in the same way as a container that was taken from a parent, so that a
+        // restarted worker handles both alike.
         let taken = ParkedContainer {
-            // Use the child's claim, not the parent's, because the entry deletes the record of that claim's parked
-            // container.
+            // Use this attempt's id, not the parent's. The log entry deletes the record of the container that is kept
+            // under this id, and the parent may still have such a container.
             claim: child.claim.clone(),
             container: spare.container.clone(),
             made_with: fork.made_with.clone(),
@@ -78,8 +80,8 @@ impl Workspace {
             _ if job.spec.features.fresh => ContainerUse::Fresh,
             _ if self.made_with.misfit(&job.tenant, &job.spec).is_some() => ContainerUse::Unshared,
             _ if !self.may_share(context) => ContainerUse::Disabled,
-            // Do not report unreadable layers if they can be read now. The earlier container was lost only because the
-            // Engine was not expecting resets yet.
+            // Do not give "unreadable layers" as the reason for the new container if the layers can be read now. The
+            // earlier container could not be reused only because resets had not been enabled yet.
             Some(ContainerUse::NoLayers) if has_baseline => ContainerUse::NoneWaiting,
             lost => lost.unwrap_or(ContainerUse::NoneWaiting),
         });
@@ -129,7 +131,7 @@ impl Workspace {
     }
 }
 
-/// Prepares a spare container for a step, or says why the step cannot have it.
+/// Prepares a container that a sibling step has left for this step, or returns the reason why this step cannot use it.
 async fn fit<E: Engine>(context: &Context<E>, job: &Job, spare: &Spare) -> Result<(), ContainerUse> {
     if policy::may_be_committed(job) && !spare.commits_exactly {
         return Err(ContainerUse::FilesKept);

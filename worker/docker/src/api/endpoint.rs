@@ -1,8 +1,8 @@
 //! Finds the Engine that Docker's own client would use.
 //!
-//! The first of these that is set counts: the address that Longshore was given, `DOCKER_HOST`, the context that
-//! `DOCKER_CONTEXT` names, the current context of `config.json` (rootless Docker and Docker Desktop set one), and
-//! Docker's own socket.
+//! The address comes from the first of these sources that is set: the address that Longshore was given, `DOCKER_HOST`,
+//! the context that `DOCKER_CONTEXT` names, the current context of `config.json` (rootless Docker and Docker Desktop
+//! set one), and Docker's own socket.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use super::settings::Settings;
 /// Where Docker listens by default.
 const DEFAULT_ADDRESS: &str = "unix:///var/run/docker.sock";
 
-/// The context name that stands for no context. It selects `DOCKER_HOST` if that is set, and otherwise Docker's default
+/// The name of Docker's built-in context. It selects `DOCKER_HOST` if that is set, and otherwise Docker's default
 /// socket.
 const NO_CONTEXT: &str = "default";
 
@@ -32,9 +32,9 @@ const CLIENT_LIMIT_SECS: u64 = 7 * 24 * 3600;
 pub(crate) struct Environment {
     host: Option<String>,
     context: Option<String>,
-    /// `DOCKER_TLS_VERIFY`: whether to use TLS for an address that no context names.
+    /// `DOCKER_TLS_VERIFY`: whether to use TLS when the address does not come from a Docker context.
     tls: bool,
-    /// `DOCKER_CERT_PATH`: where the files for TLS are, if not beside `config.json`.
+    /// `DOCKER_CERT_PATH`: the directory of the TLS files. By default they are next to `config.json`.
     cert_path: Option<PathBuf>,
 }
 
@@ -157,7 +157,7 @@ impl Endpoint {
         }
     }
 
-    /// Creates a client for this version. It sends nothing yet.
+    /// Creates a client for this Docker API version, without sending a request.
     pub(crate) fn client(&self, version: ClientVersion) -> Result<Docker, EngineError> {
         let address = self.address.as_str();
         let client = if address.starts_with("unix://") {

@@ -6,11 +6,13 @@ use std::io;
 use bollard::errors::Error as ClientError;
 use longshore_engine::EngineError;
 
-/// Translates any error. Callers that know more refine it, by [`gone`] for instance.
+/// Converts any error of the HTTP client into an [`EngineError`]. Callers can then make the error more specific, for
+/// example with [`gone`].
 pub(crate) fn from_client(address: &str, operation: &'static str, error: ClientError) -> EngineError {
     match error {
         ClientError::DockerResponseServerError { status_code, message } => refused(operation, status_code, message),
-        // This error arrives in the middle of a response that began with status 200, so the real status is unknown.
+        // Report status 500, because the real status is unknown. This error arrives in the middle of a response that
+        // began with status 200.
         ClientError::DockerStreamError { error } => refused(operation, 500, error),
         // Report unparsable JSON as status 502. Such a response is not Docker's: another program listens at the
         // address, or a proxy is in between.
@@ -23,7 +25,8 @@ pub(crate) fn from_client(address: &str, operation: &'static str, error: ClientE
     }
 }
 
-/// A refusal, or [`EngineError::DiskFull`] if the reason says so.
+/// Builds the error for a request that the Engine refused. Returns [`EngineError::DiskFull`] if the Engine's message
+/// says that the disk is full.
 pub(crate) fn refused(operation: &'static str, status: u16, reason: String) -> EngineError {
     if is_disk_full(&reason) {
         EngineError::DiskFull { reason }
@@ -84,8 +87,9 @@ pub(crate) fn start_refused(error: EngineError, container: &impl ToString) -> En
         return EngineError::Gone { name: container.to_string() };
     }
     let says = |words: &str| reason.contains(words);
-    // These are the runtime's messages for a failed execve: `exec: "make": executable file not found in $PATH`. They
-    // count only for the container's process: a missing runtime or shim is reported in the same words.
+    // Recognize the runtime's messages for a failed execve, such as `exec: "make": executable file not found in $PATH`.
+    // The message must also mention the container's process, because a missing runtime or shim is reported in the same
+    // words.
     let exit = if says("container process") && (says("exec: \"") || says("exec format error")) {
         let missing = says("executable file not found") || says("no such file or directory");
         Some(if missing { 127 } else { 126 })
@@ -103,14 +107,14 @@ pub(crate) fn start_refused(error: EngineError, container: &impl ToString) -> En
     EngineError::CannotStart { reason, exit }
 }
 
-/// Whether containerd's shim gave up waiting for the Engine to open a container's output. The container's program has
-/// not been executed then, so another start cannot run it twice.
+/// Whether containerd's shim gave up waiting for the Engine to open a container's output. In that case the container's
+/// program never ran, so it is safe to retry the start.
 pub(crate) fn is_stalled_start(error: &EngineError) -> bool {
     matches!(error, EngineError::Refused { reason, .. } if reason.contains("containerd-shim: opening w/o fifo"))
 }
 
-/// Whether an image's layer is gone from the Engine's disk. The Engine has no status for that, but names the mount or a
-/// path of its storage driver.
+/// Whether an error means that an image's layer is missing from the Engine's disk. There is no status code for this
+/// case, so it is recognized by a message that names the mount or a path of the storage driver.
 pub(crate) fn lacks_layer(error: &EngineError) -> bool {
     matches!(error, EngineError::Refused { operation: "inspect image" | "create", status: 500, reason }
         if reason.contains("overlay") && reason.contains("no such file or directory"))
@@ -121,7 +125,8 @@ pub(super) fn is_being_removed(error: &EngineError) -> bool {
     match error {
         // Engine 20.10 returns this error for one in a hundred inspections right after an `untag` event.
         EngineError::Refused { status: 500, reason, .. } => reason.ends_with("layer does not exist"),
-        // The containerd store describes such an image with `"RootFS": {}`, which the client cannot read.
+        // While an image is being removed, the containerd store describes it with `"RootFS": {}`, which the client
+        // cannot parse.
         EngineError::Refused { status: 502, reason, .. } => reason.contains("missing field `Type`"),
         _ => false,
     }

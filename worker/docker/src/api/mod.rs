@@ -52,9 +52,9 @@ pub(crate) struct Api {
     client: Client,
     /// The Engine's address, for error messages.
     address: Arc<str>,
-    /// Cancelled when nobody uses the Engine any more: background tasks end with it.
+    /// Cancelled when this process no longer uses the Engine, which ends the background tasks.
     life: CancellationToken,
-    /// The worker that uses this connection, once it has begun.
+    /// The id of the worker that uses this connection. It is set when the worker starts.
     worker: Arc<OnceLock<WorkerId>>,
     /// The cached result of [`Api::data_root`].
     data_root: Arc<OnceCell<Option<DataRoot>>>,
@@ -85,7 +85,7 @@ impl Api {
         &self.client
     }
 
-    /// Whether the paths that the Engine names can be paths of this host.
+    /// Whether the Engine has a local address, so that the file paths in its responses might exist on this host.
     pub(crate) fn is_local(&self) -> bool {
         let local = ["unix://", "tcp://localhost:", "tcp://127.0.0.1:", "tcp://[::1]:"];
         local.iter().any(|start| self.address.starts_with(start))
@@ -110,8 +110,8 @@ impl Api {
         self.worker.get_or_init(|| worker.clone());
     }
 
-    /// The worker's id, for the names of temporary containers and images. After a restart, the worker finds them by
-    /// this id.
+    /// The worker's id, for the names of temporary containers and images. After a restart, the worker finds its
+    /// leftover containers and images by this id.
     pub(crate) fn worker(&self) -> &str {
         self.worker.get().map_or("nobody", WorkerId::as_str)
     }
@@ -149,7 +149,7 @@ impl Api {
         self.limited("inspect", QUESTION, call).await.map_err(|error| errors::gone(error, container))
     }
 
-    /// An image, by id or reference; `None` if it is not here.
+    /// Inspects an image by its id or reference. Returns `None` if the Engine does not have the image.
     pub(crate) async fn inspect_image(&self, reference: &str) -> Result<Option<ImageInspect>, EngineError> {
         match self.limited("inspect image", QUESTION, self.client.inspect_image(reference)).await {
             Ok(image) => Ok(Some(image)),

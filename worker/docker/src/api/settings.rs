@@ -1,5 +1,5 @@
-//! Docker's own `config.json`: the current context, and the proxies that `docker run` gives to containers. Its
-//! credentials are read for each pull, in `images/credentials.rs`.
+//! Reads two settings from Docker's own `config.json`: the current context, and the proxies that `docker run` gives to
+//! containers. The registry credentials in that file are read for each pull, in `images/credentials.rs`.
 //!
 //! A proxy's address may contain a password, so it goes only into the environment of commands.
 
@@ -53,8 +53,8 @@ impl Settings {
         })
     }
 
-    /// The environment variables that tell the commands of an Engine's containers their proxies. Programs differ in the
-    /// case of the names, so each variable is set in both.
+    /// Returns the proxy environment variables for containers of the Engine at `address`. Each variable is set in both
+    /// upper and lower case, because programs differ in which one they read.
     pub(crate) fn proxy_environment(&self, address: &str) -> ProxyEnvironment {
         let proxies = self.proxies.as_ref().and_then(|all| all.get(address).or_else(|| all.get(ANY_ENGINE)));
         let Proxies { http_proxy, https_proxy, no_proxy, ftp_proxy, all_proxy } = proxies.cloned().unwrap_or_default();
@@ -87,7 +87,8 @@ impl ProxyEnvironment {
         Self(self.0.iter().filter(is_open).cloned().collect())
     }
 
-    /// Adds a step's own variables, which replace proxies of the same name.
+    /// Returns the proxy variables together with a step's own variables. If both have the same name, the step's
+    /// variable wins.
     pub(crate) fn below(&self, step: &[(String, String)]) -> Vec<(String, String)> {
         let is_stated = |name: &str| step.iter().any(|(stated, _)| stated == name);
         self.0.iter().filter(|(name, _)| !is_stated(name)).chain(step).cloned().collect()
@@ -96,8 +97,8 @@ impl ProxyEnvironment {
 
 /// The directory of Docker's own settings, credentials and contexts.
 pub(crate) fn config_dir() -> PathBuf {
-    // `home_dir` asks the system if HOME is not set. If that fails too, there are no settings: Longshore must not read
-    // settings from the pipeline's directory.
+    // If HOME is not set, `home_dir` asks the system. If that fails too, fall back to `/`. A relative path would make
+    // Longshore read Docker's settings from the pipeline's directory.
     let of_home = || env::home_dir().filter(|home| home.is_absolute()).unwrap_or_else(|| "/".into()).join(".docker");
     env::var_os("DOCKER_CONFIG").filter(|dir| !dir.is_empty()).map_or_else(of_home, PathBuf::from)
 }

@@ -1,6 +1,7 @@
 //! Negotiates the Docker API version with the Engine, and puts that version into the path of every request.
 //!
-//! bollard 0.21.1 agrees on a version and then leaves it out of the path, so that an Engine answers in its newest one.
+//! bollard 0.21.1 negotiates a version but leaves it out of the path, so the Engine would respond in its newest API
+//! version.
 
 use std::ops::Deref;
 
@@ -15,7 +16,7 @@ const OLDEST: ClientVersion = ClientVersion { major_version: 1, minor_version: 4
 /// The API version of Docker 23.
 const DOCKER_23: ClientVersion = ClientVersion { major_version: 1, minor_version: 42 };
 
-/// What Podman calls itself among the components of its version.
+/// The component name that identifies Podman in the response to a version request.
 const PODMAN: &str = "Podman Engine";
 
 /// A [`Docker`] client that names the version in every request.
@@ -28,8 +29,8 @@ impl Client {
         Self(docker).with_request_modifier(|request| request)
     }
 
-    /// Changes each request before it is sent. This replaces bollard's own method, which keeps only one change and
-    /// would drop the version.
+    /// Adds a function that changes each request before it is sent. Use this instead of bollard's method of the same
+    /// name, which would replace the modifier that adds the API version.
     pub(crate) fn with_request_modifier(
         self,
         change: impl Fn(BollardRequest) -> BollardRequest + Send + Sync + 'static,
@@ -39,7 +40,7 @@ impl Client {
     }
 
     /// Whether the Engine can hang for good when two containers leave one network at the same moment. Docker 20.10
-    /// takes two locks in opposite orders there (moby/moby#46661); `none` is a network too.
+    /// takes two locks in opposite orders in that case (moby/moby#46661), even on the network `none`.
     pub(crate) fn may_deadlock_on_parallel_exits(&self) -> bool {
         self.0.client_version() < DOCKER_23
     }
@@ -67,8 +68,8 @@ fn versioned(mut request: BollardRequest, version: ClientVersion) -> BollardRequ
     request
 }
 
-/// The newest version of the API that both sides know. An Engine that cannot be used is refused here, with the reason:
-/// else a step would fail later.
+/// Returns the newest API version that both the client and the Engine support. An unsupported Engine is rejected here
+/// with an explanation, so that it does not make a step fail later.
 pub(super) fn agree(answer: &SystemVersion, newest: ClientVersion, shown: &str) -> Result<ClientVersion, EngineError> {
     let unusable = |reason: String| EngineError::Unusable { reason };
     let podman = answer.components.iter().flatten().find(|component| component.name == PODMAN);

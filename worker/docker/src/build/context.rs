@@ -22,7 +22,7 @@ const SECOND: &str = ".longshore-build/context";
 pub(super) struct Context {
     tar: File,
     build: Build,
-    /// `None` if the Dockerfile is missing, which the Engine reports.
+    /// The parsed Dockerfile, or `None` if it is missing. Reporting a missing Dockerfile is left to the Engine.
     dockerfile: Option<Dockerfile>,
     /// Whether the Engine can use the Dockerfile that the tar already has.
     is_as_packed: bool,

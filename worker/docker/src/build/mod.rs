@@ -76,8 +76,8 @@ impl Builds {
         for base in &context.bases {
             if let Err(error) = self.images.ensure(&dockerfile::on_this_platform(base)).await {
                 let _ = progress.send(error.to_string()).await; // the receiver may be gone
-                // Fail the build now if images are being verified after a power cut. `BuildKit` would pull a damaged
-                // base again by itself, and reuse the damaged layers.
+                // After a power cut, while new images must be verified, a failed pull fails the build. Otherwise
+                // `BuildKit` would pull the damaged base image by itself, and reuse the damaged layers.
                 if self.images.verification.is_on() && error.class() != ErrorClass::Request {
                     return Err(error);
                 }
@@ -113,7 +113,7 @@ impl Builds {
     }
 }
 
-/// Copies the tar to a file without a name.
+/// Copies the tar to an anonymous temporary file.
 async fn spool(mut tar: impl AsyncRead + Unpin, dir: PathBuf) -> Result<File, EngineError> {
     let file = blocking(move || tempfile::tempfile_in(dir)).await.map_err(|error| disk(&error))?;
     let mut file = tokio::fs::File::from_std(file);

@@ -12,7 +12,7 @@ use std::collections::HashMap;
 /// The maximum length of a progress line. A longer line is split into several.
 const LINE_BYTES_MAX: usize = 16 * 1024;
 
-/// The instructions that have begun, by their digests.
+/// The Dockerfile instructions that `BuildKit` has started, keyed by their digests.
 #[derive(Default)]
 pub(super) struct Progress(HashMap<Vec<u8>, Instruction>);
 
@@ -25,7 +25,7 @@ struct Instruction {
 }
 
 impl Progress {
-    /// The lines for one report.
+    /// Converts one progress report from `BuildKit` into log lines.
     pub(super) fn take(&mut self, report: &[u8]) -> Vec<String> {
         let mut lines = Vec::new();
         // Process the instructions' starts, then their output, then their ends, because one report can contain all

@@ -50,7 +50,8 @@ const CAPABILITIES: [&str; 11] = [
     "SYS_CHROOT",       // chroot: package managers, sshd's tests
 ];
 
-/// Every container has a process limit. This flag ensures only one warning if the host cannot enforce that limit.
+/// Whether the worker has already warned that the host cannot enforce process limits. Every container has such a limit,
+/// so the warning would otherwise be repeated for each one.
 static LACKS_PIDS: AtomicBool = AtomicBool::new(false);
 
 /// Creates a container.
@@ -66,7 +67,7 @@ pub(crate) async fn create(api: &Api, name: &str, body: ContainerCreateBody) -> 
     Ok(())
 }
 
-/// Why a step's container was not created.
+/// Classifies the Engine's error from creating a step's container.
 pub(crate) fn create_error(error: EngineError, spec: &ContainerSpec) -> EngineError {
     match error {
         EngineError::Refused { reason, .. } if !spec.shape.is_empty() && is_wrong_shape(&reason) => {
@@ -95,7 +96,8 @@ pub(crate) fn direct_body(
     let command = &spec.command;
     let env = proxies.without_passwords().below(&command.env);
     ContainerCreateBody {
-        // The whole command is the entrypoint: a commit can restore an empty entrypoint, but not an empty command.
+        // Put the whole command into `Entrypoint` instead of `Cmd`. A commit must restore the image's own settings, and
+        // it can restore an empty `Entrypoint` but not an empty `Cmd`.
         entrypoint: Some(command.argv.clone()),
         env: Some(env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()),
         working_dir: command.workdir.clone(),
@@ -131,15 +133,15 @@ fn step_config(spec: &ContainerSpec) -> HostConfig {
     with_shape(HostConfig { device_requests, ..host_config(&spec.resources) }, &spec.shape, &spec.tenant)
 }
 
-/// The user of a container's first command, unless that is root.
+/// Returns the user who runs a container's first command, or `None` if that user is root.
 pub(crate) fn unprivileged_user<'a>(spec: &'a ContainerSpec, image: Option<&'a ImageConfig>) -> Option<&'a str> {
     let user = spec.command.user.as_deref().filter(|user| !user.is_empty()).or_else(|| image?.user.as_deref())?;
     (!matches!(user, "" | "0" | "root")).then_some(user)
 }
 
 fn bare_body(spec: &ContainerSpec, image: Option<&ImageConfig>) -> ContainerCreateBody {
-    // The image's health check would run beside the step. It is turned off only if the image has one: snapshots inherit
-    // this setting.
+    // Turn off the image's health check, which would run alongside the step. Do so only if the image has a health
+    // check, because snapshots inherit this setting.
     let watched = image.is_some_and(|config| config.healthcheck.is_some());
     ContainerCreateBody {
         image: Some(spec.image.clone()),
@@ -151,12 +153,13 @@ fn bare_body(spec: &ContainerSpec, image: Option<&ImageConfig>) -> ContainerCrea
     }
 }
 
-/// Gives a new container its own network, in which its name resolves. `::1` exists there, as `/etc/hosts` says.
+/// Gives a new container its own network namespace, in which its host name resolves. Also enables the address `::1` if
+/// the kernel has IPv6, because `/etc/hosts` lists that address.
 pub(crate) fn own_network(mut body: ContainerCreateBody, network: Network, has_ipv6: bool) -> ContainerCreateBody {
     let host = body.host_config.get_or_insert_default();
-    // Map the host name to `127.0.0.1` if the container has no network, or has services. On a bridge network, the
-    // Engine resolves the host name to the container's bridge address. A service that binds to the host name must
-    // listen on the address to which the service's own name resolves.
+    // Map the host name to `127.0.0.1` if the container has no network, or has services. On a bridge network, the host
+    // name would otherwise resolve to the container's bridge address. A service that binds to the host name would then
+    // be unreachable under its service name, which resolves to the loopback address.
     if network == Network::None || host.extra_hosts.is_some() {
         // The entry in `/etc/hosts` needs the host name in advance, so we choose a name in the Engine's format: twelve
         // hex digits. The first is a letter, because a number would be taken for an address.
@@ -197,8 +200,9 @@ pub(crate) fn host_config(resources: &Resources) -> HostConfig {
     }
 }
 
-/// The CPU quota per period for this number of cores. The Engine's `NanoCpus` are not used: such a limit cannot be
-/// removed later, and the Engine refuses more of them than it has CPUs, while a step may run on any host.
+/// Converts a number of cores into a CPU quota per period. Docker's `NanoCpus` setting is avoided for two reasons. Such
+/// a limit cannot be removed later. The Engine also refuses a value above its number of CPUs, although a step must be
+/// able to run on any host.
 #[expect(clippy::cast_possible_truncation, reason = "a float that is too large becomes the largest integer")]
 pub(crate) fn cpu_quota(cores: f64) -> i64 {
     (cores * CPU_PERIOD_US as f64).round() as i64

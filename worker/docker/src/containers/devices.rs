@@ -3,7 +3,8 @@
 use bollard::models::DeviceRequest;
 use longshore_engine::DeviceKind;
 
-/// What `docker run --device VENDOR/CLASS=NAME` or `--gpus device=ID` would send. All `devices` are of one kind.
+/// Builds the device requests that `docker run --device VENDOR/CLASS=NAME` or `--gpus device=ID` would send. All
+/// `devices` are of one kind.
 pub(super) fn requests(devices: &[String]) -> Option<Vec<DeviceRequest>> {
     let request = match DeviceKind::of(devices.first()?) {
         DeviceKind::Cdi => DeviceRequest { driver: Some("cdi".to_owned()), ..Default::default() },

@@ -20,13 +20,13 @@ const SYSCTLS: &str = "/proc/sys/net/ipv6";
 /// A program that no image has.
 const NO_PROGRAM: &str = "/longshore-no-program";
 
-/// What is known about IPv6.
+/// Remembers whether the Engine's kernel supports IPv6.
 #[derive(Default)]
 pub(crate) struct Ipv6 {
     /// Whether the kernel has IPv6. It is false until a worker has started and found out.
     there: AtomicBool,
-    /// Whether the worker has stopped, after which no more test containers are created. Locked while a test container
-    /// exists.
+    /// Whether the worker has stopped, after which no container is created to test for IPv6. The lock is held while
+    /// such a test container exists.
     ended: tokio::sync::Mutex<bool>,
 }
 
@@ -40,14 +40,14 @@ impl Ipv6 {
         self.there.store(there, Ordering::Relaxed);
     }
 
-    /// Returns when no test container is left on the Engine. No more are created afterwards.
+    /// Waits until the container that tests for IPv6 has been removed, and prevents further tests.
     pub(crate) async fn end(&self) {
         *self.ended.lock().await = true;
     }
 
-    /// Detects IPv6 by starting a container without a program. The runtime sets sysctls before it looks for the
-    /// program, so its error names what is missing first. Only used without supervisors: with them, the first container
-    /// shows whether IPv6 exists.
+    /// Detects IPv6 by starting a container that has an IPv6 sysctl and a nonexistent program. The runtime sets sysctls
+    /// before it looks for the program, so the error names the sysctl only if IPv6 is missing. A worker that uses
+    /// supervisors skips this test, and learns the answer when it starts its first container.
     pub(crate) async fn find(&self, api: &Api, worker: &WorkerId) -> Result<(), EngineError> {
         let ended = self.ended.lock().await;
         if *ended {

@@ -1,5 +1,5 @@
-//! A container's own layer on the Engine's disk: all that differs from its image. The worker sees it only where it runs
-//! beside the Engine, with the rights to read it.
+//! Locates a container's writable layer, which holds everything that differs from its image. The worker can see that
+//! layer only if it runs on the Engine's host and has permission to read it.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -14,8 +14,9 @@ pub(crate) fn layer_of(inspected: &ContainerInspectResponse) -> Option<PathBuf> 
     inspected.graph_driver.as_ref()?.data.get("UpperDir").map(PathBuf::from)
 }
 
-/// Whether this process can see what a container of this Engine has written, and so reset it for a sibling (another
-/// step with the same parent). A process that is not root can use a viewer container for that. Does blocking I/O.
+/// Whether this process can read the writable layers of the Engine's containers. That is required to undo a step's
+/// changes, so that another step with the same parent can reuse the container. A process that is not root can read the
+/// layers through a helper container. Does blocking I/O.
 pub fn sees_layers(engine: &EngineInfo) -> bool {
     // The worker needs no capability to read the overlay attributes of a rootless Engine.
     let is_rootless = || fs::metadata(&engine.data_root).is_ok_and(|dir| dir.uid() != 0);

@@ -53,7 +53,7 @@ pub(crate) fn has_cache_at(host: Option<&HostConfig>, path: &str) -> bool {
     })
 }
 
-/// Where a shape has its mounts, without the leading `/`.
+/// The paths of a container's caches and tmpfs mounts, without the leading `/`.
 pub(crate) fn mount_points(shape: &Shape) -> impl Iterator<Item = &Path> {
     shape.mount_points().map(|path| Path::new(path.trim_start_matches('/')))
 }

@@ -1,4 +1,4 @@
-//! Ends what runs in a container, and removes and lists containers. The Engine does it all, without a supervisor.
+//! Stops, removes and lists containers, using only the Engine's API and not the container's supervisor.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use longshore_engine::{ContainerName, EngineError};
 
 use crate::api::{Api, QUESTION};
 
-/// How long a killed container may take to end. A process inside the kernel (a stuck disk or network mount) cannot be
-/// killed: then the host has a problem, and the caller must know.
+/// How long a killed container may take to end. A process that is blocked in the kernel, for example on a stuck disk or
+/// network mount, cannot be killed. The timeout reports this problem of the host to the caller.
 const KILLED: Duration = Duration::from_secs(30);
 
 /// The timeout for removing a container. Removing a large layer is a slow `rm -r` on the Engine's disk.
@@ -82,7 +82,8 @@ pub(crate) async fn remove(api: &Api, container: &str) -> Result<(), EngineError
         let call = api.client().remove_container(container, Some(options));
         match api.limited("remove", REMOVE, call).await {
             Ok(()) | Err(EngineError::Refused { status: 404, .. }) => return Ok(()),
-            // Another client is removing the container. This function must not return before the container is gone.
+            // Another client is removing the container. Wait and retry, because this function must not return before
+            // the container is gone.
             Err(EngineError::Refused { status: 409, .. }) if tokio::time::Instant::now() < until => {
                 tokio::time::sleep(REMOVAL_PAUSE).await;
             }
@@ -91,7 +92,8 @@ pub(crate) async fn remove(api: &Api, container: &str) -> Result<(), EngineError
     }
 }
 
-/// Lists the containers that were created for attempts, including removed ones whose services still exist.
+/// Lists the containers that were created for attempts. A container that has been removed is still listed if any of its
+/// service containers exists.
 pub(crate) async fn list(api: &Api) -> Result<Vec<ContainerName>, EngineError> {
     let found = api.list_containers(Some(("name", "longshore."))).await?;
     let of_attempt = |name| ContainerName::parse(name).or_else(|| ContainerName::of_service(name));

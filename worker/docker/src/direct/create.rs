@@ -48,13 +48,13 @@ fn user_of_directories(spec: &ContainerSpec, image: Option<&ImageConfig>) -> Opt
     containers::unprivileged_user(spec, image).filter(|_| has_any).map(str::to_owned)
 }
 
-/// Gives the directories that the Engine made in a new container to this user.
+/// Makes `user` the owner of the directories that the Engine created in a new container.
 async fn give_new_directories(api: &Api, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
     // Give the cache directories to the step's user. This also makes the Engine create their parent directories.
     let caches = spec.shape.caches.iter().map(|cache| PathBuf::from(cache.path.trim_start_matches('/')));
     give(api, &spec.name, &caches.collect::<Vec<_>>(), user).await?;
-    // Give all added paths to the step's user. Nothing else has changed yet, so they are the working directory and its
-    // missing parents.
+    // Make the step's user the owner of all paths that are not in the image. At this point, those are only the working
+    // directory and the parent directories that were created for it.
     give(api, &spec.name, &containers::added_paths(api, &spec.name).await?, user).await
 }
 

@@ -17,8 +17,8 @@ pub(super) enum Found {
     Other,
 }
 
-/// A container that unpacks the tar which is written to it. Paths have no leading `/`, and only their last name may be
-/// a link.
+/// A container into which a tar is unpacked while the tar is written. The paths passed to these methods have no leading
+/// `/`, and only their last component may be a symbolic link.
 pub(super) trait Destination: Write {
     /// Returns what is at a path in the container. Some entries that were already written might not be unpacked yet.
     fn look_up(&mut self, path: &Path) -> io::Result<Found>;
@@ -39,7 +39,7 @@ pub(super) struct Directory {
     pub(super) is_new: bool,
 }
 
-/// The directories of one tar in one container.
+/// Tracks the path in the container to which each directory of a tar resolves.
 #[derive(Default)]
 pub(super) struct Directories {
     /// The directories, keyed by their names in the tar. The target directory has the empty name.
@@ -82,8 +82,8 @@ impl Directories {
         Ok(directory)
     }
 
-    /// Records a directory entry. Returns whether the container needs the entry, which it does not if it has a link to
-    /// a directory at that path.
+    /// Records a directory entry of the tar. Returns whether the entry should be sent to the container. It is not sent
+    /// if the container has a symbolic link to a directory at that path.
     pub(super) fn add(
         &mut self,
         container: &mut impl Destination,

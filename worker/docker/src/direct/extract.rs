@@ -96,7 +96,7 @@ impl Source {
         Ok(())
     }
 
-    /// Where a path leads; `None` if nothing is there.
+    /// Resolves the symbolic links of a path in the container. Returns `None` if the path does not exist.
     fn follow(&self, path: &Path) -> io::Result<Option<PathBuf>> {
         let options = ContainerArchiveInfoOptionsBuilder::new().path(&path.to_string_lossy()).build();
         let call = self.api.client().get_container_archive_info(self.container.as_str(), Some(options));
@@ -140,8 +140,8 @@ impl Read for Incoming<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.current.is_empty() {
             let next = self.source.runtime.block_on(self.source.abandoned.run_until_cancelled(self.chunks.next()));
-            // A complete tar has an end marker, and nobody reads past it. So reaching the end of the stream is an
-            // error.
+            // Treat the end of the stream as an error. The reader of a complete tar stops at the end-of-archive marker,
+            // before the stream ends.
             self.current = next.flatten().ok_or(io::ErrorKind::UnexpectedEof)?.map_err(io::Error::other)?;
         }
         let len = into.len().min(self.current.len());

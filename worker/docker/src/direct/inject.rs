@@ -48,7 +48,8 @@ pub(crate) async fn inject(
         (rewritten, uploads.close())
     });
     let work = async {
-        // The input is read only as long as the thread takes it, so a refusal does not wait for its end.
+        // `feed` returns as soon as the rewriting thread stops reading, so an error is reported without reading the
+        // rest of the input.
         feed(tar, input).await;
         rewriting.await
     };
@@ -60,14 +61,14 @@ pub(crate) async fn inject(
         (Ok(()), uploaded) => uploaded,
         // Return the Engine's error, which is more informative than the error of the broken upload.
         (Err(InjectError::Container(_)), Err(error)) => Err(error),
-        // A failed rewrite of the tar is an error even if the Engine reported success before everything was sent,
-        // because it did not unpack everything.
+        // If rewriting the tar failed, return that error even if the Engine reported success. The Engine has then
+        // received only a part of the files.
         (Err(error), _) => Err(error.into()),
     }
 }
 
-/// Reads the input into the channel until one of them ends. Read errors are sent through the channel too; an empty
-/// chunk is the end.
+/// Copies the input into the channel until the input ends or the channel is closed. Read errors are sent through the
+/// channel too. An empty chunk marks the end of the input.
 async fn feed(mut tar: impl AsyncRead + Unpin, chunks: mpsc::Sender<io::Result<Bytes>>) {
     loop {
         let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
@@ -84,7 +85,7 @@ async fn feed(mut tar: impl AsyncRead + Unpin, chunks: mpsc::Sender<io::Result<B
     }
 }
 
-/// The thread's end of the input.
+/// The reader through which the rewriting thread receives the input tar.
 struct Incoming {
     receiver: mpsc::Receiver<io::Result<Bytes>>,
     current: Bytes,

@@ -21,13 +21,15 @@ const PIECE_BYTES_MAX: usize = 64 * 1024;
 /// shorter than most steps' timeouts, because a step's timeout would count as the user's failure.
 const REST: Duration = Duration::from_secs(20);
 
-/// After a command's end the Engine reads its pipes for two more seconds, and throws away what it could not pass on by
-/// then (moby `daemon/monitor.go`, `StreamConfig.Wait`). Version 20.10.24 was seen to wait for the reader instead, with
-/// the container's lock held, which also blocks commits of other containers. So the reader must not pause.
+/// How long the Engine keeps reading a command's pipes after the command has ended. Output that it could not deliver by
+/// then is discarded (moby `daemon/monitor.go`, `StreamConfig.Wait`). Version 20.10.24 was seen to wait for the client
+/// instead, while holding the container's lock, which also blocks commits of other containers. In both cases, the
+/// worker must read the output without pausing.
 const ENGINE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How much of a stream the Engine buffers before it stops reading the pipe (moby `ioutils.BytesPipe`,
-/// `blockThreshold`). If less than this came after the exit, the Engine had read everything.
+/// `blockThreshold`). If less than this arrives after the command's exit, the buffer was not full, so no output was
+/// lost.
 const ENGINE_BUFFER_BYTES: usize = 1_000_000;
 
 /// The most output that can be in transit when a command ends. For each stream, that is 64 KiB in the pipe and 32 KiB
@@ -40,13 +42,13 @@ pub(super) type AttachedFrames = Pin<Box<dyn Frames<Item = Result<LogOutput, Cli
 /// How the output ended.
 pub(super) enum OutputEnd {
     Complete,
-    /// The stream broke, or may have lost its end. Then the exit code does not count.
+    /// The stream broke, or its last part may be missing. The command's exit code is not used in this case.
     Broken(String),
     /// Nobody reads the output any more.
     Unwanted,
 }
 
-/// Copies frames from the Engine to the reader of the output, and holds no more than one.
+/// Copies output frames from the Engine to their reader, and buffers at most one frame.
 pub(super) struct OutputCopy {
     frames: AttachedFrames,
     /// Pieces that the reader has not read yet. They are kept here because the `run` method can be cancelled at any
@@ -83,8 +85,8 @@ impl OutputCopy {
         }
     }
 
-    /// Copies the rest when the command has ended. The end is [`Broken`](OutputEnd::Broken) if the Engine may have
-    /// thrown away the last of a stream, because we did not read it in time.
+    /// Copies the remaining output after the command has ended. Returns [`Broken`](OutputEnd::Broken) if we read so
+    /// slowly that the Engine may have discarded the last part of a stream.
     pub(super) async fn run_after_exit(&mut self, output: &mpsc::Sender<Piece>) -> OutputEnd {
         let exited = Instant::now();
         let read_in_time: usize =
@@ -129,13 +131,14 @@ impl OutputCopy {
         None
     }
 
-    /// Cuts one frame into pieces, or returns the end.
+    /// Splits an output frame into pieces and buffers them. If the stream has ended instead, returns how it ended.
     fn take(&mut self, frame: Option<Result<LogOutput, ClientError>>) -> Option<OutputEnd> {
         let (stream, mut bytes) = match frame {
             None => return Some(OutputEnd::Complete),
             Some(Ok(LogOutput::StdOut { message })) => (Stream::Stdout, message),
             Some(Ok(LogOutput::StdErr { message })) => (Stream::Stderr, message),
-            // Without a TTY, the client reports a torn frame this way: the stream broke in the middle of it.
+            // The stream broke in the middle of a frame. Without a TTY, bollard returns these variants for an
+            // incomplete frame.
             Some(Ok(LogOutput::Console { .. } | LogOutput::StdIn { .. })) => {
                 return Some(OutputEnd::Broken("the Engine broke off in the middle of the output".into()));
             }

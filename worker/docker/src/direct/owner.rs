@@ -1,6 +1,7 @@
 //! Finds the uid and gid of a container's user, who must own injected files.
 //!
-//! They come from the container's own `/etc/passwd` and `/etc/group`, as for the runtime when it starts the container.
+//! The ids are read from the container's own `/etc/passwd` and `/etc/group`, which the runtime also uses when it starts
+//! the container.
 
 use std::io::Read;
 
@@ -14,7 +15,7 @@ use crate::api::{Api, QUESTION, errors};
 /// How much of `/etc/passwd` is read. With ten thousand users it has about 1 MiB.
 const TABLE_BYTES_MAX: usize = 8 << 20;
 
-/// The owner for a container's user: the step's, else the image's; empty means root.
+/// Looks up the uid and gid of `user`, which is the step's user, or else the image's. An empty `user` means root.
 pub(super) async fn find(api: &Api, container: &ContainerName, user: &str) -> Result<Owner, EngineError> {
     if user.is_empty() {
         return Ok(Owner { uid: 0, gid: 0 });
@@ -55,7 +56,7 @@ fn table(text: &str) -> impl Iterator<Item = Vec<&str>> {
 
 /// Reads a small file. A missing one counts as empty.
 async fn read(api: &Api, container: &ContainerName, path: &str) -> Result<String, EngineError> {
-    // A symbolic link is not followed, and counts as an empty table.
+    // If the passwd or group file is a symbolic link, it is not followed, and the file counts as empty.
     let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
     let mut chunks = api.client().download_from_container(container.as_str(), Some(options));
     let call = async {

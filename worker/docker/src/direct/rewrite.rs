@@ -1,5 +1,5 @@
-//! Rewrites a tar for the Engine, which unpacks whatever it gets: below a target, owned by one user, and by the rules
-//! of [`injection`](longshore_supervisor::injection).
+//! Rewrites a tar before it goes to the Engine, which unpacks whatever it gets. The rewrite moves all entries below a
+//! target directory, gives them one owner, and enforces the rules of [`injection`](longshore_supervisor::injection).
 //!
 //! Memory use is constant, except for the names of the tar's links and directories. The rewrite blocks, so it needs its
 //! own thread.
@@ -12,7 +12,7 @@ use tar::{Builder, EntryType, Header};
 
 use super::directories::{Destination, Directories, Directory, Found};
 
-/// The user and group of a container that own the files.
+/// The uid and gid that own the injected files in the container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Owner {
     pub(super) uid: u64,
@@ -122,7 +122,7 @@ impl<D: Destination> Rewriter<'_, D> {
         Ok(())
     }
 
-    /// Makes directories that no entry of the tar has made.
+    /// Adds tar entries for parent directories that exist neither in the container nor in the input tar.
     fn make_missing(&mut self) -> Result<(), InjectError> {
         for directory in std::mem::take(&mut self.directories.missing) {
             self.append(header(EntryType::Directory, 0o755, 0, 0, self.owner), &directory)?;
@@ -165,7 +165,7 @@ fn header(kind: EntryType, mode: u32, mtime: u64, size: u64, owner: Owner) -> He
     header
 }
 
-/// Keeps the error of a reader.
+/// Wraps a reader and remembers its error.
 struct NoteError<'a> {
     reader: &'a mut dyn Read,
     error: Option<io::Error>,

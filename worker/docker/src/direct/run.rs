@@ -56,7 +56,7 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
 
     let (output_tx, output) = mpsc::channel(OUTPUT_PIECES_MAX);
     let (exit_tx, exit) = oneshot::channel();
-    // The Engine keeps no output that needs acknowledging, so nobody reads the spooled offsets.
+    // Drop the receiver of the channel that acknowledges output. Without a supervisor, output needs no acknowledgement.
     let (spooled, _) = watch::channel(Offsets::default());
     tokio::spawn(follow(api.clone(), container.clone(), attached.output, output_tx, exit_tx));
     Ok(Running { exit, output, spooled })
@@ -74,7 +74,7 @@ async fn add_file(api: &Api, container: &ContainerName, path: &str, mode: u32, t
     inject(api, container, Some(""), "/", io::Cursor::new(tar)).await
 }
 
-/// The task behind a [`Running`]: copies the output, and answers with the exit.
+/// The background task of a [`Running`] command. It copies the command's output, and then sends its exit status.
 async fn follow(
     api: Api,
     container: ContainerName,
@@ -149,8 +149,8 @@ async fn exit_of(api: &Api, container: &ContainerName, code: u8, ran: Duration) 
     })
 }
 
-/// Waits for the container to end, and returns its exit code. Only the Engine's `wait` call distinguishes the code 0
-/// from an unknown code.
+/// Waits for the container to end, and returns its exit code. This uses the Engine's `wait` call, the only call that
+/// distinguishes exit code 0 from an unknown exit code.
 async fn wait(api: &Api, container: &ContainerName) -> Result<u8, EngineError> {
     let options = WaitContainerOptionsBuilder::new().condition("not-running").build();
     // There is no time limit: the worker stops the container at the step's timeout.
@@ -175,9 +175,10 @@ async fn wait(api: &Api, container: &ContainerName) -> Result<u8, EngineError> {
     u8::try_from(code).map_err(|_| api.lost(format!("the Engine gave {code} as the exit status of {container}")))
 }
 
-/// Whether the command is still running, although its output has ended. If so, the connection was cut: the Engine ends
-/// the output only when the command ends, even if the command closed its streams before. No client can observe the
-/// state between these two events, because the Engine holds the container's lock over both (moby `daemon/monitor.go`).
+/// Whether the command is still running. If it is running although its output has ended, the connection was cut. The
+/// Engine ends the output only when the command exits, even if the command closed its streams earlier. This check has
+/// no race, because the Engine holds the container's lock while it ends the output and records the exit (moby
+/// `daemon/monitor.go`).
 async fn runs(api: &Api, container: &ContainerName) -> Result<bool, EngineError> {
     Ok(api.inspect(container.as_str()).await?.state.and_then(|state| state.running).unwrap_or(false))
 }

@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::directories::{Destination, Found};
 use crate::api::{Api, QUESTION, errors};
 
-/// The timeout for one upload. It equals the timeout for the whole injection.
+/// The timeout for one upload. It equals the timeout for copying the whole tar, which may take several uploads.
 const UPLOAD: Duration = Duration::from_mins(30);
 
 /// The size of the chunks that are sent to the Engine.
@@ -30,9 +30,9 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// How many chunks wait for the Engine: enough that a short pause of one side does not stop the other.
 const CHUNKS_MAX: usize = 4;
 
-/// How much of the tar is buffered before an upload starts. An upload costs 0.1 s whatever its size, and a query a few
-/// milliseconds. Sources that go into a thousand directories of the image then need one upload per full buffer, instead
-/// of a thousand uploads.
+/// How much of the tar is buffered before an upload starts. Each query about a directory in the container ends the
+/// current upload. A query takes a few milliseconds, but an upload costs 0.1 s whatever its size. With the buffer,
+/// sources that go into a thousand existing directories need one upload per full buffer, instead of a thousand uploads.
 const HELD_BYTES_MAX: usize = 8 << 20;
 
 /// A tar ends in two blocks of zeros.
@@ -163,7 +163,7 @@ async fn upload(
     api.limited("inject", UPLOAD, call).await.map_err(|error| errors::gone(error, container.as_str()))
 }
 
-/// What is at a path. A link there is not followed.
+/// Asks the Engine what kind of file is at a path in the container, without following a symbolic link at that path.
 async fn look_up(api: &Api, container: &ContainerName, path: &Path) -> Result<Found, EngineError> {
     // The API uses JSON and URLs, which cannot express a path that is not UTF-8. The path counts as missing, and is
     // replaced.
@@ -181,7 +181,8 @@ async fn look_up(api: &Api, container: &ContainerName, path: &Path) -> Result<Fo
     if stat.file_mode & GO_SYMLINK == 0 {
         return Ok(Found::Other);
     }
-    // The response has the link's final target, clipped to the root. Only the tar has the link's literal target.
+    // Download the link as a tar to get its literal target. The response above has only the fully resolved target,
+    // confined to the container's root.
     let mut found = entries(api, container, path, 1).await?;
     Ok(found.pop().flatten().map_or(Found::Other, Found::Link))
 }

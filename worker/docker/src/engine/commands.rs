@@ -11,7 +11,8 @@ use tokio::net::UnixListener;
 
 use crate::DockerEngine;
 
-/// Calls a method of [`Commands`] on the implementation for its container.
+/// Calls a method of [`Commands`] on the supervised or the direct implementation, depending on whether the container
+/// has a supervisor.
 macro_rules! in_its_way {
     ($engine:ident.$method:ident($container:ident $(, $argument:ident)*)) => {
         if $engine.parts.supervisors.supervises($container) {

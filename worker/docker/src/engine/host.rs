@@ -52,8 +52,8 @@ impl Host for DockerEngine {
 
     async fn end(&self) {
         self.parts.ipv6.end().await;
-        // Do not stop the viewer's container concurrently with the removal of the namespaces: some Engines may deadlock
-        // when containers end at once.
+        // Stop the helper container that reads layers before removing the containers that hold network namespaces. Some
+        // Engines can deadlock when several containers end at the same time.
         self.parts.supervisors.end_resets().await;
         let settle = Box::pin(recovery::settle(&self.parts, |worker| worker.as_str() == self.parts.api.worker()));
         if let ((), (), Err(error)) = tokio::join!(self.parts.namespaces.end(), self.parts.snapshots.end(), settle) {

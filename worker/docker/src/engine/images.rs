@@ -88,8 +88,8 @@ impl HostCaches for DockerEngine {
                     api.remove_volume(name).await?;
                     recovery::caches::forget(api, name).await
                 }
-                // Remove the image by name and without force. If somebody has given the image a second name, it then
-                // only loses ours.
+                // Remove the image by name and without force. If somebody has given the image a second name, the Engine
+                // then removes only our name and keeps the image.
                 HostCache::Image(_) | HostCache::Pulled(_) => {
                     let call = client.remove_image(name, None::<RemoveImageOptions>, None);
                     api.limited("remove", REMOVE_FILES, call).await.map(drop)

@@ -54,7 +54,8 @@ impl Credentials {
         }
     }
 
-    /// The header's value. The Engine silently ignores credentials that are not in the URL-safe alphabet.
+    /// Encodes the credentials as the header's value, in URL-safe base64. The Engine silently ignores credentials that
+    /// use another base64 alphabet.
     pub(super) fn header(&self) -> String {
         URL_SAFE.encode(serde_json::to_vec(self).expect("INVARIANT: strings only"))
     }

@@ -1,11 +1,11 @@
-//! Hashes what an image holds, so that every Engine gives the same hash.
+//! Computes a hash of an image's layers and configuration that is the same on every Docker Engine.
 
 use bollard::models::{ImageConfig, ImageInspect};
 use longshore_engine::{Image, ImageId};
 use longshore_protocol::ImageHash;
 use serde_json::{Value, json};
 
-/// The image that an Engine describes; `None` if it has no id.
+/// Converts the Engine's inspect response into an [`Image`]. Returns `None` if the response has no image id.
 pub(super) fn describe(found: ImageInspect) -> Option<Image> {
     let layers = found.root_fs.and_then(|root| root.layers).unwrap_or_default();
     let content = json!({"layers": layers, "config": normalized(&found.config.unwrap_or_default())});

@@ -8,7 +8,8 @@ use super::hash;
 use super::reference::Reference;
 
 /// Describes an image by its layers and configuration. The configuration is rebuilt from the inspect response, because
-/// only a full `docker save` has the original. An image made from this description gets another id but the same [hash].
+/// only a full `docker save` has the original. An image made from this description gets a different Docker image id,
+/// but the same content [hash].
 pub(super) fn describe(found: ImageInspect, reference: Option<&Reference>) -> Option<Layered> {
     let mut digests = found.repo_digests.iter().flatten().filter_map(|text| Reference::parse(text).ok());
     let digest = digests.find(|known| reference.is_some_and(|asked| asked.name() == known.name()));

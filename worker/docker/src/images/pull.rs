@@ -1,4 +1,4 @@
-//! Pulls images: each once, however many steps ask for it.
+//! Pulls images. Steps that ask for the same image at the same time share one pull.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -23,21 +23,21 @@ use super::{authorities, credentials, hash, layered};
 use crate::api::{Api, Client, QUESTION, REMOVE_FILES, uses_containerd_store};
 use crate::notes::{Note, Topic};
 
-/// A pull without any progress for this long is stuck. How long all of it takes depends on the image and the network,
-/// but the Engine reports progress several times a second.
+/// A pull counts as stuck after this long without progress. The Engine normally reports progress several times a
+/// second. There is no limit on the total time, which depends on the image and the network.
 const PULL_SILENCE: Duration = Duration::from_mins(5);
 
 /// A pull in progress. All callers that ask for the image meanwhile share its result, even an error.
 type Pull = Shared<BoxFuture<'static, Result<Image, EngineError>>>;
 
-/// What a pull does if the Engine has an image under the name.
+/// What a pull does if the Engine already has an image with the requested name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum IfPresent {
     Keep,
     Refresh,
 }
 
-/// The images of an Engine. Clones share the pulls.
+/// Pulls and inspects the images of an Engine. Clones of this value share the pulls that are in progress.
 #[derive(Clone)]
 pub(crate) struct Images {
     api: Api,
@@ -46,7 +46,7 @@ pub(crate) struct Images {
     /// The pulls that have not ended, by full reference.
     pulls: Arc<Mutex<HashMap<(Reference, IfPresent), Pull>>>,
     pub(crate) verification: Arc<Verification>,
-    /// The pulled images that the worker has not collected yet. The worker collects them at least once an hour.
+    /// The images that were pulled since the worker last called `take_pulled`, which it does at least once an hour.
     pulled: Arc<Mutex<Vec<HostCache>>>,
     /// Limits the pulls that run at once. The wait for it does not count towards a pull's time limit.
     limit: Arc<CallLimit>,
@@ -134,7 +134,7 @@ impl Images {
         Ok(self.api.inspect_image(&reference.to_string()).await?.and_then(hash::describe))
     }
 
-    /// Joins the pull of this reference, or begins it.
+    /// Starts pulling an image unless a pull of it is already in progress, and waits for the result.
     async fn join_pull(&self, text: &str, reference: Reference, if_present: IfPresent) -> Result<Image, EngineError> {
         let key = (reference.clone(), if_present);
         let begin = || {
@@ -198,8 +198,9 @@ impl Images {
         Ok(image)
     }
 
-    /// Pulls a tag that the Engine already has. If the tag has moved, the earlier content stays as a snapshot, so that
-    /// the runs that use it find it (P24) and a full disk evicts it (P27).
+    /// Pulls a tag that the Engine already has. If the tag now points to another image, the old image is kept as a
+    /// snapshot. Runs that use the old image can then still find it (P24), and it can be evicted when the disk is full
+    /// (P27).
     async fn pull_over(&self, reference: &Reference, before: &Image) -> Result<(), EngineError> {
         let SnapshotId(snapshot) = SnapshotId::of_image(before.hash);
         if self.api.inspect_image(&snapshot).await?.is_some() {
@@ -217,8 +218,8 @@ impl Images {
         pulled
     }
 
-    /// Whether an image that is here came from its registry. The containerd store gives built and loaded images a
-    /// digest too, so there the registry must know that digest.
+    /// Whether a local image was pulled from its registry, which its digest normally shows. The containerd store also
+    /// gives digests to built and loaded images, so with that store the registry must confirm the digest.
     pub(crate) async fn is_from_registry(&self, text: &str) -> Result<bool, EngineError> {
         let digest = self.find(text).await?.and_then(|found| found.digest);
         let (Some(digest), Ok(reference)) = (digest, Reference::parse(text)) else { return Ok(false) };
@@ -234,7 +235,7 @@ impl Images {
         }
     }
 
-    /// A client that sends the login for an image's registry, and whether there is one.
+    /// Returns a client that sends the credentials for an image's registry, and whether any credentials were found.
     async fn client_for(&self, reference: &Reference) -> (Client, bool) {
         let client = self.api.client().clone();
         let Some(credentials) = credentials::find(&self.config_dir, &reference.registry).await else {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use longshore_protocol::pull::{DEFAULT_REGISTRY, split_registry};
 
-/// A reference with all of its parts. It never means all tags of a repository.
+/// A fully qualified image reference. It always has a tag or a digest, so it never stands for all tags of a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Reference {
     /// The registry's host, such as `docker.io` or `registry.example:5000`.
@@ -56,7 +56,8 @@ impl Reference {
         matches!(self.version, Version::Tag(_))
     }
 
-    /// Tag or digest: `tag` in the pull call, which would pull every tag without it.
+    /// The tag or digest, for the `tag` parameter of the pull call. Without that parameter, the Engine would pull every
+    /// tag.
     pub(super) fn version(&self) -> &str {
         match &self.version {
             Version::Tag(text) | Version::Digest(text) => text,
@@ -73,7 +74,7 @@ impl fmt::Display for Reference {
     }
 }
 
-/// Whether this is an image's id, with or without `sha256:`. It cannot be pulled.
+/// Whether `text` is an image id, with or without `sha256:`. An image cannot be pulled by its id.
 pub(super) fn is_image_id(text: &str) -> bool {
     let hex = text.strip_prefix("sha256:").unwrap_or(text);
     hex.len() == 64 && is_hex(hex)

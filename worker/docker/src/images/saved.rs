@@ -1,5 +1,5 @@
-//! Finds an image's layers in what `docker save` writes. Both of its layouts, the legacy one and OCI's, list them in
-//! `manifest.json`. That file comes last, so the archive goes through a temporary file.
+//! Finds an image's layers in the archive that `docker save` writes. Both the legacy format and the OCI format list the
+//! layers in `manifest.json`. That file comes last, so the archive is first saved to a temporary file.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read as _, Seek as _};
@@ -37,7 +37,7 @@ pub(crate) async fn layers(api: &Api, image: &str, scratch: &Path) -> Result<Vec
     blocking(move || archive.append(&chunk).and_then(|()| find_layers(&archive))).await.map_err(failed)
 }
 
-/// A layer's tar. Does blocking I/O.
+/// Returns a reader for a layer's tar, which decompresses the layer if necessary. Does blocking I/O.
 pub(crate) fn uncompressed(layer: Section) -> Result<LayerReader, EngineError> {
     let mut magic = Vec::new();
     layer.clone().take(4).read_to_end(&mut magic).map_err(failed)?;

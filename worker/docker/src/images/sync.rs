@@ -1,5 +1,5 @@
-//! Writes images and volumes to the Engine's disk. The Engine syncs its records of them but not their files, so after
-//! a power cut it would start containers with empty files (`docs/internals/decisions/host-faults.md`).
+//! Syncs the files of images and volumes to disk. The Engine syncs only its metadata and not the files, so after a
+//! power cut it would start containers with empty files (`docs/internals/decisions/host-faults.md`).
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -38,7 +38,8 @@ async fn sync(api: &Api, directory: Option<File>) -> Result<(), EngineError> {
     synced.map_err(|error| errors::refused("sync", 500, error.to_string()))
 }
 
-/// Opens any directory of the file system that has the image's layers. `None` if this process cannot.
+/// Opens some directory on the file system that holds the image's layers, so that this file system can be synced.
+/// Returns `None` if this process cannot open one.
 async fn open_file_system(api: &Api, image: &str) -> Result<Option<File>, EngineError> {
     let top_layer = api.inspect_image(image).await?.and_then(|image| image.graph_driver?.data.remove("UpperDir"));
     if let Some(top_layer) = top_layer {
@@ -62,8 +63,8 @@ fn open_on_same_device(dir: &Path) -> Option<File> {
     readable.find(|directory| directory.metadata().is_ok_and(|about| about.dev() == device))
 }
 
-/// Makes the Engine sync its disk, by creating a container that never starts. The Engine mounts and unmounts its root
-/// for that, and Linux syncs the whole file system below an overlay that is unmounted.
+/// Makes the Engine sync its disk, by creating a container that never starts. The Engine then mounts and unmounts the
+/// container's root, and unmounting an overlay makes Linux sync the whole underlying file system.
 pub(crate) async fn sync_by_engine(api: &Api) -> Result<(), EngineError> {
     ensure_empty_image(api).await?;
     with_unstarted(api, EMPTY_IMAGE, Vec::new(), |_, _| async { Ok(()) }).await

@@ -59,7 +59,7 @@ where
     task.await.map_err(|error| errors::refused("sync", 500, error.to_string()))?
 }
 
-/// Passes a tar from the Engine to a function that blocks.
+/// Streams a tar from the Engine to a function that reads it with blocking I/O.
 pub(crate) async fn read_tar<T: Send + 'static>(
     chunks: BoxStream<'static, Result<Bytes, ClientError>>,
     read: impl FnOnce(&mut dyn Read) -> io::Result<T> + Send + 'static,

@@ -27,7 +27,8 @@ const ENGINES_OWN: [&str; 5] = [".dockerenv", "dev/console", "etc/hostname", "et
 /// The hashes of regular files, by their paths without the leading `/`.
 type Files = HashMap<PathBuf, blake3::Hash>;
 
-/// Whether new images must be verified. While they must, this has a directory for temporary files.
+/// Whether new images must be verified after a power cut. `Some` means that they must, and holds a directory for
+/// temporary files.
 #[derive(Default)]
 pub(crate) struct Verification(Mutex<Option<PathBuf>>);
 
@@ -65,7 +66,7 @@ async fn are_orphans_gone(api: &Api) -> Result<bool, EngineError> {
     Ok(true)
 }
 
-/// Fails unless a container of this image gets the files that its layers should have.
+/// Checks that the files in a container of this image match the tars of the image's layers.
 pub(crate) async fn verify(api: &Api, image: &str, scratch: &Path) -> Result<(), EngineError> {
     let mut expected = Files::new();
     for layer in saved::layers(api, image, scratch).await? {

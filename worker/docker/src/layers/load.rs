@@ -1,5 +1,5 @@
-//! Streams an archive into `docker load`. The archive names every layer, but the Engine opens only those that it
-//! lacks. `manifest.json` comes last, so an archive that breaks off makes no image.
+//! Streams an archive into `docker load`. The archive names every layer, but the Engine opens only those that it lacks.
+//! `manifest.json` comes last, so a truncated archive creates no image.
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
@@ -35,8 +35,8 @@ pub(crate) async fn load(
     let mut note = None;
     let written = async {
         write_layers(&mut archive, load, copied, pieces).await?;
-        // Record the load for power-cut recovery only now, because the Engine unpacks no layer before the archive has
-        // ended.
+        // Record that a load is in progress, for recovery after a power cut. This is early enough, because the Engine
+        // unpacks no layer before the archive has ended.
         note = Some(Note::open(api, Topic::Load).await?);
         finish(archive, draft.name(), load.config.clone(), load.layers.len()).await;
         Ok(())
@@ -67,7 +67,8 @@ pub(crate) async fn load(
     Ok(())
 }
 
-/// Makes an image of layers that the Engine has. The containerd store refuses that.
+/// Creates an image from layers that the Engine already has, without sending them. This fails with the containerd
+/// store.
 pub(crate) async fn load_present(api: &Api, image_name: &str, layers: &[Digest]) -> Result<(), EngineError> {
     let Request { archive, answer } = Request::open(api.clone());
     let config = json!({"os": "linux", "config": {}, "rootfs": {"type": "layers", "diff_ids": layers}});

@@ -1,7 +1,7 @@
-//! Opens the next `docker load` in advance, as an HTTP client keeps a connection.
+//! Opens the next `docker load` request before it is needed, to save time.
 //!
-//! Engine 20.10 re-executes its own binary to unpack an archive. That takes a fifth of the time to transfer a small
-//! layer, and can begin as soon as the archive's first bytes arrive.
+//! Engine 20.10 re-executes its own binary to unpack an archive. Starting that process accounts for a fifth of the
+//! transfer time of a small layer, and can begin as soon as the archive's first bytes arrive.
 
 use std::time::Duration;
 

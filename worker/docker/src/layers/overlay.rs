@@ -28,7 +28,8 @@ impl Overlay {
         self.record(chain_id).exists()
     }
 
-    /// The directory of one of these layers, if it was deleted and the Engine still has its record.
+    /// Looks for a layer in `chain` that the Engine still has in its metadata, but whose directory was deleted. Returns
+    /// the path of that directory.
     pub(super) fn lost(&self, chain: &[Digest]) -> Option<PathBuf> {
         // Report no lost layer if the directory of layers is not visible. A worker in a container might see only the
         // layers' records.
@@ -68,7 +69,8 @@ struct Entry {
     payload: Option<String>,
 }
 
-/// The kind of entry that stands for a file's content. The other kind has headers and padding as its payload.
+/// The type of a tar-split entry that stands for a file's content. Entries of the other type contain the tar's headers
+/// and padding.
 const FILE: u8 = 1;
 
 struct Assembly {
@@ -107,7 +109,8 @@ impl Assembly {
             return Ok(Box::new(io::empty()));
         }
         let name = PathBuf::from(OsString::from_vec(entry.name_raw.map_or(Ok(entry.name.into_bytes()), decode)?));
-        // The names come from an image. Open only regular files of the layer: no link, and no device.
+        // Open only regular files inside the layer, and never a link or a device, because the file names come from an
+        // untrusted image.
         let mut path = self.files.clone();
         let mut is_file = false;
         for part in name.components().filter(|part| !matches!(part, Component::RootDir | Component::CurDir)) {

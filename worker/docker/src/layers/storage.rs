@@ -56,7 +56,8 @@ impl Storage {
         blocking(move || layers.into_iter().map(saved::uncompressed).collect()).await
     }
 
-    /// The directory of one of these layers that was deleted behind the Engine's back, as far as this process sees.
+    /// Looks for a layer whose directory was deleted without the Engine's knowledge, and returns the directory's path.
+    /// Finds nothing if this process cannot see the Engine's layers.
     pub(crate) async fn lost(&self, layers: &[Digest]) -> Result<Option<PathBuf>, EngineError> {
         let overlay = self.layout(Route::Quick).await?.overlay;
         let chain = Digest::chain(layers);
@@ -84,8 +85,8 @@ impl Storage {
                 return Ok(Present { count, ..Present::default() });
             }
         }
-        // A load can break later pulls in the containerd store (moby#49473). That store is the only one that needs a
-        // whole archive at the first try, which identifies it here.
+        // Set `spoils_pulls` for the containerd store, in which a load can break later pulls (moby#49473). That store
+        // is recognized as the only one that needs an archive with all layers even on `Route::Quick`.
         let mut best = Present { spoils_pulls: needs_whole && route == Route::Quick, ..Present::default() };
         for hint in hints {
             let found = match images.find(hint).await {
@@ -121,8 +122,8 @@ impl Storage {
         Ok(known.insert((Instant::now(), self.layout_of(&info))).1.clone())
     }
 
-    /// Takes the layout from an `info` response that another module received. Asking again would delay a worker's start
-    /// by some 25 ms.
+    /// Caches the Engine's storage layout from an `info` response that another module received. Asking again would
+    /// delay a worker's start by some 25 ms.
     pub(crate) fn note(&self, info: &SystemInfo) {
         // Skip the update if the lock is taken, because its holder already knows the storage layout or is asking the
         // Engine for it.

@@ -16,15 +16,17 @@ use crate::containers::{self, Ipv6, names_of};
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 use crate::supervised::Supervisors;
 
-/// The process limit of a holder container. Its supervisor is the only process, and starts no others.
+/// The process limit of a container that only keeps a network namespace alive. Its supervisor is the only process, and
+/// starts no others.
 const PIDS_MAX: u32 = 8;
 
 pub(super) struct Holder {
-    /// The id of the holder's container.
+    /// The id of the container that keeps the network namespace alive.
     pub(super) id: String,
-    /// The holder's first process.
+    /// The first process of the container that keeps the network namespace alive.
     pub(super) process: Process,
-    /// The sockets that are in its namespace while nobody uses it: the supervisor's connection, and the Engine's own.
+    /// The sockets that exist in the network namespace while no step uses it: the supervisor's connection, and the
+    /// Engine's own socket.
     pub(super) own: Sockets,
     /// The tenant whose containers have used the namespace, or `None` if it was never used.
     pub(super) tenant: Option<String>,
@@ -43,32 +45,33 @@ pub(super) enum Use {
     Discarded(&'static str),
 }
 
-/// A holder that the Engine has listed.
+/// An existing container that keeps a network namespace alive, as listed by the Engine.
 pub(super) struct Found {
     pub(super) number: u32,
     id: String,
     running: bool,
-    /// The container that has joined the holder's network.
+    /// The name of the step container that is using this network namespace, if any.
     user: Option<String>,
 }
 
-/// What is known of an unused holder.
+/// The result of inspecting a container that keeps an unused network namespace alive.
 struct Facts {
     id: String,
     process: Process,
     own: Sockets,
-    /// Whether the holder's host name resolves. Earlier versions of Longshore did not ensure that.
+    /// Whether the container's host name resolves inside the namespace. Earlier versions of Longshore did not ensure
+    /// that.
     resolves: bool,
 }
 
-/// Makes, adopts and removes holders.
+/// Creates, takes over and removes the containers that keep pooled network namespaces alive.
 pub(super) struct Holders {
     pub(super) api: Api,
     pub(super) supervisors: Arc<Supervisors>,
     pub(super) ipv6: Arc<Ipv6>,
 }
 
-/// The name of a holder's container.
+/// The name of the container that keeps a worker's network namespace with this number alive.
 pub(super) fn name(worker: &WorkerId, number: u32) -> String {
     format!("{}{number}", prefix(worker))
 }
@@ -78,9 +81,10 @@ fn prefix(worker: &WorkerId) -> String {
 }
 
 impl Holders {
-    /// All holders of a worker, running or not.
+    /// Lists all containers that hold network namespaces for a worker, whether they are running or not.
     pub(super) async fn list(&self, worker: &WorkerId) -> Result<Vec<Found>, EngineError> {
-        // List all containers: only the container that has joined a holder's network shows that the holder is in use.
+        // List all containers, because the only sign that a namespace is in use is the network mode of the container
+        // that has joined it.
         let all = self.api.list_containers(None).await?;
         let users: HashMap<String, String> = all.iter().filter_map(joined).collect();
         let found = all.iter().filter_map(|container| {
@@ -92,7 +96,7 @@ impl Holders {
         Ok(found.collect())
     }
 
-    /// Creates an unused holder. After an error, no container with its name is left.
+    /// Creates a container that holds a new network namespace. After an error, no container with its name is left.
     pub(super) async fn make(&self, worker: &WorkerId, number: u32) -> Result<Holder, EngineError> {
         ensure_empty_image(&self.api).await?;
         let name = name(worker, number);
@@ -107,7 +111,7 @@ impl Holders {
             }),
             ..Default::default()
         };
-        // Containers that join the holder inherit its host name and its `/etc/hosts`.
+        // Containers that join this container's network namespace inherit its host name and its `/etc/hosts`.
         let body = containers::own_network(body, Network::None, self.ipv6.is_there());
         self.supervisors.create(&name, body, None, Resources::default()).await?;
         match self.facts(&name).await {
@@ -121,8 +125,8 @@ impl Holders {
         }
     }
 
-    /// Adopts a holder container from an earlier process of this worker. If the holder cannot be used, its [`Use`] says
-    /// why.
+    /// Takes over a container that holds a network namespace for an earlier process of this worker. If the namespace
+    /// cannot be used, its [`Use`] says why.
     pub(super) async fn adopt(&self, worker: &WorkerId, found: Found) -> Holder {
         let name = name(worker, found.number);
         let discarded = |because| Holder {
@@ -135,14 +139,15 @@ impl Holders {
         if !found.running {
             return discarded("dead");
         }
-        // P17: the holder's supervisor needs a connection to the worker, even while the namespace is in use.
+        // P17: reconnect to the container's supervisor even while the namespace is in use, because a supervisor without
+        // a worker eventually exits.
         if let Err(error) = self.supervisors.resume(&name).await {
             tracing::debug!(container = name, %error, "a pooled network namespace cannot be adopted");
             return discarded("dead");
         }
         if let Some(user) = found.user {
-            // The sockets of the joined container cannot be told from the holder's own, so the namespace will not be
-            // reused.
+            // A step's container is using the namespace, so there is no way to count the sockets that the namespace has
+            // when idle. Without that count, the namespace cannot be reused.
             return Holder { usage: Use::By(user), ..discarded("unknown") };
         }
         match self.facts(&name).await {

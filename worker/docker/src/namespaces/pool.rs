@@ -17,7 +17,7 @@ use crate::api::Api;
 use crate::containers::Ipv6;
 use crate::supervised::Supervisors;
 
-/// The namespaces that are kept for one worker. Empty until the worker has begun.
+/// One worker's pool of network namespaces. The pool is empty until the worker has started.
 pub(crate) struct Namespaces {
     pub(super) containers: Holders,
     pub(super) supervisors: Arc<Supervisors>,
@@ -37,10 +37,11 @@ pub(super) struct PoolState {
     /// The directory of the files that record which namespaces are empty. It is `None` before the worker has started
     /// and after it has stopped.
     pub(super) records: Option<PathBuf>,
-    /// Whether the worker has stopped. After that no namespaces are created, even if the test of supervisors is still
-    /// running.
+    /// Whether the worker has stopped. After that no namespaces are created, even if the startup check of whether
+    /// supervisors work is still running.
     pub(super) ended: bool,
-    /// The next holder's number. INVARIANT: it is greater than all that were ever used, so no name is reused.
+    /// The number for the next namespace's container. INVARIANT: it is greater than every number used so far, so no
+    /// container name is reused.
     pub(super) next: u32,
 }
 
@@ -76,8 +77,8 @@ impl Namespaces {
                 metrics::counter!(ASKED, "result" => "none").increment(1);
                 return None;
             };
-            // Once the record is erased, no other container gets the namespace until it is returned clean, even after a
-            // crash.
+            // Delete the file that marks the namespace as empty. Then no other container gets the namespace until it is
+            // returned clean, even if the worker crashes.
             let lives = blocking(move || record::erase(&records, number).is_ok() && process.lives()).await;
             self.count();
             let mut state = self.state();
@@ -90,19 +91,20 @@ impl Namespaces {
         }
     }
 
-    /// Returns once more containers have asked for a namespace than the pool would hold. Until then, filling the pool
-    /// costs more than it saves.
+    /// Waits until the total number of requests for a namespace exceeds the pool's configured size. Until then, filling
+    /// the pool costs more than it saves.
     pub(crate) async fn until_wanted(&self) {
         let pooled = self.supervisors.duty().map_or(0, |duty| duty.namespaces);
         drop(self.asked.subscribe().wait_for(|asked| *asked > pooled).await);
     }
 
-    /// Whether the pool has looked for holders on the Engine, and so may have some.
+    /// Whether the pool has already searched the Engine for its containers. Before that, the pool has no namespaces.
     pub(crate) fn has_begun(&self) -> bool {
         self.state().next > 0
     }
 
-    /// Marks the best namespace as used: one that this tenant had before, else one that nobody had.
+    /// Chooses a free namespace and marks it as used. Prefers a namespace that this tenant has used before, and
+    /// otherwise takes one that was never used.
     fn choose(&self, tenant: &str, container: &ContainerName) -> Option<(u32, Process, PathBuf)> {
         let mut state = self.state();
         let records = state.records.clone()?;
@@ -164,7 +166,8 @@ impl Namespaces {
                 let own = holder.own;
                 Some(Returned { number: *number, id, process, own, records, tenant })
             }
-            // A holder without a tenant was already in use when this worker started, so its earlier users are unknown.
+            // Discard the namespace. Either its container was not cleaned, or the namespace was already in use when
+            // this worker started, so that its earlier users are unknown.
             _ => {
                 self.discard(holder, if in_order { "unknown" } else { "disorder" });
                 None

@@ -1,8 +1,8 @@
 //! A record on the worker's disk says that a pooled namespace is empty, and which tenant has used it.
 //!
 //! A record exists only while nobody uses the namespace: it is removed before a container joins, and written again when
-//! the last one has left no sockets. So a record always proves that its namespace is empty, no matter when the worker
-//! was killed. Nothing is synced: a crash of the machine ends the namespaces too.
+//! that container is gone and has left no sockets. So a record always proves that its namespace is empty, no matter
+//! when the worker was killed. Nothing is synced: a crash of the machine ends the namespaces too.
 
 use std::fs;
 use std::io::{self, Write as _};

@@ -15,13 +15,13 @@ const SETTLE: Duration = Duration::from_secs(2);
 /// The pause between the first and the second check. It doubles after each check.
 const SETTLE_STEP: Duration = Duration::from_millis(10);
 
-/// The kernel's tables of sockets that are empty in an unused namespace. They have a heading, and a line for each
-/// socket. A kernel has no table for a protocol that it does not support.
+/// The socket tables in `/proc/PID/net` that must be empty in an unused namespace. They have a heading, and a line for
+/// each socket. A kernel has no table for a protocol that it does not support.
 const EMPTY: [&str; 13] = [
     "tcp", "tcp6", "udp", "udp6", "udplite", "udplite6", "raw", "raw6", "icmp", "icmp6", "packet", "sctp/eps", "mptcp",
 ];
 
-/// Every kernel has these tables. If one is missing, something else is wrong.
+/// The socket tables that every kernel has. A missing one is an error, and not a sign of an unsupported protocol.
 const SURE: [&str; 2] = ["tcp", "udp"];
 
 /// The socket tables that are slow to read. For these, the kernel walks the connections of the whole machine, in up to
@@ -37,7 +37,7 @@ pub(super) struct Process {
     started: u64,
 }
 
-/// The sockets of a namespace: all of them, and the unix sockets among them.
+/// The number of all sockets in a namespace, and the number of its Unix sockets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sockets {
     used: u64,
@@ -45,7 +45,7 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    /// Whether there are no more sockets than in `own`.
+    /// Whether the socket counts are no higher than `own`, the counts of the idle namespace.
     pub(super) fn is_within(self, own: Self) -> bool {
         self.used <= own.used && self.unix <= own.unix
     }
@@ -55,7 +55,7 @@ impl Process {
     /// A process that does not exist.
     pub(super) const NONE: Self = Self { pid: 0, started: 0 };
 
-    /// The process that has this number now. Does blocking I/O.
+    /// Identifies the process that currently has this pid. Does blocking I/O.
     pub(super) fn of(pid: u32) -> io::Result<Self> {
         Ok(Self { pid, started: started(&directory(pid))? })
     }
@@ -65,8 +65,8 @@ impl Process {
         started(&directory(self.pid)).is_ok_and(|started| started == self.started)
     }
 
-    /// Returns the sockets in the process's namespace, as soon as `enough` accepts them or closed sockets have had time
-    /// to disappear. Fails like [`sockets`](Self::sockets).
+    /// Polls the socket counts of the process's namespace, and returns them once `enough` accepts them or the wait for
+    /// closed sockets to disappear times out. Fails like [`sockets`](Self::sockets).
     pub(super) async fn settled(self, enough: impl Fn(&Sockets) -> bool) -> io::Result<Sockets> {
         let until = Instant::now() + SETTLE;
         let mut pause = SETTLE_STEP;
@@ -81,8 +81,8 @@ impl Process {
         }
     }
 
-    /// The sockets in the process's namespace. It is an error if there are sockets other than a supervisor's and an
-    /// Engine's, or they cannot be read. Does blocking I/O.
+    /// Counts the sockets in the process's namespace. Fails if the socket tables cannot be read, or if they show
+    /// sockets other than those of a supervisor and of the Engine. Does blocking I/O.
     fn sockets(self) -> io::Result<Sockets> {
         let sockets = sockets(&directory(self.pid).join("net"))?;
         // Check that the process is still alive, which proves that the socket tables just read were its own.

@@ -12,15 +12,17 @@ use super::holder::{Found, Holder, Use, name};
 use super::pool::Namespaces;
 use super::record;
 
-/// After creating or removing a namespace, pause this many times as long as that took. The Engine starts four
-/// containers at a time, so steps lose a third of one of those four slots.
+/// The pause after creating or removing a namespace, as a multiple of the time that the operation took. The Engine
+/// starts four containers at a time, and with this pause the pool occupies one of those four slots for a third of the
+/// time.
 const REST: u32 = 2;
 
-/// How often to look for holders that have died, because the Engine was restarted for instance. Usually a container
-/// that asks for a namespace notices earlier.
+/// How often to check whether a namespace's container has died, for example in a restart of the Engine. Usually this is
+/// noticed earlier, when a step asks for the namespace.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
-/// The delay before the first retry when the Engine fails to create a holder. It doubles up to the maximum.
+/// The delay before the first retry when the Engine fails to create a namespace's container. It doubles up to the
+/// maximum.
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
@@ -29,8 +31,8 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const END_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(500)];
 
 impl Namespaces {
-    /// Makes sure that one namespace exists, either adopted or new. This shows that containers with a supervisor work
-    /// here.
+    /// Takes over or creates the pool's first namespace. This also tests whether containers with a supervisor work on
+    /// this Engine.
     pub(crate) async fn first(&self) -> Result<(), EngineError> {
         let Some(duty) = self.supervisors.duty() else { return Ok(()) };
         let records = duty.dir.join("net");
@@ -120,7 +122,8 @@ impl Namespaces {
         };
         let made = self.containers.make(&duty.worker, number).await?;
         let id = made.id.clone();
-        // Without its record, the namespace is still usable until this worker stops. It is replaced after a restart.
+        // Record on disk that the namespace is empty. If that fails, the namespace is still usable until this worker
+        // stops, and is replaced after a restart.
         if let Err(error) = blocking(move || record::write(&records, number, &id, None)).await {
             tracing::warn!(number, %error, "the record of a network namespace could not be written");
         }
@@ -138,13 +141,14 @@ impl Namespaces {
         };
         if let Some(records) = records {
             let erased = blocking(move || record::erase(&records, number)).await;
-            // A leftover record is harmless: it names a container that is gone, and its number is never reused.
+            // Only log a failure to delete the namespace's record. A leftover record is harmless, because its container
+            // is gone and its number is never reused.
             let _ = erased.inspect_err(|error| tracing::debug!(number, %error, "a record could not be removed"));
         }
         Ok(())
     }
 
-    /// Adopts all namespaces of earlier incarnations.
+    /// Adopts all namespaces of this worker's earlier processes.
     async fn adopt_all(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
         let found = self.containers.list(&duty.worker).await?;
         let new = found.into_iter().filter(|found| !self.state().holders.contains_key(&found.number));
@@ -212,8 +216,8 @@ impl Namespaces {
         let _ = erased.inspect_err(|error| tracing::debug!(%error, "the records of namespaces could not be removed"));
     }
 
-    /// Removes every holder. A healthy Engine can fail at that: Docker 20.10 answers 500 if a container ends just
-    /// before it is killed, and the holders have been told to end.
+    /// Removes the containers of all pooled namespaces, with retries. These containers have been told to exit, and
+    /// Docker 20.10 responds with status 500 if a container exits just before it is killed.
     async fn remove_all(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
         for pause in END_PAUSES {
             match self.remove_listed(duty).await {
@@ -227,7 +231,8 @@ impl Namespaces {
         self.remove_listed(duty).await
     }
 
-    /// Removes the holders that the Engine lists, also those that could not be removed earlier.
+    /// Removes all of this worker's namespace containers that the Engine lists, including any whose removal failed
+    /// earlier.
     async fn remove_listed(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
         let found = self.containers.list(&duty.worker).await?;
         let names: Vec<String> = found.iter().map(|found| name(&duty.worker, found.number)).collect();
@@ -235,7 +240,7 @@ impl Namespaces {
             return join_all(names.iter().map(|name| self.containers.remove(name))).await.into_iter().collect();
         }
         for name in &names {
-            // Stop at the first error. An unresponsive Engine would otherwise cost one timeout for each holder.
+            // Stop at the first error. An unresponsive Engine would otherwise cost one timeout for each container.
             self.containers.remove(name).await?;
         }
         Ok(())

@@ -20,11 +20,11 @@ use crate::api::{Api, errors};
 use crate::containers::layer_of;
 use crate::supervised::Supervisors;
 
-/// The storage driver in whose layers a file named `.wh.…` can come only from a step. Other drivers use such files on
-/// disk to mark deletions.
+/// The storage driver that never creates files named `.wh.…` in a layer's directory, so any such file was written by a
+/// step. Other drivers use such files to mark deletions.
 const PLAIN_LAYERS: &str = "overlay2";
 
-/// What is known of a container that can be committed.
+/// The result of checking a container before a commit, if the check has passed.
 pub(super) struct Checked {
     /// A message for the user, if there is anything to report.
     pub(super) note: Option<String>,
@@ -59,7 +59,8 @@ fn plain_layer(inspected: &ContainerInspectResponse) -> Option<PathBuf> {
     (driver.name == PLAIN_LAYERS).then(|| layer_of(inspected)).flatten()
 }
 
-/// Searches the layer. Nothing runs in the container that could change it meanwhile.
+/// Scans a container's writable layer for reserved file names, and measures its size. No process in the container can
+/// change the layer during the scan.
 fn search(layer: &Path) -> io::Result<Contents> {
     let mut contents = Contents::default();
     walk(layer, |path, entry, kind| -> io::Result<()> {

@@ -1,4 +1,5 @@
-//! The commit call. The new image gets the configuration of the container's own image, not the step's.
+//! Calls the Engine's commit API. The new image keeps the configuration of the image from which the container was
+//! created, without the step's own settings.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -9,11 +10,11 @@ use longshore_engine::EngineError;
 
 use crate::api::Api;
 
-/// What the Engine gives a process whose image sets no PATH.
+/// The `PATH` that the Engine gives a process whose image sets none.
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Commits a container, and returns the new image's id. `container` is the configuration that it was created with, and
-/// `image` that of its image.
+/// Commits a container, and returns the new image's id. `container` is the configuration that the container was created
+/// with, and `image` is the configuration of the container's image.
 pub(super) async fn commit(
     api: &Api,
     name: &str,
@@ -31,10 +32,10 @@ pub(super) async fn commit(
     api.limited("commit", limit, call).await.map(|made| made.id)
 }
 
-/// The configuration that restores the image's own one in a commit.
+/// Builds the configuration to send with a commit, so that the new image has the same settings as the original image.
 ///
-/// The Engine merges it with what the *container* was created with: an empty field takes the container's value, and
-/// maps and environments are combined. So every field is set explicitly.
+/// The Engine merges this configuration with the one that the *container* was created with: an empty field takes the
+/// container's value, and maps and environments are combined. So every field is set explicitly.
 fn restored(image: ImageConfig, container: &ContainerConfig) -> ContainerConfig {
     let own = |image: Option<String>, container: Option<&String>, neutral: &str| {
         let image = image.filter(|value| !value.is_empty());

@@ -1,9 +1,9 @@
 //! Makes a snapshot with one layer: the container's whole tree, instead of one more layer on those of its image.
 //!
-//! overlay2 stops at 125 layers, so a chain of commits is flattened before that: `export → sieve → import`, one stream
-//! in constant memory, which uses no disk but the Engine's. Then a container of the imported image, which never starts,
-//! is committed: a commit can set all of an image's configuration, and an import cannot
-//! (`docs/internals/decisions/snapshots.md`).
+//! overlay2 stops at 125 layers, so a chain of commits is flattened before it reaches that limit. The container is
+//! exported, filtered and imported in one stream, which needs constant memory and only the Engine's disk. Then a
+//! container is created from the imported image and committed without being started. This is needed because a commit
+//! can set all of an image's configuration, and an import cannot (`docs/internals/decisions/snapshots.md`).
 
 use std::io;
 use std::path::PathBuf;
@@ -28,8 +28,8 @@ use super::{config, listing, time_limit};
 use crate::api::{Api, QUESTION, errors};
 use crate::containers::{self, layer_of, names_of};
 
-/// The most layers of a snapshot. overlay2 allows 125, other drivers no less, and a user's image that is built on a
-/// snapshot needs some.
+/// The maximum number of layers in a snapshot. overlay2 allows 125, and other drivers at least as many. The remaining
+/// layers are left for users who build an image on top of a snapshot.
 const LAYERS_MAX: usize = 100;
 
 /// An import needs an eighth more space than the files themselves, for directories and the Engine's file list.
@@ -73,13 +73,15 @@ impl Snapshots {
         made
     }
 
-    /// Removes the container, and the imported image's name. The image stays as long as the snapshot, as its parent.
+    /// Removes the temporary container, and untags the imported image. That image is the snapshot's parent, so the
+    /// Engine keeps it as long as the snapshot exists.
     async fn remove_names(&self, names: &Names) -> Result<(), EngineError> {
         containers::remove(&self.api, &names.container).await?;
         self.remove_image(&names.image()).await
     }
 
-    /// Removes what this worker left when it was killed while it flattened or synced a snapshot.
+    /// Removes the temporary containers and images that remain if this worker was killed while flattening or syncing a
+    /// snapshot.
     pub(crate) async fn remove_unfinished(&self, worker: &WorkerId) -> Result<(), EngineError> {
         let own = format!("longshore.{worker}.");
         let prefixes = [prefix(worker), format!("{own}sync.")];
@@ -117,7 +119,8 @@ impl Names {
         format!("{}:{}", self.repository, self.tag)
     }
 
-    /// Creates a container that is only committed. It has a command because the Engine asks for one.
+    /// Creates a container that will be committed without ever being started. It has a command only because the Engine
+    /// requires one.
     async fn create(&self, api: &Api) -> Result<(), EngineError> {
         let body = ContainerCreateBody {
             image: Some(self.image()),
@@ -138,7 +141,7 @@ fn repository(worker: &WorkerId) -> String {
     format!("longshore-flat/{}", worker.as_str().to_ascii_lowercase())
 }
 
-/// All files of a container.
+/// The total size of a container's files, and the container's creation time.
 struct Tree {
     bytes: Option<u64>,
     /// When the container was created, in seconds since the Unix epoch.
@@ -162,15 +165,16 @@ async fn check_room(api: &Api, container: &ContainerName, free: Option<u64>) -> 
     Ok(Tree { bytes, created: created(api, inspected.id.as_deref().unwrap_or(container.as_str())).await? })
 }
 
-/// How much is free where the container's files are. `None` if that cannot be seen from here: the Engine is on another
-/// host, or in another mount namespace.
+/// The free space on the disk that holds the container's files. Returns `None` if the Engine is on another host or in
+/// another mount namespace.
 async fn free_bytes(layer: Option<PathBuf>) -> Option<u64> {
     let layer = layer?;
     let stat = blocking(move || rustix::fs::statvfs(&layer)).await.ok()?;
     Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Returns the container's creation time. A listing has the time as a number, but an inspection only as text.
+/// Returns the container's creation time. This uses Docker's list call, which returns the time as a number, whereas the
+/// inspect call returns only text.
 async fn created(api: &Api, id: &str) -> Result<u64, EngineError> {
     let found = api.list_containers(Some(("id", id))).await?;
     let created = found.into_iter().next().and_then(|container| container.created);
@@ -256,8 +260,9 @@ impl<F: FnMut(Entry<'_>) -> bool> Export<F> {
     }
 }
 
-/// Whether the Engine made this entry when it created the container, as a mount point. A commit does not have such
-/// files. Files that an image or a step put at the same paths have other metadata, or are older than the container.
+/// Whether a tar entry is a mount point that the Engine added when it created the container. An ordinary commit leaves
+/// such files out. A file that an image or a step put at the same path is told apart by its metadata, or by being older
+/// than the container.
 fn is_engines_own(entry: &Entry<'_>, created: u64) -> bool {
     let form = match entry.path {
         b".dockerenv" | b"dev/console" | b"etc/hostname" | b"etc/hosts" | b"etc/resolv.conf" => {

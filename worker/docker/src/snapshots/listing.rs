@@ -25,17 +25,18 @@ const LISTING: Duration = Duration::from_mins(5);
 /// happens to half of all listings when 20 images a second are removed.
 const LISTING_TRIES: u32 = 10;
 
-/// The events that change an image's names. A commit with a name is a `tag`.
+/// The Docker events that change an image's names. A commit that names its image produces a `tag` event.
 const ACTIONS: [&str; 4] = ["tag", "untag", "delete", "load"];
 
 /// The most events that are handled in one batch. It is enough for the removal of a whole chain of snapshots.
 const EVENTS_MAX: usize = 64;
 
-/// How long before the listing the requested events begin, because the clocks of the worker and the Engine can differ.
-/// Repeated events change nothing.
+/// Events are requested from this long before the listing of images, because the clocks of the worker and the Engine
+/// can differ. Handling an event twice is harmless.
 const CLOCKS_APART: Duration = Duration::from_secs(2);
 
-/// How long the Engine's events are followed before a new listing is needed. A TCP connection can die without any sign.
+/// How long the Engine's events are followed before a new listing is made. The time is limited because a TCP connection
+/// can die without any sign.
 const WATCH: Duration = Duration::from_hours(1);
 
 type Events = BoxStream<'static, Vec<Result<EventMessage, ClientError>>>;
@@ -115,8 +116,8 @@ async fn follow(
     let mut over = pin!(tokio::time::sleep(WATCH));
     loop {
         for id in std::mem::take(&mut ids) {
-            // In older Engines an `untag` names the image and not the tag. So the image's present names are looked up,
-            // which are right however old the event is.
+            // Look up the image's current names, because the `untag` event of older Engines does not say which tag was
+            // removed. The current names are correct however old the event is.
             let image = api.inspect_image(&id).await?;
             for change in names.update(&id, image) {
                 if changes.send(change).await.is_err() {

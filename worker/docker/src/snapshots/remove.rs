@@ -20,8 +20,8 @@ use crate::api::{Api, errors};
 /// The timeout for removing an image, which includes deleting its layers from the disk.
 const REMOVE: Duration = Duration::from_mins(2);
 
-/// The repository of removed snapshots that a container still uses. No snapshot has such a name, so nobody finds them
-/// but [`Snapshots::remove_unused`].
+/// The repository to which a removed snapshot is renamed while a container still uses it. Only
+/// [`Snapshots::remove_unused`] looks for images in this repository.
 const REMOVED: &str = "longshore-removed";
 
 /// How many times to try renaming a snapshot that is in use. A concurrent removal of a container can delete the
@@ -29,12 +29,12 @@ const REMOVED: &str = "longshore-removed";
 /// this many times in a row.
 const RENAME_TRIES: u32 = 5;
 
-/// How often the Engine is asked for removed snapshots that this process does not know. Such snapshots belong to
-/// another worker, which also asks. A listing of 400 images took a busy Engine 0.3 s, so it is not made for each
-/// removed container.
+/// How often to list the snapshots that are waiting to be deleted, in order to find those that another worker has
+/// marked. That worker tries to delete them too. Listing 400 images took a busy Engine 0.3 s, which is too slow to
+/// repeat for each removed container.
 const LIST_EVERY: Duration = Duration::from_mins(1);
 
-/// The snapshots of an Engine. Clones share what is known of the removed ones.
+/// Manages the snapshots of an Engine. Clones share the list of snapshots that are waiting to be deleted.
 #[derive(Clone)]
 pub(crate) struct Snapshots {
     pub(super) api: Api,
@@ -44,7 +44,7 @@ pub(crate) struct Snapshots {
     removed: Arc<Mutex<Removed>>,
 }
 
-/// Removed snapshots that were still in use when they were last tried.
+/// Tracks removed snapshots whose images could not be deleted yet, because they were still in use.
 #[derive(Default)]
 pub(super) struct Removed {
     pub(super) names: BTreeSet<String>,
@@ -52,9 +52,9 @@ pub(super) struct Removed {
     /// abandoned.
     pub(super) open_drafts: BTreeSet<String>,
     listed: Option<Instant>,
-    /// For each retired (stopped but kept) container, the name that its image gets when the snapshot is removed.
-    /// Deleting that image is not attempted while the container exists, which may be an hour, because the attempts
-    /// would cost every step an API call.
+    /// Maps each stopped container that is kept for debugging to the name that its image would have in the `REMOVED`
+    /// repository. The worker does not try to delete that image while the container exists, which may be for an hour.
+    /// Each try would fail, and cost a step an API call.
     held: BTreeMap<ContainerName, String>,
 }
 
@@ -63,7 +63,7 @@ impl Removed {
         self.names.iter().filter(|name| self.held.values().all(|held| held != *name)).cloned().collect()
     }
 
-    /// Whether to ask the Engine now. Only one caller gets `true`.
+    /// Whether it is time to list the images that are waiting to be deleted. Only one caller gets `true`.
     fn is_listing_due(&mut self) -> bool {
         let due = self.listed.is_none_or(|listed| listed.elapsed() >= LIST_EVERY);
         if due {
@@ -120,7 +120,7 @@ impl Snapshots {
         }
     }
 
-    /// Gives an image the name by which it is removed after its last container.
+    /// Tags an image in the `REMOVED` repository, which marks it for deletion once no container uses it.
     async fn name_removed(&self, image_id: &str) -> Result<(), EngineError> {
         let name = format!("{REMOVED}:{}", image_id.trim_start_matches("sha256:"));
         match self.api.tag_image(image_id, &name).await {
@@ -181,12 +181,13 @@ impl Snapshots {
         }
     }
 
-    /// Removes a name, and the image if it has no other, with its unnamed parents. `Ok` also if there is none.
+    /// Untags an image. If that was the image's last name, the image and its unnamed parents are deleted. Also succeeds
+    /// if there is no such image.
     pub(super) async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
         let deleted = self.delete(name).await?;
-        // The containerd store reports an image as deleted, but keeps it forever if another one was made from it. The
-        // image can still be removed by its id, because the derived image has all of its layers. Other stores have
-        // really deleted it.
+        // Delete the image again by its id. If another image was derived from it, the containerd store reports it as
+        // deleted but keeps it forever. Deleting it is safe, because the derived image has all of its layers. In other
+        // stores the image is already gone.
         match deleted.into_iter().find_map(|item| item.deleted) {
             Some(id) => self.remove_if_unnamed(&id).await,
             None => Ok(()),

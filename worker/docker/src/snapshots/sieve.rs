@@ -1,7 +1,7 @@
 //! Removes entries from a tar stream, and leaves every other byte as it is.
 //!
 //! Nothing is parsed and written again, so unknown parts (extended attributes, sparse files, another writer's records)
-//! stay as they are. It keeps only one header and the records before it.
+//! stay as they are. The filter buffers only one header and the extended records before that header.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -30,7 +30,7 @@ pub(super) struct Entry<'a> {
     pub(super) mtime: u64,
 }
 
-/// Why this is not a tar.
+/// The reason why the input is not a valid tar.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SieveError {
     #[error("a header's number cannot be read")]
@@ -46,11 +46,11 @@ pub(super) enum SieveError {
 enum At {
     /// A header, with the bytes of it that have arrived so far.
     Header(BytesMut),
-    /// This many bytes of an entry that is kept.
+    /// Inside an entry that is kept, with this many bytes remaining.
     Kept(u64),
-    /// This many bytes of an entry that is removed.
+    /// Inside an entry that is removed, with this many bytes remaining.
     Removed(u64),
-    /// This many bytes of records for the next header.
+    /// Inside the extended records that describe the next entry, with this many bytes remaining.
     Records(u64),
 }
 
@@ -61,7 +61,7 @@ pub(super) struct Sieve<F> {
     at: At,
     /// Extended records and their headers, buffered until the entry that they describe arrives.
     pending: BytesMut,
-    /// Where the last records begin in `pending`.
+    /// The offset in `pending` at which the records of the latest extended header begin.
     records_from: usize,
     size: Option<u64>,
     named: bool,
@@ -215,7 +215,8 @@ fn decimal(digits: &[u8]) -> Result<u64, SieveError> {
     sane(value.ok_or(SieveError::Number)?)
 }
 
-/// A number: octal digits, or big-endian bytes after a marker (GNU's form for large numbers).
+/// Parses a numeric field of a tar header. The field has octal digits, or a marker followed by big-endian bytes (GNU's
+/// encoding of large numbers).
 fn number(field: &[u8]) -> Result<u64, SieveError> {
     if field[0] & 0x80 != 0 {
         let fits = field[0] == 0x80 && field[1..field.len().saturating_sub(8).max(1)].iter().all(|byte| *byte == 0);

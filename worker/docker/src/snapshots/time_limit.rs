@@ -1,5 +1,5 @@
-//! How long the Engine may take to write a snapshot. The limit grows with the snapshot's size, at the speed that this
-//! Engine has shown: the containerd store compresses each layer, and overlay2 does not.
+//! How long the Engine may take to write a snapshot. The limit grows with the snapshot's size, and is based on this
+//! Engine's measured speed. Speeds differ because the containerd store compresses each layer, and overlay2 does not.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +14,15 @@ pub(super) const AT_LEAST: Duration = Duration::from_mins(10);
 /// several times slower than was measured.
 const MARGIN: u32 = 10;
 
-/// The time per megabyte that is assumed until a large snapshot has been measured. Both stores are faster on the
-/// reference machine.
+/// The time per megabyte that is assumed until a large snapshot has been measured. Both overlay2 and the containerd
+/// store are faster on the reference machine.
 const PER_MB_UNMEASURED: Duration = Duration::from_millis(50);
 
 /// The smallest snapshot that is used to measure the speed. The time for a smaller snapshot says little about it.
 const MEASURED_MB_MIN: u32 = 100;
 
-/// The average time for a megabyte of a snapshot. Clones share it.
+/// Computes time limits from the average time that the Engine takes to write a megabyte of a snapshot. Clones share the
+/// average.
 #[derive(Clone, Default)]
 pub(super) struct TimeLimit {
     per_mb: Arc<Mutex<Option<Duration>>>,

@@ -1,5 +1,6 @@
-//! When snapshots were last used (P27). The Engine notes when an image was last tagged. That
-//! time stands for its use: it survives a worker, and all workers of the Engine see it.
+//! Tracks when snapshots were last used (P27), by tagging them again when they are used. The Engine stores the time at
+//! which an image was last tagged. That time survives a restart of the worker, and is visible to all workers of the
+//! Engine.
 
 use bollard::models::ImageInspect;
 use longshore_engine::EngineError;

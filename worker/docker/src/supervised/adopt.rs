@@ -21,9 +21,9 @@ use crate::containers::OOM_SCORE_OF_STEPS;
 impl Supervisors {
     /// Takes over a step's container. `have` is how much of its command's output is on the worker's disk.
     pub(crate) async fn adopt(&self, container: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
-        // Wait until the Engine's setup has finished. Until the execution mode is known, the worker is still removing
-        // the unfinished snapshots of its previous process. A commit of this container could be mistaken for one of
-        // them.
+        // Wait until the Engine's setup has finished, which is when `exec_mode` returns. The setup removes the
+        // unfinished snapshots of the worker's previous process, and could mistake a commit of this container for one
+        // of them.
         self.exec_mode().await;
         let begun = self.begun()?;
         let name = container.as_str();
@@ -42,15 +42,16 @@ impl Supervisors {
             if host.runtime.as_deref() != Some(runtime) {
                 return Err(broken(name, &format!("it does not run under {runtime}")));
             }
-            // Refuse a container whose key file still exists. The worker's previous process may have died before it had
-            // checked the supervisor's probe files and deleted the key file.
+            // Refuse a container whose key file still exists, because its creation was interrupted. The worker deletes
+            // that file only after checking that the Engine can see the files that the supervisor writes.
             if begun.files.dir(name).join(KEY_FILE).exists() {
                 return Err(broken(name, "it was not created to the end"));
             }
             resources = runtime::inner(resources);
         } else if host.oom_score_adj == Some(OOM_SCORE_OF_STEPS) {
-            // Only `runtime::apply` gives a supervisor's container this OOM score. Under such a runtime, all of the
-            // step's processes share the container's pid on the host, so the pid cannot identify the supervisor.
+            // Refuse a container that runs under an alternative runtime such as gVisor, which shows in the OOM score
+            // that only `runtime::apply` sets. All processes of such a container share one pid on the host, so this
+            // worker could not authenticate the supervisor by its pid.
             return Err(broken(name, "it runs under another runtime than this worker's"));
         }
         let (connected, adopted) = self.take_over(begun, name, have).await?;
@@ -60,15 +61,15 @@ impl Supervisors {
         Ok(adopted)
     }
 
-    /// Takes over a container of Longshore's own, in which no command ever runs.
+    /// Reconnects to the supervisor of one of Longshore's helper containers, in which no command ever runs.
     pub(crate) async fn resume(&self, name: &str) -> Result<(), EngineError> {
         let begun = self.begun()?;
         let (supervised, adopted) = self.take_over(begun, name, Offsets::default()).await?;
         if !matches!(adopted, Adopted::Idle) {
             return Err(broken(name, "a command was started in it"));
         }
-        // The worker's previous process found out whether the Engine can set OOM scores. Read the result from the
-        // container, because no failed start will reveal it now.
+        // Learn from the existing container's settings whether the Engine can lower OOM scores. The worker normally
+        // learns that from a failed start, but it starts no container here.
         let host = self.api.inspect(name).await?.host_config.unwrap_or_default();
         if host.oom_score_adj != Some(OOM_SCORE_ADJ) {
             self.leave_oom_score();
@@ -78,7 +79,7 @@ impl Supervisors {
     }
 
     async fn take_over(&self, begun: &Begun, name: &str, have: Offsets) -> Result<(Supervised, Adopted), EngineError> {
-        // Closes an earlier connection of this process.
+        // Close any connection that this process already has to the container's supervisor.
         self.containers().remove(name);
         let listener = begun.listen(name, Files::listen).await?;
         let (answer, adopted) = oneshot::channel();
@@ -88,7 +89,7 @@ impl Supervisors {
     }
 }
 
-/// Whether a container has a supervisor of this worker: its mounts show it.
+/// Whether a container's mounts show that it runs a supervisor of this worker.
 fn has_supervisor(begun: &Begun, name: &str, mounts: &[MountPoint]) -> bool {
     let dir = begun.files.dir(name).display().to_string();
     mounts

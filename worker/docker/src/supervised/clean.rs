@@ -18,8 +18,8 @@ use super::supervisors::{Supervised, Supervisors};
 /// `rm -r`.
 const CLEAN: Duration = Duration::from_mins(2);
 
-/// The most socket paths that are sent to the supervisor. This many fit into a frame. If there are more, the supervisor
-/// searches for them itself.
+/// The maximum number of leftover Unix sockets that the worker lists for the supervisor to delete. This many paths fit
+/// into one frame. If there are more sockets, the supervisor searches for them itself.
 const SOCKETS_MAX: usize = 500;
 
 impl Supervisors {
@@ -46,8 +46,8 @@ impl Supervised {
     }
 }
 
-/// The sockets in a container's own layer, by their paths in the container. After an error (the layer cannot be read
-/// from here) the supervisor must search its whole root for them.
+/// Lists the Unix socket files in a container's writable layer, by their paths in the container. Fails if the worker
+/// cannot read the layer. The supervisor must then search the container's whole file system instead.
 ///
 /// Nothing runs in the container that could change the layer meanwhile, and links are not followed. The supervisor
 /// checks each path before it removes anything.

@@ -18,11 +18,12 @@ use super::supervisors::{ImageDefaults, Supervisors};
 use crate::api::ProxyEnvironment;
 use crate::{containers, outputs};
 
-/// The timeout for starting a command. A start takes less than a millisecond. A program on a slow disk takes as long as
-/// that disk.
+/// The timeout for starting a command. A start normally takes less than a millisecond, but loading the program from a
+/// slow disk can take much longer.
 const START: Duration = Duration::from_mins(2);
 
-/// How long killed processes may take to end, as when the Engine kills them.
+/// How long processes may take to end after the supervisor has killed them. The same timeout applies when the Engine
+/// kills a container.
 const KILLED: Duration = Duration::from_secs(30);
 
 impl Commands for Supervisors {
@@ -102,7 +103,7 @@ impl Supervisors {
         Ok(sockets.map(|socket| Ok(Box::new(socket?) as _)).boxed())
     }
 
-    /// Whether a command runs. `None`: the container has no supervisor.
+    /// Whether a command is running in the container. Returns `None` if the container has no supervisor.
     pub(crate) async fn is_running(&self, container: &ContainerName) -> Option<Result<bool, EngineError>> {
         let supervised = self.find(container.as_str())?;
         Some(supervised.link.call(Request::IsRunning).await)

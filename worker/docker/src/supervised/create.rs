@@ -41,8 +41,9 @@ impl Supervisors {
         let image = ImageDefaults::of(image).without_caches(body.host_config.as_ref());
         // The future is boxed because it holds three large request bodies.
         match Box::pin(self.create_once(name, body.clone(), image.clone(), resources)).await {
-            // Retry without IPv6 if the kernel lacks it. The first container that a worker starts reveals that. It can
-            // be a step's container, if the worker has adopted its network namespaces.
+            // Retry without IPv6 if the kernel lacks it. The worker finds that out when it starts its first container.
+            // That container can belong to a step, if the pooled network namespaces were taken over from an earlier
+            // process.
             Err(error) if self.ipv6.give_up(&error, &mut body) => {
                 tracing::debug!(%error, "the kernel has no IPv6: containers do without it");
                 Box::pin(self.create_once(name, body, image, resources)).await
@@ -112,8 +113,8 @@ impl Supervisors {
         Ok(connected)
     }
 
-    /// Begins to talk to the supervisor of a running container. `opening` gets its first answer. The caller fills in
-    /// the image and the limits.
+    /// Opens the link to the supervisor of a running container. The result of the first handshake is sent through
+    /// `opening`. The caller must fill in the image and the limits of the returned value.
     pub(super) async fn connect(
         &self,
         begun: &Begun,
@@ -162,7 +163,7 @@ impl Begun {
         Door::new(listener, self.files.key(container).map_or(Proof::Process(pid), Proof::Key))
     }
 
-    /// Listens in a container's directory.
+    /// Listens on a Unix socket in the directory that is mounted into a container.
     pub(super) async fn listen(
         &self,
         container: &str,
@@ -184,11 +185,12 @@ fn add_supervisor(
     orphan: Duration,
 ) {
     let mut argv = ["supervisor", "sock"].map(|file| format!("{MOUNTED_AT}/{file}")).to_vec();
-    // P17: the orphan timeout is an argument, so that it applies even if the worker is killed before the supervisor has
-    // connected.
+    // P17: pass the time after which a supervisor without a worker exits as a command-line argument. The timeout then
+    // applies even if the worker is killed before the supervisor has connected.
     argv.push(orphan.as_millis().to_string());
     body.entrypoint = Some(argv);
-    // Set the user only if the image has another user, because snapshots inherit this setting.
+    // Run the supervisor as root. Set the user explicitly only if the image's user is not root, because snapshots
+    // inherit this setting.
     body.user = image.user.as_deref().filter(|user| !matches!(*user, "0" | "root")).map(|_| "0".to_owned());
     body.working_dir = image.workdir.as_deref().filter(|dir| *dir != "/").map(|_| "/".to_owned());
     let host = body.host_config.get_or_insert_with(HostConfig::default);

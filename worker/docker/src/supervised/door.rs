@@ -11,8 +11,8 @@ use longshore_supervisor::wire::KEY_BYTES;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{UnixListener, UnixStream};
 
-/// The most connections that may be waiting to send their key. Beyond that the oldest is closed, because a real
-/// supervisor sends its key at once.
+/// The maximum number of connections that have not sent their authentication key yet. If there are more, the oldest is
+/// closed, because a real supervisor sends its key at once.
 const WAITING_MAX: usize = 16;
 
 /// How a supervisor is authenticated.

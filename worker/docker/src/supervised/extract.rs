@@ -1,4 +1,4 @@
-//! Takes a tar from a container's supervisor, through a connection of its own.
+//! Receives a tar of a container's files from its supervisor, over a separate connection.
 
 use std::io;
 use std::time::Duration;

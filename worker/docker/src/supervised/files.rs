@@ -30,8 +30,8 @@ use uuid::Uuid;
 /// The supervisor's static binary for this machine's architecture, built by `build.rs`.
 static BINARY: &[u8] = include_bytes!(env!("LONGSHORE_SUPERVISOR"));
 
-/// The binary's file name, with a hash of its content. `build.rs` computes that too: reading the whole binary at each
-/// start would keep a megabyte of an idle worker's memory.
+/// The binary's file name, which contains a hash of its content. `build.rs` computes the hash, because reading the
+/// whole binary at startup would add a megabyte to an idle worker's memory use.
 const NAME: &str = env!("LONGSHORE_SUPERVISOR_NAME");
 
 /// The static binary of the [viewer](super::viewer), also built by `build.rs`.
@@ -71,12 +71,13 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Unpacks the binary unless it is there. Does blocking I/O.
+    /// Writes the embedded supervisor binary to `dir`, unless it is already there. Does blocking I/O.
     pub(super) fn unpack(dir: &Path) -> io::Result<Self> {
         let containers = dir.join("c");
         fs::create_dir_all(&containers)?;
         fs::set_permissions(&containers, Permissions::from_mode(ALL))?;
-        // The name contains a hash, so a worker of another version does not change what this one's containers run.
+        // The file name contains a hash of the binary, so that workers of different versions do not overwrite each
+        // other's supervisor.
         let binary = dir.join(NAME);
         let whole =
             |found: fs::Metadata| found.len() == BINARY.len() as u64 && found.permissions().mode() & 0o555 == 0o555;
@@ -118,7 +119,8 @@ impl Files {
         Ok(Self { ca_bundles: &[OPERATOR_CA_FILE, HOST_CA_FILE], ..self })
     }
 
-    /// The binary and the CA certificates, by their names in a container. `None` without certificates.
+    /// The supervisor binary and the CA certificate files, each as its name in a container and its path on the host.
+    /// Returns `None` if the operator has configured no certificates.
     pub(super) fn of_trust_wrapper(&self) -> Option<Vec<(&'static str, PathBuf)>> {
         let bundles = self.ca_bundles.iter().map(|name| (*name, self.containers.with_file_name(name)));
         (!self.ca_bundles.is_empty()).then(|| bundles.chain([("supervisor", self.binary.clone())]).collect())
@@ -143,7 +145,8 @@ impl Files {
         self.containers.join(short(container))
     }
 
-    /// Makes a container's directory. An older container of this name keeps its files. Does blocking I/O.
+    /// Makes a container's directory. If the directory already exists for a container of the same name, its files are
+    /// left untouched. Does blocking I/O.
     pub(super) fn make_dir(&self, container: &str) -> io::Result<()> {
         let dir = self.dir(container);
         fs::create_dir_all(&dir)?;
@@ -172,8 +175,8 @@ impl Files {
         self.listen(container)
     }
 
-    /// Puts the viewer's binary into its container's directory, and listens there. A worker has one viewer. Does
-    /// blocking I/O.
+    /// Installs the binary of the viewer, the worker's one helper for reading the Engine's layers. The binary goes into
+    /// the directory of the viewer's container, where this also listens on a socket. Does blocking I/O.
     pub(super) fn install_viewer(&self, container: &str) -> io::Result<UnixListener> {
         self.make_dir(container)?;
         let dir = self.dir(container);
@@ -186,7 +189,7 @@ impl Files {
         self.bind(container, "sock")
     }
 
-    /// Listens in a container's directory for the files that are extracted. Does blocking I/O.
+    /// Listens on the socket through which a container's supervisor sends extracted files. Does blocking I/O.
     pub(super) fn listen_for_files(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, EXTRACT_SOCKET)
     }

@@ -1,5 +1,5 @@
-//! Streams a tar to a container's supervisor, which unpacks it. The Engine's own call would leave the mount point of
-//! the supervisor's directory among the container's files.
+//! Streams a tar to a container's supervisor, which unpacks it. Docker's upload API is avoided, because it would leave
+//! the mount point of the supervisor's directory among the container's files.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -46,12 +46,14 @@ async fn send(
     link.send(Request::Inject(Inject { target: target.to_owned(), user }, answer)).await?;
 
     let mut unpacked = pin!(link.answer(unpacked));
-    // An answer before the tar's end is a refusal. Then the rest is not read.
+    // If the supervisor responds before the whole tar has been sent, it has rejected the tar, so stop reading the
+    // input.
     let (early, read) = tokio::select! {
         early = &mut unpacked => (Some(early), Ok(())),
         read = feed(link, tar) => (None, read),
     };
-    // Always send the end, or the supervisor would wait for the rest. A tar without its end mark fails anyway.
+    // Send `InjectEnd` even after an error, or the supervisor would wait for more data. It cannot mistake a truncated
+    // tar for a complete one, because the end-of-archive marker is missing.
     link.send(Request::InjectEnd).await?;
     let unpacked = match early {
         Some(answer) => answer,
@@ -76,7 +78,7 @@ async fn feed(link: &Link, mut tar: impl AsyncRead + Unpin) -> Result<(), Unread
     loop {
         let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
         while chunk.len() < CHUNK_BYTES {
-            // Small reads are collected: a frame for each would cost more than its bytes.
+            // Combine small reads into one chunk, because sending a frame for each read would be mostly overhead.
             if tar.read_buf(&mut chunk).await.map_err(Unread::Input)? == 0 {
                 break;
             }

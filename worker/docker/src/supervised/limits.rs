@@ -16,7 +16,7 @@ const NO_LIMIT_BYTES: i64 = 1 << 60;
 /// limit to get the swap limit, so [`NO_LIMIT_BYTES`] here would turn swap off.
 const NO_LIMIT_WITH_SWAP_BYTES: i64 = 2 * NO_LIMIT_BYTES;
 
-/// This removes a CPU quota.
+/// The value that tells the Engine to remove a CPU quota.
 const NO_QUOTA: i64 = -1;
 
 impl Supervisors {
@@ -59,8 +59,9 @@ fn refused(error: EngineError, container: &ContainerName) -> EngineError {
 /// Returns the update that changes the limits `from` into the limits `to`.
 fn change(from: &Resources, to: &Resources) -> ContainerUpdateBody {
     let mut change = ContainerUpdateBody::default();
-    // A memory limit is sent even if it is unchanged. At each update systemd writes all limits that it knows, and runc
-    // 1.1 does not tell it of "no swap": the container would get all of the host's swap.
+    // A memory limit is sent even if it is unchanged. On each update, systemd rewrites all limits that it knows about,
+    // and runc 1.1 does not tell systemd that swap is disabled. So the container would otherwise get all of the host's
+    // swap.
     if from.memory_bytes.is_some() || to.memory_bytes.is_some() {
         let memory = to.memory_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         change.memory = Some(memory.unwrap_or(NO_LIMIT_BYTES));
@@ -82,7 +83,8 @@ pub(super) fn limits_of(host: &HostConfig) -> Resources {
     // 0 and -1 mean no limit.
     let positive = |value: Option<i64>| value.filter(|value| *value > 0);
     let quota = || Some(positive(host.cpu_quota)? as f64 / positive(host.cpu_period).unwrap_or(CPU_PERIOD_US) as f64);
-    // Older workers set `NanoCpus`, which is still reported when the limit is removed.
+    // Older workers limited CPUs with `NanoCpus`. Ignore that value if the quota has been removed, because the Engine
+    // keeps reporting it.
     let nanos =
         || positive(host.nano_cpus).filter(|_| host.cpu_quota != Some(NO_QUOTA)).map(|nanos| nanos as f64 / 1e9);
     Resources {

@@ -1,5 +1,6 @@
 //! Resets a container to the files of the parent step, so that the next step with the same parent can reuse it
-//! (`docs/internals/decisions/siblings.md`). Only the start of the [viewer](super::viewer) calls the Engine.
+//! (`docs/internals/decisions/siblings.md`). A reset makes no Docker API calls, except to start the
+//! [viewer](super::viewer), a helper container that reads layers.
 
 use std::fs;
 use std::io;
@@ -44,7 +45,7 @@ impl Supervisors {
         }
     }
 
-    /// Cleans a container, and undoes what was done to its files since its baseline.
+    /// Cleans a container, and restores its files to the state that `set_baseline` recorded.
     pub(crate) async fn reset(&self, container: &ContainerName) -> Result<Reset, EngineError> {
         let supervised = self.require(container).await?;
         let originals = self.begun()?.files.dir(container.as_str()).join(ORIGINALS_FILE);
@@ -55,7 +56,8 @@ impl Supervisors {
         }
     }
 
-    /// Waits for an answer from the supervisor of a clean container. Cleaning it again changes nothing.
+    /// Checks that the supervisor of an already cleaned container still responds. The check is another clean request,
+    /// which changes nothing.
     pub(crate) async fn ping(&self, container: &ContainerName) -> Result<(), EngineError> {
         self.require(container).await?.clean(Some(Vec::new()), Undo::default()).await.map(drop)
     }
@@ -66,7 +68,7 @@ impl Supervisors {
         self.viewer.want();
     }
 
-    /// Removes the viewer when the worker stops.
+    /// Removes the helper container that reads the Engine's layers. Called when the worker stops.
     pub(crate) async fn end_resets(&self) {
         if let Ok(begun) = self.begun() {
             self.viewer.end(&self.api, begun).await;
@@ -82,7 +84,7 @@ impl Supervisors {
         let upper = supervised.layer.clone();
         let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await.map_err(no_layers)?;
         let needs_viewer = begun.duty.uses_viewer && !overlay.is_rootless();
-        // The future is boxed because it is large, and most workers need no viewer.
+        // The future is boxed because it is large, and most workers need no helper container to read layers.
         let viewed = if needs_viewer {
             Some(Box::pin(self.viewer.claim(&self.api, begun, overlay.home())).await.map_err(no_layers)?)
         } else {
@@ -97,8 +99,8 @@ impl Supervisors {
     }
 }
 
-/// Converts an error from taking a baseline. A read error at this stage means that the worker cannot read the layers at
-/// all.
+/// Converts an error from recording a container's initial files. A read error at this stage means that the worker
+/// cannot read the layers at all.
 fn no_layers(error: impl Into<Unfit>) -> Failure {
     match error.into() {
         Unfit { obstacle: Obstacle::Unreadable, because } => Failure::Unfit(ContainerUse::NoLayers, because),
@@ -106,15 +108,15 @@ fn no_layers(error: impl Into<Unfit>) -> Failure {
     }
 }
 
-/// Undoes the changes to a container's files since its baseline, and verifies the result. After an error, the file
-/// `originals` is deleted together with the container.
+/// Undoes the changes to a container's files since `set_baseline` recorded them, and verifies the result. After an
+/// error, the file `originals` is deleted together with the container.
 async fn reset(supervised: &Supervised, originals: &Path) -> Result<Reset, Failure> {
     let no_baseline = || Failure::Unfit(ContainerUse::NoLayers, "it has no baseline".to_owned());
     let notes = supervised.baseline.as_ref().ok_or_else(no_baseline)?;
     let mut difference = clean_and_compare(supervised, notes, Undo::default(), originals.to_owned()).await?;
     if !difference.undo.is_empty() {
-        // A second comparison verifies the undo, whatever the supervisor's version, and records the files that the undo
-        // wrote.
+        // Undo the changes, and compare the files again. The second comparison verifies the result, whatever the
+        // supervisor's version, and records the files that were restored.
         difference = clean_and_compare(supervised, notes, difference.undo, originals.to_owned()).await?;
     }
     if difference.undo.is_empty() {

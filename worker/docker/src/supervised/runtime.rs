@@ -12,8 +12,8 @@ use longshore_supervisor::wire::PROBE_FILES;
 use super::errors::broken;
 use crate::api::{Api, QUESTION};
 
-/// gVisor covers an empty `/tmp` with a directory in memory, which no snapshot has. This mount point keeps `/tmp` from
-/// being empty.
+/// A mount point whose only purpose is to keep `/tmp` from being empty. gVisor would mount an in-memory file system
+/// over an empty `/tmp`, and snapshots would miss the files in it.
 const IN_TMP: &str = "/tmp/.longshore";
 
 /// The part of a container's process limit that is reserved for gVisor's own threads.
@@ -42,9 +42,9 @@ pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes:
     &PROBE_FILES
 }
 
-/// Computes the container's process limit from the step's `pids` limit. The runtime needs two tasks of the host for
-/// each process, and dies silently when it gets none. So the supervisor enforces the step's own limit, and the
-/// container's limit is only a backstop.
+/// Computes the container's process limit from the step's `pids` limit. The runtime needs two host tasks for each
+/// process in the container, and dies silently if it hits the container's limit. So the supervisor enforces the step's
+/// own limit, and the container's limit is only a backstop.
 pub(super) fn outer(resources: Resources) -> Resources {
     Resources { pids: resources.pids.map(|pids| pids.saturating_mul(2).saturating_add(OWN_PIDS)), ..resources }
 }

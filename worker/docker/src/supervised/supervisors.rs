@@ -35,7 +35,7 @@ pub(crate) struct Supervisors {
     begun: OnceLock<Begun>,
     /// Whether commands run with or without a supervisor. `None` until it is known whether supervisors work here.
     way: watch::Sender<Option<ExecMode>>,
-    /// Whether the execution mode in `way` was taken from an earlier worker's findings without a new test.
+    /// Whether the execution mode in `way` was taken from an earlier worker's saved test results, without a new test.
     is_assumed: AtomicBool,
     /// Whether containers can get an OOM score below 0. An Engine without `CAP_SYS_RESOURCE` (rootless, or in a
     /// container) cannot do that, and says only that the start failed.
@@ -57,11 +57,12 @@ pub(super) struct Supervised {
     pub(super) overlay: Option<Arc<Overlay>>,
     /// The container's current limits.
     pub(super) resources: Resources,
-    /// What the supervisor found when it searched the container's files. `None` once another command was started.
+    /// The result of the supervisor's last scan of the container's files, which is used to check a commit. It is
+    /// cleared when another command starts.
     pub(super) contents: Option<Contents>,
-    /// The files that a reset returns to.
+    /// The recorded state of the container's files, which a reset restores for the next step.
     pub(super) baseline: Option<Arc<Mutex<Notes>>>,
-    /// Locked while files are extracted: there is one socket for them.
+    /// Held while files are extracted, because all extractions from a container use the same socket.
     pub(super) extracting: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -72,7 +73,7 @@ pub(super) enum Notes {
     Viewed(Viewed),
 }
 
-/// What an image sets for commands.
+/// The defaults that an image's configuration sets for commands, such as their user and environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ImageDefaults {
     pub(super) env: Vec<(String, String)>,
@@ -129,7 +130,8 @@ impl Supervisors {
         }
     }
 
-    /// Says which of a container's layers is gone, if the worker sees them.
+    /// Returns the path of a layer of this container that is missing from the disk. Returns `None` if no layer is
+    /// missing, or if the worker cannot see the layers.
     pub(crate) async fn lost_layer(&self, container: &ContainerName) -> Option<String> {
         let overlay = self.find(container.as_str())?.overlay?;
         blocking(move || overlay.lost_layer().map(|layer| layer.display().to_string())).await
@@ -198,8 +200,8 @@ impl Supervisors {
     /// Drops the assumption that supervisors work, because a container did not start. Returns whether the execution
     /// mode will now be detected again.
     pub(crate) fn doubt(&self) -> bool {
-        // This runs under the channel's lock, so whoever sees that the assumption has ended also sees the mode as
-        // unknown.
+        // End the assumption that supervisors work and clear the execution mode under the same lock, so that other
+        // tasks see both changes together.
         let unless_known = |way: &mut Option<ExecMode>| self.end_assumption() && way.take().is_some();
         self.way.send_if_modified(unless_known) || self.way.borrow().is_none()
     }
@@ -212,7 +214,7 @@ impl Supervisors {
         self.lowers_oom_score.load(Ordering::Relaxed)
     }
 
-    /// Stops giving new containers a lowered OOM score. Returns whether they got one until now.
+    /// Stops giving new containers a lowered OOM score. Returns whether the lowering was still enabled.
     pub(crate) fn leave_oom_score(&self) -> bool {
         self.lowers_oom_score.swap(false, Ordering::Relaxed)
     }
@@ -245,8 +247,8 @@ impl Supervisors {
         }
     }
 
-    /// Tells a container's supervisor to end, and the container ends with it: the Engine then removes it in a sixth of
-    /// the time. Does nothing if there is no supervisor, or it is not connected.
+    /// Tells a container's supervisor to exit, which stops the container. The Engine removes a stopped container six
+    /// times as fast as a running one. Does nothing if no supervisor is connected.
     pub(crate) async fn end(&self, container: &str) {
         let Some(found) = self.find(container) else { return };
         match tokio::time::timeout(END, found.link.call(Request::End)).await {
@@ -267,7 +269,7 @@ impl Supervisors {
         }
     }
 
-    /// The directories that containers have now.
+    /// Lists the per-container directories that exist on the worker's disk.
     pub(crate) async fn directories(&self) -> Option<Directories> {
         let files = Arc::clone(&self.begun.get()?.files);
         let names = blocking({

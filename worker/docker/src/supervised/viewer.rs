@@ -32,8 +32,8 @@ const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
 /// swapping. A step is waiting meanwhile.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// The timeout for a response from the viewer. A comparison reads some MiB at most. A viewer that is silent for this
-/// long is frozen.
+/// The timeout for a response from the viewer container. Comparing a container's files reads a few MiB at most, so a
+/// viewer that is silent for this long is frozen.
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// The minimum time between a failed start of the viewer and the next try. An Engine that refuses a viewer is likely to
@@ -74,8 +74,8 @@ impl Viewer {
         self.is_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Returns a connection to the viewer for one container's baseline. Starts the viewer if it is not running.
-    /// `layers` is the directory with all layers.
+    /// Returns a connection to the viewer, through which the worker records and compares the files of one container.
+    /// Starts the viewer if it is not running. `layers` is the directory with all layers.
     pub(super) async fn claim(&self, api: &Api, begun: &Begun, layers: &Path) -> io::Result<Viewed> {
         if !self.is_wanted.load(Ordering::Relaxed) {
             return Err(io::Error::other("no sibling has needed a viewer of the layers yet"));
@@ -132,8 +132,8 @@ impl Running {
         let accept = async {
             loop {
                 let (stream, _) = self.listener.accept().await?;
-                // Check the peer, because every user may connect, and the data from a viewer is written into
-                // containers.
+                // Check that the peer is the viewer process. Any user can connect to this socket, and the data that
+                // arrives on it is written into containers.
                 if stream.peer_cred()?.pid() == Some(self.pid) {
                     return stream.into_std();
                 }
@@ -170,8 +170,8 @@ fn body(own: &Path, layers: &Path) -> ContainerCreateBody {
         source: Some(source.display().to_string()),
         target: Some(target.display().to_string()),
         read_only: Some(true),
-        // Mount the layers without their submounts. The roots of running containers are mounted below the layers. The
-        // viewer must not keep them busy.
+        // Mount the layers without their submounts. The submounts are the root file systems of running containers, and
+        // the viewer must not prevent them from being unmounted.
         bind_options: Some(MountBindOptions { non_recursive: Some(true), ..Default::default() }),
         ..Default::default()
     };

@@ -31,7 +31,8 @@ impl TrustWrapper {
         vec![format!("{MOUNTED_AT}/supervisor"), "trust-service".to_owned()]
     }
 
-    /// Mounts the files, and a directory in which the image's user can write the bundles.
+    /// Mounts the wrapper binary and the CA certificates, and a directory in which the image's user can write
+    /// certificate bundles.
     pub(crate) fn mount(&self, host: &mut HostConfig) {
         host.mounts.get_or_insert_default().extend(self.files.iter().map(|(name, path)| Mount {
             typ: Some(MountType::BIND),

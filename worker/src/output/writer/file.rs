@@ -15,8 +15,8 @@ use crate::state::handle::SpoolProgress;
 /// How many bytes of frames are collected before a write.
 pub(super) const FRAMES_BYTES: usize = 1024 * 1024;
 
-/// The most that one piece of output can add to the pending frames. That is two segments, including the unfinished line
-/// from the previous piece.
+/// The most that one piece of output can add to the pending frames. Together with the unfinished line from the previous
+/// piece, a piece makes at most two segments.
 pub(super) const FRAMES_OF_A_PIECE_BYTES_MAX: usize = 2 * (SEGMENT_BYTES_MAX + 64);
 
 pub(super) struct SpoolFile {
@@ -25,9 +25,9 @@ pub(super) struct SpoolFile {
     /// half the time of a step without output.
     pub(super) file: Option<Arc<File>>,
     pub(super) progress: watch::Sender<SpoolProgress>,
-    /// INVARIANT: the end of the whole frames in the file.
+    /// INVARIANT: this is the position after the last complete frame in the file.
     written: Position,
-    /// The end of the pending frames.
+    /// The position at which the file will end once the buffered frames are written.
     ahead: Position,
     /// The encoded frames that have not been written to the file yet.
     frames: Vec<u8>,
@@ -38,7 +38,8 @@ pub(super) struct SpoolFile {
 }
 
 impl SpoolFile {
-    /// Starts an empty spool and removes an old file, or continues a `found` spool at its end (P10).
+    /// Opens the attempt's output file. If `found` is set, writing continues at the end of the file from before the
+    /// worker's restart (P10). Otherwise any old file is deleted.
     pub(super) async fn open(
         path: &Path,
         found: Option<Position>,
@@ -63,7 +64,7 @@ impl SpoolFile {
         })
     }
 
-    /// The end of the whole frames in the file.
+    /// The position after the last complete frame in the file.
     pub(super) fn written(&self) -> Position {
         self.written
     }
@@ -116,7 +117,8 @@ impl SpoolFile {
         // Mark the file as broken until the write succeeds, in case this future is dropped halfway.
         self.broken = true;
         self.unsynced_bytes += self.frames.len() as u64;
-        // The buffer is not kept: a hundred quiet steps must not hold memory.
+        // The buffer is freed after the write instead of being reused, so that a hundred quiet steps do not hold
+        // memory.
         let file = self.file.clone();
         let path = self.path.clone();
         let frames = std::mem::take(&mut self.frames);

@@ -50,8 +50,8 @@ impl Address {
         Ok(Self { host: host.to_owned(), repository: repository.to_owned(), origin: url(scheme.unwrap_or(default))? })
     }
 
-    /// Uses the scheme of `known` if that address is on the same host, because image references do not include a
-    /// scheme.
+    /// Copies the URL scheme (HTTP or HTTPS) from `known` if both addresses have the same host, because image
+    /// references do not include a scheme.
     pub(crate) fn reached_like(self, known: Option<&Self>) -> Self {
         match known.filter(|known| known.host == self.host) {
             Some(known) => Self { origin: known.origin.clone(), ..self },

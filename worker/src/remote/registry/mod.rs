@@ -93,8 +93,9 @@ impl Registry {
             }
             http::send(request, body.map(|(_, content)| content))
         };
-        // Count `HEAD` as part of a push, since only a push uses it. Quay's challenge for `HEAD` names only the `pull`
-        // scope. With such a token, Quay would refuse the upload without sending a new challenge.
+        // Count `HEAD` as part of a push, since only a push uses it. Otherwise the token would get only the `pull`
+        // scope, which is all that Quay's challenge for `HEAD` names. Quay would then refuse the upload without sending
+        // a new challenge.
         let is_push = matches!(method, Method::HEAD | Method::POST | Method::PUT);
         let known = self.authorization().clone().filter(|(_, may_push)| *may_push || !is_push).map(|(known, _)| known);
         let answer = send(known).await?;

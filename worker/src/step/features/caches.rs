@@ -1,5 +1,5 @@
-//! Cache directories, which stay on the host between runs. The Engine mounts them, and [`inputs`](super::inputs) writes
-//! no source into one.
+//! Cache directories, which stay on the host between runs. The Engine mounts them, and [`inputs`](super::inputs) never
+//! writes source files into a cache directory.
 
 use longshore_engine::{CacheMount, Engine, HostCache};
 use longshore_protocol::job::Job;

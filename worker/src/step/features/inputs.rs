@@ -14,7 +14,7 @@ use crate::state::context::Context;
 use crate::step::task::End;
 
 /// Streams the sources and inputs from the blob store. After an error, some of the files may have been written. Returns
-/// a log line for each source that is partly hidden by a cache.
+/// a log line for each source that had files skipped because a cache is mounted at their path.
 pub(crate) async fn inject_all<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,

@@ -55,7 +55,8 @@ pub(super) fn gives_only_files(job: &Job) -> bool {
     !features.values && !features.summary && features.outputs.is_empty() && features.junit.is_empty()
 }
 
-/// The command to start in the step's container, with what the features give it.
+/// Builds the command to start in the step's container, including what its optional features add, such as secrets and
+/// proxy settings.
 pub(super) fn command_of(task: &Task) -> CommandSpec {
     let Job { run, step, attempt, spec, .. } = &task.job;
     let is_supervised = task.workspace.is_supervised();
@@ -104,7 +105,7 @@ pub(super) async fn before_command<E: Engine>(context: &Context<E>, task: &mut T
 }
 
 /// Collects the step's outputs, test reports and summary. Called after the command, before the container is cleaned.
-/// `is_collected` says that an earlier incarnation has already recorded the step's outputs.
+/// `is_collected` says that an earlier process of this worker has already recorded the step's outputs.
 pub(super) async fn after_command<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -137,8 +138,8 @@ pub(super) async fn after_snapshot<E: Engine>(context: &Context<E>, task: &mut T
     if task.job.spec.features.services.is_empty() || end.may_still_run {
         return;
     }
-    // The logs of removed services cannot be read again after a crash, so the outputs must be recorded first. If there
-    // was a commit, it has already written that record.
+    // Record the step's outputs before removing its services, because the services' logs could not be read again after
+    // a crash. If the container was committed, the outputs have already been recorded.
     if (task.started || task.outputs.is_some())
         && end.snapshot.is_none()
         && let Err(error) = record_result(context, task, end).await

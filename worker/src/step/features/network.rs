@@ -50,7 +50,7 @@ impl Proxy {
         Ok(Some(Self { listener: listener.map_err(failed)?, gate }))
     }
 
-    /// Replaces the list of destinations that the step asked for.
+    /// Replaces the list of destinations that the step is allowed to reach.
     pub(super) fn allow(&self, wanted: Egress) {
         self.gate.allow(wanted);
     }
@@ -80,8 +80,8 @@ impl Proxy {
     }
 }
 
-/// Tells a command where its proxy is. No other proxy could be reached, so this replaces the step's own proxy
-/// variables.
+/// Sets the environment variables that point a command to the worker's proxy. They replace the step's own proxy
+/// variables, because the step cannot reach any other proxy.
 pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     if spec.features.egress.is_none() {
         return command;
@@ -99,8 +99,8 @@ pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     command
 }
 
-/// Explains in the log why a step's DNS lookup failed, because most other systems provide network access by default.
-/// Call this last, since people look at a log's last line.
+/// Explains in the log why a step's DNS lookup failed, because users of other CI systems expect network access by
+/// default. Call this last, since people look at a log's last line.
 pub(super) async fn explain_failure(task: &mut Task, outcome: &Outcome) {
     let has_failed = matches!(outcome, Outcome::Failed { .. } | Outcome::TimedOut);
     if !has_failed || !task.observed.refused.is_empty() || !names_a_failed_lookup(task.spool.tail()) {

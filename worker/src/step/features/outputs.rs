@@ -1,8 +1,8 @@
 //! Collects a step's outputs and uploads the files. This happens after the command, and before the container is
 //! cleaned.
 //!
-//! Until the container is cleaned, the supervisor keeps the command's exit (P16). So the next incarnation of a worker
-//! that dies half-way collects everything again, and gets the same tar.
+//! Until the container is cleaned, the supervisor keeps the command's exit status (P16). So if the worker dies halfway,
+//! it collects everything again after its restart, and gets the same tar.
 
 use std::time::Duration;
 

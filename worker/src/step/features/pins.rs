@@ -1,4 +1,5 @@
-//! Gets the image contents that a run has pinned for a step's services and for the bases of its builds (P24).
+//! Finds or pulls the exact image versions that a run has pinned for a step's services and for the base images of its
+//! builds (P24).
 
 use std::collections::BTreeSet;
 

@@ -18,10 +18,11 @@ use crate::step::task::{End, Task, in_time};
 /// The maximum number of files whose problems are listed in the log. A wrong pattern may match thousands.
 const NAMED_MAX: usize = 10;
 
-/// Notes the reports that earlier steps have left. If they cannot be read now, [`upload`] says why later.
+/// Records which test reports earlier steps have left in the container, so that they are not counted for this step. A
+/// read error is ignored here, because [`upload`] reports it later.
 pub(super) async fn note_inherited<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) {
-    // If the container was created from a snapshot that already has the step's own source unpacked (a staged base), the
-    // reports in that source count as the step's own.
+    // The container may come from a snapshot in which one of the step's own sources is already unpacked. Test reports
+    // in that source belong to this step, and not to an earlier one.
     let own_target = match (staged, &task.job.base) {
         (Some(Staged::Base(index)), Base::Image { .. }) => Some(task.job.spec.sources[index].target.clone()),
         _ => None,

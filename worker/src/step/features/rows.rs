@@ -10,12 +10,13 @@ use longshore_protocol::outcome::InfraCause;
 
 use crate::step::task::{End, Task};
 
-/// The maximum length of the reason in an unscored row's outcome. The reason is shortened, because an outcome takes one
-/// line in tables and is sent in heartbeats. The step's values keep the full reason.
+/// The maximum length of the reason in the outcome of a data set row that has declared itself impossible to score. The
+/// reason is shortened, because an outcome takes one line in tables and is sent in heartbeats. The step's values keep
+/// the full reason.
 const REASON_CHARS_MAX: usize = 500;
 
-/// Gives the command its step's row, if the step has one. The pipeline's own variables take precedence, as they do over
-/// Longshore's other variables.
+/// Passes the step's data set row to the command, if the step has a row. Environment variables that the pipeline sets
+/// override the row's variables, as they override Longshore's other variables.
 pub(crate) fn give(mut command: CommandSpec, spec: &StepSpec, is_supervised: bool) -> CommandSpec {
     let Some(row) = &spec.features.row else { return command };
     let variables = [
@@ -35,7 +36,8 @@ pub(super) fn unscored<'a>(task: &Task, values: &'a BTreeMap<String, String>) ->
     task.job.spec.features.row.as_ref().and(values.get(UNSCORED_VALUE)).map(String::as_str)
 }
 
-/// Replaces the command's own outcome if the row is unscored. Call when its values are collected.
+/// Replaces the step's outcome if its command has declared that the data set row cannot be scored. Call after the
+/// step's output values have been collected.
 pub(super) async fn unless_unscored(task: &mut Task, end: End) -> End {
     let is_own = end.outcome.is_passed() || end.outcome.is_users_failure();
     let Some(reason) = task.outputs.as_ref().filter(|_| is_own).and_then(|outputs| unscored(task, &outputs.values))

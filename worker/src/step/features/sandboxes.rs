@@ -1,4 +1,4 @@
-//! A step that is a sandbox (P34): it takes calls in place of running a command.
+//! Runs a step as a sandbox (P34), which serves API calls instead of running one command.
 
 use std::sync::Arc;
 

@@ -21,8 +21,8 @@ pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), En
     let mut secrets = task.attempt.secrets.subscribe();
     let answered = async { secrets.wait_for(|secrets| !secrets.is_wanted()).await.map(|secrets| secrets.clone()) };
     let mut stop = task.attempt.stop.clone();
-    // After its command has ended, an adopted attempt needs its secrets to collect any outputs, even if it was
-    // cancelled.
+    // When the secrets are needed to collect outputs after a restart of the worker, keep waiting for them even if the
+    // attempt was cancelled.
     let answered = match stage {
         InfraStage::Snapshot => in_time(&mut stop, answered).await,
         _ => unless_stopped(&mut stop, stage, answered).await,
@@ -44,7 +44,7 @@ pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), En
 }
 
 impl Task {
-    /// A masker that finds the task's secrets in all their forms.
+    /// Returns a masker that hides the task's secrets, including their encoded variants.
     pub(crate) fn masker(&self) -> Masker {
         Masker::new(self.secrets.iter().map(|secret| secret.value.as_str()))
     }

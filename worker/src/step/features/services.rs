@@ -162,7 +162,8 @@ pub(super) async fn read_all<E: Engine>(context: &Context<E>, task: &Task) -> Ve
     found
 }
 
-/// Says in the step's log which services have ended, which changes no outcome. Returns the logs that could be read.
+/// Writes to the step's log which services have exited. This does not affect the step's outcome. Returns the service
+/// logs that could be read.
 pub(super) async fn note_ends(task: &mut Task, found: Vec<Found>) -> Vec<Log> {
     let mut logs = Vec::new();
     for Found { name, exit, log } in found {

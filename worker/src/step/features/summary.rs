@@ -1,5 +1,5 @@
-//! Puts the summary that a command wrote into the blob store. It is only for people, so nothing here changes an
-//! outcome.
+//! Uploads the summary that a command wrote to the blob store. The summary is only informational, so a failure here
+//! does not affect the step's outcome.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ const UPLOAD_RETRIES: usize = 6;
 
 /// Adds the summary to [`Task::outputs`], or says in the log why not. Call before the container is cleaned.
 pub(super) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
-    // Without a supervisor, the worker is not told whether the command wrote a summary.
+    // Continue only if the command may have written a summary. Without a supervisor, the worker is not told whether the
+    // command wrote a summary.
     if !(task.wrote_summary || task.started && !task.workspace.is_supervised() && task.job.spec.features.summary) {
         return;
     }

@@ -60,8 +60,8 @@ pub(crate) async fn refusal<E: Engine>(
     reason.or_else(|| context.config.limits.excess(step)).or_else(under_runtime)
 }
 
-/// Returns a refusal if the step uses a snapshot's name as an image, because the Engine does not know which tenant owns
-/// a snapshot. The tenant of the operator's own token is exempt.
+/// Refuses a step that uses a snapshot's name as an image. The snapshot could belong to another tenant, and the Engine
+/// does not track owners. Runs in the tenant of the operator's own token are exempt.
 fn names_a_snapshot(tenant: &str, step: &StepSpec, image: Option<&str>) -> Option<String> {
     let pulled = image.filter(|_| step.features.build.is_none());
     let mut names = pulled.into_iter().chain(step.features.other_images().map(String::as_str));

@@ -41,8 +41,8 @@ pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result
     }
 }
 
-/// P9: waits until the task's values fit into the worker's messages. If the task is stopped first, it reports no
-/// outputs.
+/// P9: waits until the step's output values fit within the size limit for results that the coordinator has not
+/// acknowledged yet. If the task is stopped first, it reports no outputs.
 pub(super) async fn wait_for_room<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
     let Some(outputs) = task.outputs.take() else { return end };
     let room = || context.attempts.values.room_for(&outputs.values);
@@ -92,8 +92,9 @@ fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
     Ok(values)
 }
 
-/// Recovers only the unscored marker from an invalid file. A multi-line API response written as a value makes the file
-/// invalid, and that must not turn an unscored row into a wrong answer.
+/// Reads from an invalid values file only the value that marks a data set row as unscored. A script can make the file
+/// invalid by writing a multi-line API response as a value, and the row must not be scored as a wrong answer because of
+/// that.
 fn only_unscored(file: &[u8]) -> Option<BTreeMap<String, String>> {
     let text = String::from_utf8_lossy(file);
     let reason = text.lines().find_map(|line| line.strip_prefix(UNSCORED_VALUE)?.strip_prefix('='))?;

@@ -1,5 +1,5 @@
-//! The image from which a `RUN` mounts the certificates. If they were in the build context, a `COPY` could pick them
-//! up.
+//! A small image with the operator's CA certificates, which each `RUN` of a build mounts. The certificates are kept out
+//! of the build context, where a `COPY` could pick them up.
 
 use std::{fs, io};
 
@@ -18,13 +18,13 @@ use crate::supervised::TrustWrapper;
 /// is a hash of the content.
 pub(super) const REPOSITORY: &str = "longshore-certificates";
 
-/// The file that a shell reads to get the variables.
+/// The script that a shell sources to set the environment variables for the CA certificates.
 pub(super) const SCRIPT: &str = "trust.sh";
 
-/// The file that makes sudo keep the variables.
+/// The sudoers file that makes sudo preserve the environment variables for the CA certificates.
 pub(super) const SUDOERS: &str = "sudoers";
 
-/// Imports the image unless it is there, and returns its reference.
+/// Imports the image with the CA certificates unless the Engine already has it, and returns the image's reference.
 pub(super) async fn ensure(api: &Api, wrapper: TrustWrapper) -> Result<String, EngineError> {
     // Import the image under a lock. If two imports ran at once, the second would take the name and leave the first
     // image dangling.

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use longshore_protocol::dockerfile::Dockerfile;
 
-/// Cuts the text before each instruction. The first piece is what precedes them all, and may be empty.
+/// Splits a Dockerfile into its instructions. The first piece is the text before the first instruction, and may be
+/// empty.
 ///
-/// [`Dockerfile::images`] knows which lines continue an instruction or belong to a here-document. So each line that
-/// could begin an instruction is turned into a `FROM` that names its own offset.
+/// This reuses the parser behind [`Dockerfile::images`], which skips continuation lines and here-documents. Each line
+/// that could begin an instruction gets the prefix `FROM @<offset>`. The "images" that the parser finds are then the
+/// offsets of the real instructions.
 pub(super) fn split(text: &str) -> Vec<&str> {
     let mut marked = String::new();
     let mut offset = 0;
@@ -50,7 +52,7 @@ pub(super) fn arguments(instruction: &str) -> &str {
     }
 }
 
-/// Returns the first line, joined with those that continue it, and the text after them.
+/// Returns the first line joined with its continuation lines, and the remaining text.
 pub(super) fn first_line(mut rest: &str) -> (String, &str) {
     let mut line = String::new();
     loop {

@@ -17,7 +17,7 @@ pub(super) use self::rewrite::as_written;
 use crate::api::Api;
 use crate::supervised::TrustWrapper;
 
-/// What is needed to rewrite one Dockerfile.
+/// The data that is needed to rewrite a Dockerfile so that its `RUN` instructions trust the operator's CA certificates.
 pub(super) struct Trust {
     /// The reference of the image with the certificates.
     image: String,

@@ -97,7 +97,8 @@ impl Trust {
         let Some(end) = first_word.strip_prefix("<<").filter(|_| first_word == line.trim()) else {
             return Some(insert_before(command, &in_shell()));
         };
-        // The here-document is the script. To `BuildKit`, an indented `#!` is only a comment.
+        // The here-document is the whole script, so check whether its `#!` line names an interpreter. `BuildKit` treats
+        // an indented `#!` as an ordinary comment.
         if let Some(interpreter) = document.strip_prefix("#!") {
             return Some(insert_before(interpreter.trim_start_matches([' ', '\t']), &in_words()));
         }
@@ -119,7 +120,8 @@ impl Trust {
     }
 }
 
-/// Removes the text that the rewrite added from a progress line or an error message.
+/// Cleans up a progress line or an error message, so that it shows each `RUN` as the user wrote it, without the
+/// additions for the certificates.
 pub(in crate::build) fn as_written(text: &str) -> String {
     let around_mounts = text
         .split_once(&format!(" --mount=from={REPOSITORY}:"))
@@ -145,8 +147,9 @@ fn in_words() -> String {
     TrustWrapper::prefix().join(" ") + " "
 }
 
-/// Whether a command of the script begins with sudo. A script that only installs sudo must get no mount: `BuildKit`
-/// would take the package's empty `/etc/sudoers.d` for a part of the mount point, and remove it.
+/// Whether the script runs sudo as a command. The sudo rule must not be mounted for a script that only installs sudo.
+/// `BuildKit` would mistake the package's empty `/etc/sudoers.d` for a part of the mount point, and remove the
+/// directory.
 fn calls_sudo(script: &str) -> bool {
     script.split(['\n', ';', '&', '|', '(', '{', '"', '\'']).any(|command| {
         let is_program = |word: &&str| !word.contains('=') && !["if", "then", "else", "do", "!"].contains(word);

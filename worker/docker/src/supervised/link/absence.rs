@@ -21,7 +21,7 @@ const CHECK_PAUSE: Duration = Duration::from_millis(50);
 /// Identifies a container and its supervisor.
 pub(in super::super) struct Identity {
     pub(in super::super) container: String,
-    /// The container's first process, as this host numbers it.
+    /// The host's pid for the container's first process.
     pub(in super::super) pid: i32,
     pub(in super::super) client: Docker,
     pub(in super::super) orphan: Duration,
@@ -30,7 +30,8 @@ pub(in super::super) struct Identity {
     pub(in super::super) has_runtime: bool,
 }
 
-/// Asks the Engine about the container. `Some` if it has ended, or its supervisor was disconnected for too long.
+/// Asks the Engine about the container. Returns an error if the container has ended, or its supervisor was disconnected
+/// for too long.
 pub(super) async fn check_container(identity: &Identity, away_since: Instant) -> Option<EngineError> {
     let away = away_since.elapsed();
     if away >= AWAY_MAX {

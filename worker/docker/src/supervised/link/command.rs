@@ -21,10 +21,10 @@ use super::handle::Answer;
 /// restart, less than this amount is sent twice, and the duplicates are recognised by their offsets.
 const ACK_BYTES: u64 = 64 * 1024;
 
-/// A command, from the request to start it until its exit was delivered.
+/// The state of a command, from the request to start it until its exit status has been delivered to the caller.
 pub(super) struct Command {
     pub(super) id: Arc<str>,
-    /// Set until the command is known to have started.
+    /// The pending start request. It becomes `None` once the command is known to have started.
     pub(super) starting: Option<Starting>,
     /// How much output has arrived.
     seen: Offsets,
@@ -36,7 +36,7 @@ pub(super) struct Command {
     reported: Option<wire::Exit>,
     output: mpsc::Sender<Piece>,
     exit: Answer<Exit>,
-    /// How much output is in the spool. `None` if the spool is gone.
+    /// How much output has been written to the spool file on the worker's disk. `None` if the spool's writer is gone.
     spooled: Option<watch::Receiver<Offsets>>,
     /// How much was acknowledged to the supervisor.
     acked: Offsets,
@@ -81,13 +81,14 @@ impl Command {
             output,
             exit,
             spooled: Some(spooled_rx),
-            // Start at zero instead of `have`: the supervisor may have missed the last acknowledgement.
+            // Count no output as acknowledged, not even the part that is already on disk, because the supervisor may
+            // have missed the last acknowledgement.
             acked: Offsets::default(),
         };
         (command, Running { output: output_rx, exit: exit_rx, spooled })
     }
 
-    /// Takes a piece of output, and queues what is new in it.
+    /// Queues a piece of output, without any bytes that have been received before.
     pub(super) fn take(&mut self, output: wire::Output) -> Result<(), MissingOutput> {
         let (stream, seen) = match output.stream {
             wire::Stream::Stdout => (Stream::Stdout, &mut self.seen.stdout),
@@ -155,12 +156,12 @@ impl Command {
         stopping || self.queue.is_empty()
     }
 
-    /// Whether output can be delivered or thrown away.
+    /// Whether there is queued output that can now be delivered or discarded.
     pub(super) fn has_queued(&self) -> bool {
         !self.queue.is_empty() && (!self.output.is_closed() || self.discards())
     }
 
-    /// Delivers as much output as the reader has room for, and waits until there is room. This method is cancel-safe.
+    /// Waits until the reader's channel has room, and then delivers as much output as fits. This method is cancel-safe.
     pub(super) async fn hand_on(&mut self) {
         match self.output.reserve().await {
             Ok(first) => {
@@ -192,7 +193,7 @@ impl Command {
         self.acked = Offsets::default();
     }
 
-    /// Waits until so much is spooled that it should be acknowledged.
+    /// Waits until enough new output has been written to disk to be worth acknowledging to the supervisor.
     pub(super) async fn spooled(&mut self) {
         if let Some(spooled) = &mut self.spooled {
             let acked = self.acked;
@@ -209,7 +210,7 @@ impl Command {
         self.ended.is_some() && (self.queue.is_empty() || self.output.is_closed())
     }
 
-    /// Delivers the exit, or an error. The caller may be gone.
+    /// Delivers the command's exit status or an error to the caller, if the caller is still waiting.
     pub(super) fn finish(self, error: Option<EngineError>) {
         let Self { id, starting, ended, output, exit, .. } = self;
         drop(output);

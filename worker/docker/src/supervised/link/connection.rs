@@ -35,7 +35,7 @@ struct Outgoing {
     written: usize,
 }
 
-/// What a connection has done.
+/// The result of one read from or write to the supervisor's connection.
 pub(super) enum Exchanged {
     Received(Vec<FromSupervisor>),
     Sent,

@@ -1,4 +1,4 @@
-//! The handle by which the rest of the Engine talks to a container's supervisor.
+//! The handle through which the rest of this crate talks to a container's supervisor.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,15 +11,17 @@ use longshore_supervisor::extraction::Extract;
 use longshore_supervisor::wire::{Clean, Cleaned, Inject, StartCommand};
 use tokio::sync::{mpsc, oneshot};
 
-/// How many requests wait for the task. Callers take turns anyway; only the chunks of a tar come in a row.
+/// The capacity of the queue of requests to a supervisor. It is small because callers send one request at a time,
+/// except for the chunks of a tar.
 const REQUESTS_MAX: usize = 4;
 
 pub(super) type Answer<T> = oneshot::Sender<Result<T, EngineError>>;
 
-/// What the task is asked to do. Every request with an [`Answer`] is answered, even if the supervisor is lost.
+/// A request to the task that manages the connection to a supervisor. Every request with an [`Answer`] is answered,
+/// even if the supervisor is lost.
 pub(in super::super) enum Request {
     Start(Box<StartCommand>, Answer<Running>),
-    /// Whether a command runs.
+    /// Asks whether a command is running in the container.
     IsRunning(Answer<bool>),
     /// P18: extends the command's lease. It has no answer.
     Extend(BootTime),
@@ -37,7 +39,7 @@ pub(in super::super) enum Request {
     End(Answer<()>),
 }
 
-/// How the first connection begins.
+/// Whether the first connection to a supervisor is for a new container, or for one that is taken over after a restart.
 pub(in super::super) enum Opening {
     /// The container is new, and nothing runs in it.
     New(Answer<()>),
@@ -45,11 +47,12 @@ pub(in super::super) enum Opening {
     Adopt(Offsets, Answer<Adopted>),
 }
 
-/// A connection to a supervisor. It closes with the last clone, and the container keeps running.
+/// A handle for the connection to a supervisor. The connection closes when the last clone is dropped, but the container
+/// keeps running.
 #[derive(Clone)]
 pub(in super::super) struct Link {
     requests: mpsc::Sender<Request>,
-    /// Why the task has ended.
+    /// The error that ended the connection's background task.
     lost: Arc<OnceLock<EngineError>>,
 }
 

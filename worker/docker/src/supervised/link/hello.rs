@@ -57,7 +57,7 @@ impl Task {
         Ok(Adopted::Command { attempt: progress.id, ran: Duration::from_millis(progress.ran_ms), running })
     }
 
-    /// After a reconnect: repeats what the supervisor has missed.
+    /// After a reconnect, resends the requests that the supervisor has missed.
     fn resume(&mut self, state: CommandState) {
         let id_of_command = self.command.as_ref().map(|command| Arc::clone(&command.id));
         let is_of_command = |id: &str| id_of_command.as_deref() == Some(id);

@@ -1,5 +1,5 @@
-//! The task behind one [`Link`]: it listens for the container's supervisor, and goes on when connections are lost,
-//! until the container has ended or nobody holds the link any more.
+//! The background task of a [`Link`]. It accepts the connection from the container's supervisor, and accepts a new one
+//! if that connection is lost. The task runs until the container has ended or the link has been dropped.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,14 +21,15 @@ use super::command::{Command, Starting};
 use super::connection::{Connection, Exchanged};
 use super::handle::{Answer, Link, Opening, Request};
 
-/// The error for a container that was adopted after an upgrade. The step's next attempt gets a new container.
+/// The error for a container that was created before an upgrade of the worker, and whose supervisor is too old for the
+/// step. The step's next attempt gets a new container.
 const TOO_OLD: &str = "its supervisor is of a version without outputs, values, secrets and caches";
 
 /// How long a supervisor can be silent before it counts as disconnected. This applies under a runtime such as gVisor,
-/// where a command can stop its supervisor. A running supervisor sends a heartbeat every second there.
+/// where a command can suspend its supervisor. Under such a runtime, a supervisor sends a heartbeat every second.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// Begins to talk to a supervisor. `opening` gets its first answer.
+/// Starts the task that talks to a supervisor. The result of the first handshake is sent through `opening`.
 pub(in super::super) fn open(identity: Identity, door: Door, opening: Opening, life: CancellationToken) -> Link {
     let (link, requests, lost) = Link::new();
     let task = Task::new(identity, door, requests, opening);
@@ -41,7 +42,7 @@ pub(super) struct Task {
     door: Door,
     requests: mpsc::Receiver<Request>,
     pub(super) connection: Option<Connection>,
-    /// Since when the supervisor is not connected.
+    /// The time since which the supervisor has been disconnected.
     away_since: Instant,
     pub(super) opening: Option<Opening>,
     /// Whether the supervisor supports extracting files, secrets, values and caches, as announced in its hello.
@@ -49,7 +50,7 @@ pub(super) struct Task {
     pub(super) guards: bool,
     pub(super) sandboxes: bool,
     pub(super) command: Option<Command>,
-    /// P18: the end of the command's lease, as it was extended last.
+    /// P18: the deadline of the command's lease after its latest extension.
     extended: Option<BootTime>,
     stops: Vec<Stop>,
     pub(super) cleaning: Option<(wire::Clean, Answer<wire::Cleaned>)>,
@@ -58,18 +59,18 @@ pub(super) struct Task {
 }
 
 struct Stop {
-    /// When the grace ends.
+    /// The end of the grace period, after which the command is killed.
     until: Instant,
     answer: Answer<()>,
 }
 
-/// What happens next.
+/// An event that the connection's task must handle.
 enum Event {
     Request(Option<Request>),
     Accepted(std::io::Result<Visitor>),
     Exchanged(std::io::Result<Exchanged>),
     Checked(Option<EngineError>),
-    /// Some output was delivered, or spooled.
+    /// Some output was delivered to its reader, or was written to the worker's disk.
     Moved,
 }
 
@@ -129,7 +130,7 @@ impl Task {
         }
     }
 
-    /// Waits for the next event. Nothing is lost when the other branches are dropped.
+    /// Waits for the next event. All branches of the `select!` are cancel-safe.
     async fn next_event(&mut self) -> Event {
         let stopping = !self.stops.is_empty();
         let Self { identity, door, requests, connection, command, away_since, .. } = self;
@@ -150,8 +151,8 @@ impl Task {
         let progress = async {
             match command {
                 Some(command) if has_queued => command.hand_on().await,
-                // Only one acknowledgement is in the buffer at a time. The next one covers all that has arrived
-                // meanwhile.
+                // Wait for output to acknowledge only while the send buffer is empty, so that acknowledgements do not
+                // pile up. The next acknowledgement covers everything that has arrived in the meantime.
                 Some(command) if is_idle => command.spooled().await,
                 _ => std::future::pending().await,
             }
@@ -202,8 +203,8 @@ impl Task {
             }
             Request::Start(mut run, answer) => {
                 if run.summary && !self.provides {
-                    // Discard the step's summary. The container was parked before an upgrade, and its older supervisor
-                    // does not create the summary file.
+                    // Discard the step's summary. The container was created before an upgrade of the worker, and its
+                    // older supervisor does not create the summary file.
                     run.env.push((SUMMARY_VARIABLE.to_owned(), "/dev/null".to_owned()));
                 }
                 let (mut command, running) = Command::new(&run.id, Offsets::default());
@@ -272,7 +273,8 @@ impl Task {
         Ok(())
     }
 
-    /// Sends a chunk of a tar. After a failure the rest of the tar is not sent: the supervisor waits only for its end.
+    /// Sends a chunk of a tar. If unpacking has already failed, the chunk is dropped, because the supervisor is only
+    /// waiting for the `InjectEnd` message.
     fn inject_data(&mut self, bytes: &[u8]) {
         if self.injecting.is_some()
             && let Some(connection) = &mut self.connection
@@ -347,7 +349,7 @@ impl Task {
             );
             return Err(self.broken(&why));
         }
-        // A step pretends to be the supervisor. It gets no answer.
+        // Ignore the connection, which comes from one of the step's processes and not from the supervisor.
         tracing::debug!(
             container = self.identity.container,
             pid,

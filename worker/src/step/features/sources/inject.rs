@@ -1,7 +1,8 @@
 //! Streams one source from the blob store into a container, as a single tar made of its base and its deltas. The base
 //! is a full tar of the source, and each delta holds later changes.
 //!
-//! A deleted entry is never written, so whatever the container has at its path stays.
+//! A file that a delta deletes is left out of the tar. If the container already has a file at that path, that file
+//! stays.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,7 +39,7 @@ type Chooser<'a> = Option<&'a (dyn Fn(&[u8]) -> Choice + Sync)>;
 /// The tars of a source. Layer 0 is its base (the full tar), and layer n is its n-th delta (a tar of later changes).
 pub(super) struct Layers<'a> {
     source: &'a Source,
-    /// For each name that appears in a delta, the change from the last delta that has the name.
+    /// The latest change to each path that has changed since the source's base tar.
     pub(super) changes: BTreeMap<Name, Change>,
     /// Whether the base tar is skipped, because none of its entries are needed.
     pub(super) skips_base: bool,
@@ -50,7 +51,7 @@ pub(super) struct Change {
 }
 
 impl<'a> Layers<'a> {
-    /// Reads the manifests of the deltas.
+    /// Reads the manifests of a source's deltas, the tars that hold the changes since its full upload.
     pub(super) async fn load<E: Engine>(context: &Context<E>, source: &'a Source) -> Result<Self, End> {
         let mut changes = BTreeMap::new();
         for (layer, delta) in (1..).zip(&source.deltas) {
@@ -61,7 +62,8 @@ impl<'a> Layers<'a> {
         Ok(Self { source, changes, skips_base: false })
     }
 
-    /// Writes the chosen entries, each in its newest version. Returns the first file that a cache hides.
+    /// Writes the newest version of each selected file into the container. Returns the first file that was skipped
+    /// because a cache is mounted at its path.
     pub(super) async fn inject<E: Engine>(
         &self,
         context: &Context<E>,
@@ -105,8 +107,8 @@ impl<'a> Layers<'a> {
         for (layer, tar) in tars.into_iter().enumerate().skip(self.skips_base.into()) {
             let tar = Source::whole(tar, &source.target);
             let choose = |name: &[u8]| match self.changes.get(name) {
-                // A directory comes before its content in each layer. The last layer sets the directory's mode and
-                // time.
+                // Skip an entry that another layer replaces, unless it is a directory. A directory must precede its
+                // contents in every layer, and its last entry sets its mode and time.
                 Some(change) if change.layer != layer && change.kind != Kind::Directory => Choice::Skip,
                 _ => choose.map_or(Choice::Copy, |choose| choose(name)),
             };

@@ -1,4 +1,4 @@
-//! Gives a step the sources of its own run (P36).
+//! Ensures that a step's container has the current run's sources, even if the parent step came from the cache (P36).
 //!
 //! [`inject`] writes a source from its base and deltas. [`update`] brings a cached parent's sources up to date, using
 //! the [`survey`] in which the parent's worker recorded the state of those sources. [`stage`] keeps either result as a
@@ -28,12 +28,13 @@ use crate::step::task::End;
 pub(crate) enum Staged {
     /// The parent's sources, already updated to those of this run.
     Update,
-    /// The base tar of the step's source with this index, without the later changes in its deltas.
+    /// The container has the base tar of the step's source at this index. The later changes to that source still have
+    /// to be applied.
     Base(usize),
 }
 
 /// Updates the parent's sources, then adds the step's own. This is safe to repeat after a failure. Returns a log line
-/// for each source that is partly hidden by a cache.
+/// for each source that had files skipped because a cache is mounted at their path.
 pub(super) async fn inject_all<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
@@ -76,7 +77,8 @@ pub(super) async fn inject_all<E: Engine>(
     Ok(notes)
 }
 
-/// Reads a manifest or a [`survey`] from the blob store, with the same number of retries as for a tar.
+/// Reads a source's manifest, or the record of how a cached step changed its sources (a [`survey`]), from the blob
+/// store. Retries as often as the download of a tar.
 async fn read<E: Engine>(context: &Context<E>, blob: Blob) -> Result<Vec<u8>, String> {
     let call = || async { context.blobs.read(blob.clone()).await.map_err(|reason| EngineError::Input { reason }) };
     Box::pin(context.retrying("inject", call)).await.map_err(|error| error.to_string())

@@ -39,7 +39,8 @@ pub(crate) struct StagedSnapshot {
     _in_use: InUse,
 }
 
-/// Finds or makes the staged snapshot for a step that would otherwise start from the image or cached snapshot `from`.
+/// Finds or creates a snapshot that consists of `from` with the step's sources already unpacked. `from` is the image or
+/// cached snapshot that the step would otherwise start from.
 pub(crate) async fn find_or_make<E: Engine>(context: &Context<E>, task: &Task, from: &str) -> Option<StagedSnapshot> {
     let has = worth_staging(&task.job.spec).filter(|_| task.workspace.is_supervised())?;
     Box::pin(stage(context, task, from, has)).await
@@ -53,8 +54,8 @@ fn worth_staging(spec: &StepSpec) -> Option<Staged> {
         Some(_) | None => {}
     }
     let (index, source) = spec.sources.iter().enumerate().max_by_key(|(_, source)| source.bytes)?;
-    // The snapshot gets this source before all others, and without the step's mounts. So the source's target must not
-    // overlap an earlier source or a mount.
+    // Check that this source's target does not overlap an earlier source or a mount. An overlap would give wrong files,
+    // because this source is unpacked into the snapshot before all others, and without the step's mounts.
     let earlier = spec.sources[..index].iter().map(|earlier| &earlier.target);
     let mut others = earlier.chain(spec.features.shape.mount_points()).map(String::as_str).chain(MOUNTED);
     let stands_alone = !others.any(|other| targets_overlap(other, &source.target));
@@ -96,10 +97,10 @@ enum Content {
     /// The changes that bring the cached parent's sources up to date.
     Update,
     Base {
-        /// The source, without its deltas.
+        /// The source with only its base tar, without the tars of later changes.
         source: Source,
-        /// The entries that the deltas delete. They are left out, because a step cannot have them removed once they are
-        /// written.
+        /// The files of the base tar that later changes delete. They are left out of the snapshot, because applying the
+        /// changes to a step's container cannot delete files.
         deleted: BTreeSet<Name>,
         /// Whether the newest delta deletes any entries.
         has_new_deletions: bool,
@@ -174,7 +175,8 @@ async fn make<E: Engine>(
         let Content::Base { source, deleted, .. } = content else {
             return update::apply(context, to, &spec.features.tracked_sources.clone().unwrap_or_default()).await;
         };
-        // Any volume prevents staging, because a symbolic link in the image may lead from the target into the volume.
+        // Give up if the image declares any volume, even outside the sources' target. A symbolic link could lead from
+        // the target into the volume, whose files a commit does not include.
         if !volumes.is_empty() {
             return Err(unprepared("the image declares VOLUMEs, which no snapshot has".to_owned()));
         }

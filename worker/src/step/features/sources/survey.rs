@@ -1,5 +1,5 @@
-//! Makes a survey, which records what a cached step has done to its sources (P36). If the survey is missing, a run with
-//! other sources just gets a cache miss, so nothing here changes an outcome.
+//! Records how a cached step has changed its source files (P36). This record is called a survey. A failure here does
+//! not affect the step's outcome, because a missing survey only causes a cache miss for runs with different sources.
 
 use std::collections::BTreeSet;
 use std::path::Path;

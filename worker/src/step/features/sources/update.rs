@@ -20,9 +20,10 @@ use crate::files::filter::Choice;
 use crate::state::context::Context;
 use crate::step::task::End;
 
-/// The longest wait for the clock to pass the time of the cached build. Modification times are in whole seconds, so an
-/// update right after the build waits for the next second. A longer wait means that the clocks of two hosts differ. The
-/// files then get a time in the future, which at worst rebuilds them twice.
+/// The longest wait for the clock to pass the time of the cached build, so that updated sources look newer than that
+/// build. Modification times are in whole seconds, so an update right after the build waits for the next second. If a
+/// longer wait would be needed, the clocks of two hosts differ. The files then get a time in the future, which at worst
+/// makes a build tool rebuild them twice.
 const WAIT_MAX_MS: u64 = 2000;
 
 /// How far file times can lag behind the clock. The kernel gives files the time of its last timer tick.
@@ -73,8 +74,8 @@ pub(super) async fn time_after(built_at: u64) -> u64 {
     mtime
 }
 
-/// If the step's parent had `only_files`, returns the modification time to give all of the step's own sources. That
-/// time is later than that of any existing file.
+/// Returns the modification time for the step's own sources, if the step's parent received only some of the source
+/// files (`only_files`). That time is later than that of any existing file.
 pub(super) async fn time_of_withheld(tracked: Option<&TrackedSources>) -> Option<u64> {
     if tracked?.completes_parent { Some(time_after(now_ms() / 1000).await) } else { None }
 }
