@@ -1,4 +1,5 @@
-//! Cache keys: the [`Recipe`] of a step's files, whose hash names the cached snapshot.
+//! Computes cache keys. A [`Recipe`] lists the inputs that determine a step's files, and its hash is part of the cached
+//! snapshot's name.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +20,9 @@ use crate::job::{Command, Network, StepSpec};
 pub struct Recipe<'a> {
     /// The step's tenant. It is part of the key, because tenants must not share files.
     tenant: &'a str,
-    /// The user's own key. It replaces the hashes of the step's sources.
+    /// The cache key that the user wrote, if any. It is hashed instead of the contents of the step's sources.
     key: Option<&'a str>,
-    /// The recipe of the parent's files; `None` for a step on an image.
+    /// The hash of the parent step's recipe. `None` if the step starts from an image instead of a parent.
     parent: Option<&'a RecipeHash>,
     command: &'a Command,
     /// The environment, sorted by name, because the order does not matter to a command.
@@ -46,7 +47,8 @@ pub struct Recipe<'a> {
 }
 
 impl<'a> Recipe<'a> {
-    /// The recipe of a step. `sources` are its blobs, each with its target.
+    /// Collects the inputs of a step's cache key. `sources` pairs the hash of each source directory with its target
+    /// path in the container.
     pub fn new(
         tenant: &'a str,
         key: Option<&'a str>,
@@ -86,8 +88,8 @@ impl<'a> Recipe<'a> {
     }
 }
 
-/// The features that belong in a cache key. Limits are left out. So are packed build contexts, whose timestamps differ
-/// in every checkout.
+/// Returns a copy of `features` with only the settings that belong in a cache key. It omits resource limits, and the
+/// tars of build contexts, whose timestamps differ in every checkout.
 fn deciding(features: &Features) -> Features {
     let mut features = Features { build: None, ..features.clone() }; // the build counts as the image
     features.fresh = false;

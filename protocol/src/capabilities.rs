@@ -1,8 +1,8 @@
 //! What a worker can do, and what a job needs (P28).
 //!
-//! A worker ignores the fields that it does not know, so it would run a newer job wrongly and report it as passed. A
-//! feature that workers must know gets a [`Capability`], and [`Features::needs`](crate::features::Features::needs) says
-//! when it is used.
+//! A worker ignores the fields that it does not know, so it would run a newer job wrongly and report it as passed. To
+//! prevent that, each feature that requires support in the worker has a [`Capability`].
+//! [`Features::needs`](crate::features::Features::needs) returns the capabilities that a step requires.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -19,13 +19,14 @@ use crate::capacity::Capacity;
 pub enum Capability {
     /// The worker understands `push`, `fetch`, `resolve` and `evict`. Since 0.2.0.
     Transfers,
-    /// The worker understands a job's `extras` and `keep_failed`, and `drain` and `debug`. Since 0.2.0.
+    /// The worker understands the job fields `extras` and `keep_failed`, and the control messages `drain` and `debug`.
+    /// Since 0.2.0.
     Features,
     /// The worker builds an image that is based on another built image. Since 0.3.0.
     ChainedBuilds,
     /// The worker passes a row of a data set (`for_each`) to the step's command. Since 0.3.0.
     Rows,
-    /// The worker supports `fresh`. Since 0.3.0.
+    /// The worker supports the step option `fresh`, which forces a new container. Since 0.3.0.
     Fresh,
     /// The worker has devices for `resources.gpus`. Since 0.3.0. Only the steps that use GPUs need this capability, not
     /// their whole run.
@@ -88,7 +89,8 @@ impl Capabilities {
         Self::of_this_version().without(Self::NONE.with_if(capacity.gpus == 0, Capability::Gpus))
     }
 
-    /// What a worker of 0.2.0 can do. The pool's second queue is for jobs that need only these capabilities.
+    /// The capabilities of a version 0.2.0 worker. Jobs that need only these capabilities use the pool's second job
+    /// queue, which 0.1.0 workers do not read.
     pub fn of_second_queue() -> Self {
         [Capability::Transfers, Capability::Features].into_iter().collect()
     }

@@ -19,8 +19,8 @@ pub struct Size {
     pub gpus: u64,
 }
 
-/// The resources that a worker has for all its steps together. Workers before 0.3.0 report no capacity, which is the
-/// default.
+/// The resources that a worker has for all its steps together. Workers before 0.3.0 do not report a capacity, so they
+/// get this type's default value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Capacity {
@@ -104,8 +104,8 @@ impl Capacity {
     }
 
     /// Whether a step fits in addition to `taken`, the resources reserved by running steps and by steps waiting ahead
-    /// of it. Only the resources that the step itself needs are checked. So it can overtake a step that is waiting for
-    /// a different resource, and never delays that step.
+    /// of it. Only the kinds of resource that the step needs are checked. For example, a step that needs only memory
+    /// can overtake a step that is waiting only for a GPU, which does not delay that step.
     pub fn admits(self, taken: Size, size: Size) -> bool {
         if !self.holds(size) {
             return taken == Size::NONE;
@@ -136,7 +136,7 @@ impl Capacity {
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (unit, bytes) = if self.memory_bytes >= 1 << 30 { ("GiB", 1 << 30) } else { ("MiB", 1 << 20) };
-        // Rounded down: a host with nearly 16 GiB must not appear to have the 16 that a step needs.
+        // Round down, so that a host with just under 16 GiB is not shown as having enough for a step that needs 16 GiB.
         let memory = (self.memory_bytes as f64 / f64::from(bytes) * 100.0).floor() / 100.0;
         let plural = |is_one| if is_one { "" } else { "s" };
         let parts = [

@@ -20,7 +20,7 @@ pub struct ControlMessage {
     pub epoch: Epoch,
     /// The receiver.
     pub worker: WorkerId,
-    /// The start of the worker process that the message is meant for.
+    /// The worker process that the message is meant for. A worker gets a new incarnation each time it starts.
     pub incarnation: Incarnation,
     /// What the worker must do.
     pub control: Control,
@@ -36,24 +36,26 @@ pub enum Control {
         /// The attempt to abandon.
         claim: AttemptId,
     },
-    /// The worker owns this exclusive attempt and may start its command (P18). The lease counts from when the worker
-    /// sent the `accepted`, `hello` or `records` that this message responds to. The permission expires
-    /// [`VOID_BEFORE_END`] before the lease ends.
+    /// Permits the worker to start an attempt of an exclusive step (P18). This is a response to the worker's
+    /// `accepted`, `hello` or `records` event, and the lease counts from when the worker sent that event. The
+    /// permission expires [`VOID_BEFORE_END`] before the lease ends.
     ///
     /// [`VOID_BEFORE_END`]: crate::lease::VOID_BEFORE_END
     Go {
         /// The attempt that may start.
         claim: AttemptId,
     },
-    /// The coordinator received a heartbeat and renewed the worker's lease, counted from when the worker sent the
-    /// heartbeat (P18). The worker extends the timers of these exclusive attempts.
+    /// Acknowledges a heartbeat. The coordinator has renewed the worker's lease, counted from when the worker sent the
+    /// heartbeat (P18). The worker then extends the deadlines of the exclusive attempts in `claims`.
     Heard {
         /// The heartbeat's own [`stamp_ms`](crate::heartbeat::Heartbeat::stamp_ms).
         stamp_ms: u64,
-        /// The exclusive attempts that the heartbeat listed and that the worker owns.
+        /// The attempts whose deadlines are extended: each attempt of an exclusive step that the heartbeat listed,
+        /// provided that the worker owns it.
         claims: Vec<AttemptId>,
     },
-    /// The worker owns this attempt, whose step has secrets (P29). The worker keeps the secrets in memory only.
+    /// Delivers a step's secrets to the worker that owns the attempt (P29). The worker keeps the secrets in memory
+    /// only.
     Secrets {
         /// The attempt that needs the secrets.
         claim: AttemptId,
@@ -92,8 +94,9 @@ pub enum Control {
         stored: Offsets,
     },
     /// The coordinator has stored this much of the output (P15). The worker may send more, and deletes its buffered
-    /// output up to these offsets. Sent after every [`STORED_EVERY_BYTES`](crate::output::STORED_EVERY_BYTES), at most
-    /// once a transaction, and to each new incarnation.
+    /// output up to these offsets. The coordinator sends this message each time it has stored another
+    /// [`STORED_EVERY_BYTES`](crate::output::STORED_EVERY_BYTES), but at most once per database transaction. It also
+    /// sends the message when the worker has restarted.
     Stored {
         /// The attempt whose output was stored.
         claim: AttemptId,
@@ -101,7 +104,8 @@ pub enum Control {
         stored: Offsets,
     },
     /// No step needs the attempt's files any more. The worker removes the container and the temporary snapshot that it
-    /// kept for the step's children. A container in which a child continues belongs to the child, and stays (P19).
+    /// kept for the step's children. If a child step has already taken over the container, the container is not removed
+    /// (P19).
     Release {
         /// The attempt whose files are released.
         claim: AttemptId,
@@ -111,7 +115,8 @@ pub enum Control {
         /// The snapshot to remove.
         snapshot: SnapshotId,
     },
-    /// Other hosts need a snapshot (P23). The worker answers with [`Transfer`](crate::event::Event::Transfer).
+    /// Tells the worker to upload a snapshot, so that other hosts can fetch it (P23). The worker answers with
+    /// [`Transfer`](crate::event::Event::Transfer).
     Push(Push),
     /// Tells the worker to fetch a snapshot, so that steps that start from it can run on this host too (P23). The
     /// worker responds with [`Transfer`](crate::event::Event::Transfer).
@@ -125,7 +130,8 @@ pub enum Control {
         reference: String,
         /// Whether to pull the image if the Docker Engine lacks it, or has a copy that `images` does not accept.
         pull: bool,
-        /// Which copy of the image the run accepts. Workers before 0.4.0 ignore this.
+        /// The run's rules for images, such as its pull policy, which decide whether a local copy is acceptable.
+        /// Workers before 0.4.0 ignore this field.
         #[serde(default, skip_serializing_if = "ImageRules::is_empty")]
         images: ImageRules,
     },
@@ -148,7 +154,7 @@ pub enum Control {
         session: ExecutionId,
     },
     /// The coordinator rejects this worker process, and the worker stops (P10). Another process has reported the same
-    /// start number with a different nonce, which indicates a cloned disk.
+    /// worker id and start counter with a different random nonce, which indicates that the worker's disk was cloned.
     Refused {
         /// A human-readable reason, with a hint.
         reason: String,

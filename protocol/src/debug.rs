@@ -30,7 +30,8 @@ use crate::snapshot::SnapshotId;
 /// The media type of both the client's and the worker's stream.
 pub const MEDIA_TYPE: &str = "application/x-ndjson";
 
-/// The longest pause in a stream. Proxies close connections after a minute of silence.
+/// The longest time that a stream stays silent before a keep-alive line is sent. Proxies close connections after a
+/// minute of silence.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// The peer is considered gone after it has been silent for this long.
@@ -85,7 +86,7 @@ pub struct DebugOrder {
     pub lineage: Lineage,
 }
 
-/// A step, and how its files were produced.
+/// A step together with the image and the ancestor steps that produced its starting files.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Lineage {
     /// The step's run.
@@ -96,8 +97,8 @@ pub struct Lineage {
     pub image: String,
     /// The image that the run resolved the name `image` to (P24).
     pub pinned: Option<ImageHash>,
-    /// The steps whose files the step continues with, oldest first. The last entry is the step itself if the step was a
-    /// cache hit whose sources need an update.
+    /// The chain of ancestors that produced the step's starting files, oldest first. If the step was a cache hit and
+    /// the sources in its snapshot are out of date, the step itself is added as the last entry.
     pub ancestors: Vec<PastStep>,
     /// The step itself.
     pub step: PastStep,
@@ -110,13 +111,13 @@ pub struct PastStep {
     pub name: StepName,
     /// The step's specification, as it was in the step's job.
     pub spec: StepSpec,
-    /// The step's last attempt. The number is 0 if it had none.
+    /// The step's last attempt. The attempt number is 0 if the step never ran.
     pub attempt: AttemptId,
     /// The worker that owned the last attempt.
     pub worker: Option<WorkerId>,
     /// Whether the step has passed.
     pub passed: bool,
-    /// The name that a snapshot of the step's files has, if a host still has one.
+    /// The name under which to look for a snapshot of the step's files. The snapshot may no longer exist on any host.
     pub snapshot: Option<SnapshotId>,
 }
 
@@ -148,7 +149,7 @@ pub enum DebugInput {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum DebugOutput {
-    /// The first line from a coordinator.
+    /// The session has been opened. This is the first message that the coordinator sends.
     Opened {
         /// The session's id.
         session: ExecutionId,
@@ -167,7 +168,8 @@ pub enum DebugOutput {
         /// The bytes.
         data: Data,
     },
-    /// The command's standard error. Before `ready`, the output of steps that run again.
+    /// The command's standard error. Before the `ready` message, this instead carries the output of steps that are
+    /// rerun to rebuild the container's files.
     Stderr {
         /// The bytes.
         data: Data,

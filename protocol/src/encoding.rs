@@ -32,8 +32,8 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
     let to_u16: Option<fn([u8; 2]) -> u16> = match *bytes {
         [0xff, 0xfe, ..] => Some(u16::from_le_bytes),
         [0xfe, 0xff, ..] => Some(u16::from_be_bytes),
-        // There is no byte-order mark, but our files begin with ASCII and hold no NUL. YAML detects UTF-16 in the same
-        // way.
+        // Detect UTF-16 without a byte-order mark by a zero byte in the first character, as YAML does. This works
+        // because our files begin with an ASCII character and contain no NUL.
         [first, 0, ..] if first != 0 => Some(u16::from_le_bytes),
         [0, second, ..] if second != 0 => Some(u16::from_be_bytes),
         _ => None,

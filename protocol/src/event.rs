@@ -39,8 +39,8 @@ pub struct EventMessage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Event {
-    /// The worker has started: its first event (P10). The coordinator treats every attempt of this worker that
-    /// `records` does not list as lost.
+    /// The first event that a worker sends after it starts (P10). The coordinator treats every attempt of this worker
+    /// that `records` does not list as lost.
     Hello(Hello),
     /// The worker claims a job. It writes the attempt's record to its disk before it sends this event, and acknowledges
     /// the job once the broker has confirmed the event (P4). The coordinator makes the first sender the owner and
@@ -51,10 +51,10 @@ pub enum Event {
     /// The attempt has ended, and none of its processes is alive (P11). The coordinator records the step's final
     /// outcome, or retries the step.
     Finished(Finished),
-    /// The answer to [`Control::Sync`](crate::control::Control::Sync): every record that the worker has. It closes any
-    /// gap in the numbers before it (P9).
+    /// The response to [`Control::Sync`](crate::control::Control::Sync). It lists the state of every attempt that the
+    /// worker has, which makes up for any earlier events that were lost (P9).
     Records {
-        /// All of the worker's records.
+        /// The current state of every attempt that the worker has.
         records: Vec<AttemptRecord>,
     },
     /// A push or a fetch of a snapshot has ended (P23).
@@ -65,7 +65,7 @@ pub enum Event {
         run: RunId,
         /// The image reference as the user wrote it.
         reference: String,
-        /// The image's content on the sender's Engine; `None` if the Engine cannot get it.
+        /// The content hash of the image on the sender's Docker Engine. `None` if the Engine cannot get the image.
         image: Option<ImageHash>,
         /// The image's digest in its registry, if it was pulled from there.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -88,9 +88,9 @@ pub struct Hello {
     pub pool: PoolName,
     /// How many steps the worker runs at once.
     pub slots: u32,
-    /// The worker's version, for people: `0.3.0+1a2b3c4`. Workers of 0.2.0 say `0.1.0`.
+    /// The worker's version for display, such as `0.3.0+1a2b3c4`. Version 0.2.0 wrongly reports itself as `0.1.0`.
     pub version: String,
-    /// The host's name, for people.
+    /// The host's name, for display.
     pub host: String,
     /// Whether the worker understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -117,7 +117,8 @@ pub struct Hello {
 }
 
 impl Hello {
-    /// What the worker can do: its list, and what workers of 0.2.0 say by other fields.
+    /// Returns all of the worker's capabilities. Version 0.2.0 sends no `capabilities` list, so its capabilities are
+    /// inferred from the fields `transfers` and `key`.
     pub fn all_capabilities(&self) -> Capabilities {
         let said = self.capabilities.with_if(self.transfers, Capability::Transfers);
         said.with_if(self.key.is_some(), Capability::Features)
@@ -127,12 +128,12 @@ impl Hello {
 /// The command's process has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Started {
-    /// Which attempt.
+    /// The attempt whose command has started.
     pub claim: AttemptId,
     /// The time from the job's delivery to the start of the process.
     pub prepare_ms: u64,
-    /// The time from the coordinator's dispatch to the start of the process, measured with two clocks; 0 if the
-    /// difference is negative.
+    /// The time from the coordinator's dispatch to the start of the process. It compares the coordinator's clock with
+    /// the worker's, and is 0 if clock skew makes the difference negative.
     pub queue_to_start_ms: u64,
     /// The container's name, for people who want to inspect it.
     pub container: String,
@@ -141,14 +142,15 @@ pub struct Started {
 /// An attempt has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finished {
-    /// Which attempt.
+    /// The attempt that has ended.
     pub claim: AttemptId,
-    /// The outcome, and the files for the step's children.
+    /// The attempt's outcome, and where child steps can find its files.
     #[serde(flatten)]
     pub result: AttemptResult,
 }
 
-/// The outcome of an attempt, and its files for the step's children. The coordinator's journal stores it unchanged.
+/// The outcome of an attempt, and the snapshot or container in which child steps can find its files. The coordinator's
+/// journal stores it unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AttemptResult {
     /// How the attempt ended.
@@ -159,8 +161,8 @@ pub struct AttemptResult {
     pub output: Offsets,
     /// The committed snapshot of the attempt's files, if there is one. It is on the sender's Engine.
     pub snapshot: Option<SnapshotId>,
-    /// The size of the snapshot's own layer, if the Engine reported it. Placement estimates the cost of a transfer from
-    /// this size (P23).
+    /// The size of the snapshot's own layer, if the Engine reported it. The scheduler uses this size to estimate the
+    /// cost of copying the snapshot to another host (P23).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_bytes: Option<u64>,
     /// Whether the attempt's container is parked (kept after its command), so that one child on this Engine can
@@ -169,17 +171,17 @@ pub struct AttemptResult {
     pub parked: bool,
     /// How long each phase took.
     pub phases: Phases,
-    /// What the command used, if a supervisor could measure it.
+    /// The command's CPU and memory usage, if a supervisor could measure it.
     #[serde(default)]
     pub usage: Option<Usage>,
     /// The image that the attempt's files started from. Older workers send `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageHash>,
-    /// The contents of the step's [other images](crate::features::Features::other_images) on the worker's Engine. Older
-    /// workers send none.
+    /// The content hashes of the step's [service images and build base images](crate::features::Features::other_images)
+    /// on the worker's Docker Engine. Older workers send none.
     #[serde(default, skip_serializing_if = "ImageContents::is_empty")]
     pub other_images: ImageContents,
-    /// The image whose pull a registry refused with status 429, as the job names it.
+    /// Set if a registry rate-limited a pull (status 429). The value is the image's name as it appears in the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate_limited_image: Option<Box<str>>,
     /// The files and values that the attempt produced, if any.
@@ -188,11 +190,11 @@ pub struct AttemptResult {
     /// For a row of a data set: whether its container was reused, and if not, why not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_use: Option<ContainerUse>,
-    /// The limits that the attempt hit, and the hosts that it asked for.
+    /// The resource limits that the attempt hit, and the network hosts that it tried to reach.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed: Option<Box<Observed>>,
     /// The [staged](SnapshotId::staged) snapshot (an image or cached snapshot with sources added) that the attempt
-    /// started from. The attempt's run keeps that snapshot (P27).
+    /// started from. That snapshot is kept for as long as the attempt's run needs it (P27).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged: Option<Box<SnapshotId>>,
 }
@@ -220,7 +222,7 @@ impl AttemptResult {
     }
 }
 
-/// What a command and its child processes used.
+/// The CPU time and memory that a command and its child processes used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Usage {
     /// CPU time in user mode, ms.
@@ -230,7 +232,7 @@ pub struct Usage {
     /// The largest resident set of any one process, bytes.
     pub max_rss_bytes: u64,
     /// The peak memory use of all the command's processes and in-memory files together, in bytes. It is sampled at
-    /// least every 100 ms. `None` from older workers, and without a memory cgroup.
+    /// least every 100 ms. It is `None` if the worker is too old to report it, or if the host has no memory cgroup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peak_memory_bytes: Option<u64>,
 }
@@ -249,7 +251,7 @@ pub struct Phases {
 /// A worker's record of an attempt. It is on the worker's disk until the coordinator sends `settled` (P9).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AttemptRecord {
-    /// Which attempt.
+    /// The attempt that this record describes.
     pub claim: AttemptId,
     /// The attempt's phase.
     pub phase: Phase,
@@ -260,7 +262,7 @@ pub struct AttemptRecord {
 #[serde(tag = "phase", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Phase {
-    /// The job is claimed. The worker prepares the container.
+    /// The worker has accepted the job and is preparing the container.
     Preparing,
     /// The command runs.
     Running,

@@ -25,8 +25,8 @@ impl MadeWith {
         Self { tenant: tenant.to_owned(), network: step.network, shape: step.features.shape.clone() }
     }
 
-    /// Why a tenant's step cannot run in the container, even though the container has the files of the step's parent.
-    /// The reason is written to the step's log.
+    /// Returns the reason why `step` cannot reuse this container, or `None` if it can. The container is assumed to have
+    /// the files of the step's parent. The reason is written to the step's log.
     pub fn misfit(&self, tenant: &str, step: &StepSpec) -> Option<&'static str> {
         let misfits = [
             (step.features.fresh, "the step has `fresh: true`"),

@@ -1,4 +1,4 @@
-//! Content hashes of blobs, of images, and of the recipe of a step's files.
+//! The hash types that identify blobs, images and cache keys.
 
 use std::fmt;
 use std::str::FromStr;
@@ -114,15 +114,15 @@ impl RecipeHash {
         Self(hasher.finalize().to_hex()[..40].to_owned())
     }
 
-    /// Combines the hash with something that was not known at submission: the inputs of a step, or values in its
-    /// command.
+    /// Extends the cache key with the hash of data that was not known when the run was submitted: the step's input
+    /// files, or other steps' output values that its command uses.
     #[must_use]
     pub fn with(&self, later: &BlobHash) -> Self {
         Self::of(format!("{self} {later}").as_bytes())
     }
 
-    /// A hash for one attempt's snapshot of this recipe. Two attempts may write different files, and a name must stand
-    /// for the same files on every host.
+    /// Derives a hash that is unique to one attempt, to name that attempt's snapshot. Two attempts with the same cache
+    /// key may write different files, and a snapshot name must mean the same files on every host.
     #[must_use]
     pub fn of_attempt(&self, execution: ExecutionId, attempt: Attempt) -> Self {
         Self::of(format!("{self} {execution} {attempt}").as_bytes())

@@ -1,4 +1,5 @@
-//! Heartbeats: a worker's current state (P7), and the tick with which the coordinator measures silence (P8).
+//! Heartbeats report a worker's current state (P7). Ticks are messages that the coordinator sends to itself, to measure
+//! how long a worker has been silent (P8).
 //!
 //! Both travel through the heartbeat queue. They have no event number and are not resent or journalled.
 
@@ -20,8 +21,9 @@ use crate::snapshot::SnapshotId;
 pub enum HeartbeatMessage {
     /// A worker sends a heartbeat six times per lease period.
     Heartbeat(Heartbeat),
-    /// The leader sends a tick to itself once a second. It measures a worker's silence in ticks that it received, so
-    /// whatever delays the queue also stops the clock (P8).
+    /// The leading coordinator sends a tick to itself through the heartbeat queue once a second. It measures how long a
+    /// worker has been silent by counting the ticks that arrive. So a delay in the queue does not make workers look
+    /// dead (P8).
     Tick {
         /// The sender's epoch, which identifies its period as leader. Ticks of an earlier leader do not count.
         epoch: Epoch,
@@ -62,8 +64,9 @@ pub struct Heartbeat {
     /// the coordinator has stored more (P15).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub full: Vec<AttemptId>,
-    /// The number of the last event sent before this heartbeat. The coordinator concludes that the worker does not hold
-    /// an attempt only after it has received all events up to this number.
+    /// The number of the last event sent before this heartbeat. If an attempt is missing from the heartbeat, the
+    /// coordinator first waits for all events up to this number, and only then concludes that the worker does not have
+    /// the attempt.
     pub last_event: u64,
     /// Free bytes on the Docker Engine's disk, if the worker can see it.
     pub disk_free_bytes: Option<u64>,
@@ -93,7 +96,8 @@ pub struct Heartbeat {
     /// The worker's capacity, repeated in case its `hello` was lost.
     #[serde(default, skip_serializing_if = "Capacity::is_unknown")]
     pub capacity: Capacity,
-    /// Repeats [`Hello::pull`](crate::event::Hello::pull).
+    /// The worker's default pull policy. It repeats [`Hello::pull`](crate::event::Hello::pull), because the `hello` may
+    /// be lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull: Option<PullPolicy>,
     /// Attempts that are waiting for other attempts to free memory, CPUs or GPUs.

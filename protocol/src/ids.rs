@@ -1,4 +1,4 @@
-//! The names of runs, executions, attempts, workers and queues' shards.
+//! The names of runs, executions, attempts, workers and shards.
 //!
 //! An [`ExecutionId`] and an [`Attempt`] identify one try of one command. Adding the run gives an [`AttemptId`]. Adding
 //! the worker that owns the attempt gives a [`Fence`].
@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-/// The methods of every text newtype. A `SmolStr` stores up to 23 bytes inline and shares longer texts between clones:
-/// the coordinator holds, copies and compares millions, and each text on the heap costs a cache miss.
+/// Implements the methods that all string newtypes share. The types wrap a `SmolStr`, which stores up to 23 bytes
+/// inline and shares longer strings between clones. That matters because the coordinator copies and compares millions
+/// of these strings, and each heap access costs a cache miss.
 macro_rules! text {
     ($name:ident) => {
         impl $name {
@@ -113,8 +114,8 @@ pub struct InvalidName {
     pub len_max: usize,
 }
 
-/// Orders an id as its UUID is ordered, but without a call of `memcmp`: these ids are the keys of most of the
-/// coordinator's maps.
+/// Implements ordering for a UUID-based id by comparing it as a number. The order is the same as the UUID's, but it
+/// avoids calling `memcmp`. Speed matters because these ids are the keys of most of the coordinator's maps.
 macro_rules! ordered_as_number {
     ($id:ty) => {
         impl Ord for $id {
@@ -190,8 +191,8 @@ impl ExecutionId {
         Self(uuid::Builder::from_custom_bytes(bytes).into_uuid())
     }
 
-    /// The `n`-th (from 1) rebuild of an execution's files (P20). It is an execution of its own, with its own attempts,
-    /// log and retries.
+    /// Derives the id for the `n`-th rerun (from 1) of `original`, which rebuilds its lost files (P20). A rebuild is a
+    /// separate execution, with its own attempts, log and retries.
     pub fn of_rebuild(original: Self, n: u32) -> Self {
         let mut hasher = blake3::Hasher::new();
         hasher.update(b"longshore remake 1");
@@ -202,8 +203,9 @@ impl ExecutionId {
         Self(uuid::Builder::from_custom_bytes(bytes).into_uuid())
     }
 
-    /// The execution of a step for the `n`-th row that was opened. The ids of one step are consecutive, so that a store
-    /// appends a million of them to its indexes instead of scattering them.
+    /// Derives the execution id for the `n`-th data set row that a step has begun to process. The ids of one step's
+    /// rows are consecutive, so that the database can append a million of them to its indexes instead of inserting them
+    /// at random places.
     pub fn of_row(step: Self, n: u64) -> Self {
         Self(Uuid::from_u128(Self::of_rebuild(step, 0).first_of_rows().0.as_u128() | u128::from(n)))
     }
@@ -283,17 +285,17 @@ text_type! {
 }
 
 impl StepName {
-    /// The name in the file, without the values of a matrix: `test`.
+    /// The step's name as written in the pipeline file, without matrix values: `test` for `test[target=test64]`.
     pub fn base(&self) -> &str {
         self.as_str().split('[').next().unwrap_or_default()
     }
 }
 
-/// One start of a worker process (P10). The counter orders the starts from one disk. The random part distinguishes the
-/// original disk from a clone of it.
+/// Identifies one start of a worker process (P10). `start` is a counter on the worker's disk, which orders the
+/// restarts. `nonce` is random, which tells two workers apart if that disk was cloned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Incarnation {
-    /// Counts the starts from this disk, from 1.
+    /// How many times the worker has started with this disk, including the current start.
     pub start: u64,
     /// A random number that is drawn at each start.
     pub nonce: u64,
@@ -341,10 +343,11 @@ impl fmt::Display for Shard {
     }
 }
 
-/// One attempt, as its worker reports it. Together with the sender's worker id, it forms a [`Fence`].
+/// Identifies one attempt in messages from and to a worker. Adding the id of the worker gives a [`Fence`], the
+/// attempt's fencing token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AttemptId {
-    /// The run, which gives the shard.
+    /// The run that the attempt belongs to. It determines the shard.
     pub run: RunId,
     /// The execution that the attempt belongs to.
     pub execution: ExecutionId,
@@ -353,21 +356,22 @@ pub struct AttemptId {
 }
 
 impl AttemptId {
-    /// The shard to whose queues the worker sends this attempt's events and output.
+    /// The attempt's shard. The worker sends the attempt's events and output to that shard's queues.
     pub fn shard(&self) -> Shard {
         Shard::of(self.run)
     }
 }
 
-/// One attempt and the worker that owns it (P12). Only messages that carry the current attempt's fence have an effect.
-/// All others are stale.
+/// A fencing token, which names one attempt and the worker that owns it (P12). Only messages that carry the current
+/// attempt's fence have an effect. All others are stale.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Fence {
     /// The execution that the attempt belongs to.
     pub execution: ExecutionId,
     /// The number of the attempt within the execution.
     pub attempt: Attempt,
-    /// The worker whose `accepted` the coordinator appended to its journal (P5).
+    /// The worker that owns the attempt, because the coordinator recorded that worker's `accepted` event in the journal
+    /// (P5).
     pub owner: WorkerId,
 }
 

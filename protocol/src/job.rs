@@ -18,15 +18,15 @@ use crate::snapshot::SnapshotId;
 /// A job stays valid when another coordinator takes over (P22).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Job {
-    /// The run, for people, labels and `LONGSHORE_RUN`.
+    /// The run's id, which is used in messages, labels and `LONGSHORE_RUN`.
     pub run: RunId,
-    /// The step's name, for people, labels and `LONGSHORE_STEP`.
+    /// The step's name, which is used in messages, labels and `LONGSHORE_STEP`.
     pub step: StepName,
     /// The execution that the attempt belongs to.
     pub execution: ExecutionId,
     /// The number of the attempt within the execution.
     pub attempt: Attempt,
-    /// The shard to whose queues the worker sends events and output.
+    /// The run's shard. The worker sends events and output to that shard's queues.
     pub shard: Shard,
     /// The epoch of the leader that dispatched the job. It is used only in logs.
     pub epoch: Epoch,
@@ -39,8 +39,8 @@ pub struct Job {
     /// What to do with the step's files afterwards.
     #[serde(rename = "keep")]
     pub handover: Handover,
-    /// Whether the files are also committed if the command fails, because a clean-up step starts from them. They become
-    /// the attempt's ephemeral (temporary) snapshot.
+    /// Whether to commit the container even if the command fails. This is set when a clean-up step starts from this
+    /// step's files. The result is the attempt's ephemeral (temporary) snapshot.
     #[serde(rename = "keep_failed", default, skip_serializing_if = "std::ops::Not::not")]
     pub hands_over_failed: bool,
     /// The capabilities that the run needs, if they go beyond what a worker of 0.2.0 can do (P28).
@@ -61,23 +61,25 @@ pub enum Base {
     Image {
         /// The image reference as the user wrote it; the worker normalises it.
         reference: String,
-        /// The content that the run has resolved the name to (P24). If `reference` has other content on the worker's
-        /// Engine, the worker uses [`SnapshotId::of_image`]. If that is missing too, the worker answers with
+        /// The content hash of the image that the run has pinned `reference` to (P24). If `reference` points to a
+        /// different image on the worker's Docker Engine, the worker looks for a copy under the name
+        /// [`SnapshotId::of_image`]. If that is missing too, the worker answers with
         /// [`InfraCause::ImageMissing`](crate::outcome::InfraCause::ImageMissing).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pinned: Option<ImageHash>,
     },
-    /// The files of the parent's attempt, on the Engine that the job is sent to. The worker uses the attempt's own
-    /// container if it was kept and its settings suit the step (P19), and otherwise the committed snapshot. If both are
-    /// gone, it answers with [`InfraCause::SnapshotLost`](crate::outcome::InfraCause::SnapshotLost), and the
-    /// coordinator rebuilds the parent (P20).
+    /// The step starts from its parent's files, which are on the Docker Engine that receives the job. The worker reuses
+    /// the parent's container if it was kept and its settings suit the step (P19). Otherwise it uses the parent's
+    /// snapshot. If both are gone, it answers with
+    /// [`InfraCause::SnapshotLost`](crate::outcome::InfraCause::SnapshotLost), and the coordinator rebuilds the parent
+    /// (P20).
     Parent {
         /// The parent's execution.
         execution: ExecutionId,
         /// The number of the attempt within the execution.
         attempt: Attempt,
-        /// The committed snapshot, as far as the coordinator knows. The worker may have committed a parked container
-        /// since, under the attempt's own [`SnapshotId::ephemeral`].
+        /// The parent's snapshot, if the coordinator knows of one. If the parent's container was kept instead, the
+        /// worker may have committed it in the meantime, under the name [`SnapshotId::ephemeral`].
         snapshot: Option<SnapshotId>,
         /// The image that these files started from; `None` if the parent's worker did not report it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,18 +97,19 @@ impl Base {
     }
 }
 
-/// What the worker does with the files of a step that passed (with `Always`, of every step that ran).
+/// What the worker does with a step's files after the step has passed. Only `Always` also applies to a step that did
+/// not pass.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Handover {
     /// No step needs the files: remove the container.
     Nothing,
-    /// Park (keep) the container, because one child continues with its files on this host. The worker also commits the
-    /// container as an ephemeral snapshot if its checkpoint rule, its limits on parked containers or a missing
-    /// supervisor require that.
+    /// Keep the container, so that one child step on this host can continue in it. The worker may still commit a
+    /// temporary snapshot: when a checkpoint is due, when it reaches its limits on kept containers, or when the
+    /// container has no supervisor.
     Live,
-    /// Commit the files under the attempt's ephemeral name ([`SnapshotId::ephemeral`]), for several children or for one
-    /// that might be retried. The worker can also keep the container for the first child.
+    /// Commit the files as a temporary snapshot ([`SnapshotId::ephemeral`]). This is used if the step has several
+    /// children, or one child that might be retried. The worker can also keep the container for the first child.
     Snapshot,
     /// Commit the files whatever the command's outcome was (passed, failed, timed out, …), so that people can inspect a
     /// failed step (`snapshot: always`). The snapshot outlives the run. The container is never kept, so a child always
@@ -114,7 +117,8 @@ pub enum Handover {
     Always,
     /// Commit the files under a cache key. If the Engine has that snapshot already, the step passes without running.
     Cached {
-        /// See [`SnapshotId::cached`]. The worker adds the hash of the image, which only the Engine knows.
+        /// The first part of the snapshot's name, from [`SnapshotId::cached`]. The worker appends the hash of the base
+        /// image, which it gets from its Docker Engine.
         id: SnapshotId,
     },
 }
@@ -122,9 +126,10 @@ pub enum Handover {
 /// A step after planning: matrix expanded, defaults and environments merged, templates rendered.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepSpec {
-    /// What runs.
+    /// The command to run.
     pub command: Command,
-    /// The environment of pipeline and step, in order. The worker puts `CI` and `LONGSHORE_*` before it.
+    /// The environment variables of the pipeline and the step, in order. The worker prepends `CI` and the `LONGSHORE_*`
+    /// variables.
     #[serde(default)]
     pub env: IndexMap<String, String>,
     /// The working directory, as an absolute path. It is created if missing. `None` means the image's working
@@ -145,14 +150,14 @@ pub struct StepSpec {
     /// worker's limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output_max: Option<u64>,
-    /// Whether the step must never run twice at once (P18). It starts only after the coordinator's `go`, and ends with
-    /// its worker's lease.
+    /// Whether the step must never run twice at once (P18). Such a step starts only after the coordinator sends a `go`
+    /// message, and is stopped if its worker's lease is about to expire.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exclusive: bool,
     /// Limits of the container.
     #[serde(default)]
     pub resources: Resources,
-    /// What the command can reach.
+    /// The command's network access.
     #[serde(default)]
     pub network: Network,
     /// The workers that may run the step.
@@ -173,7 +178,7 @@ impl StepSpec {
         self.sources.iter().flat_map(Source::blobs).chain(contexts).chain(inputs).chain(tracked)
     }
 
-    /// Whether the step can reach anything but its own services.
+    /// Whether the step has any network access other than to its own services.
     pub fn has_network(&self) -> bool {
         self.network != Network::None || self.features.egress.is_some()
     }
@@ -183,9 +188,10 @@ impl StepSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Command {
-    /// The last argument of `shell`: `["/bin/sh", "-e", "-c", script]` by default.
+    /// A script that is passed to `shell` as the last argument. With the default shell, the argv is
+    /// `["/bin/sh", "-e", "-c", script]`.
     Script {
-        /// The text under `run`.
+        /// The text of the step's `run` key.
         script: String,
         /// Program and flags, without the `-c`.
         shell: Vec<String>,
@@ -204,7 +210,7 @@ impl Command {
     }
 }
 
-/// A directory of the user's, packed once and named after its content.
+/// A source directory from the user's machine. It is packed into a tar once, and identified by the tar's hash.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Source {
     /// A deterministic tar in the blob store.
@@ -227,12 +233,12 @@ pub struct Source {
 pub struct Delta {
     /// A tar of the changed and new entries, with the directories above them.
     pub tar: Blob,
-    /// The manifest of that tar, which also names the deleted entries.
+    /// The list of the entries in `tar`, plus the entries that were deleted.
     pub manifest: Blob,
 }
 
 impl Source {
-    /// A source that is one tar.
+    /// Creates a source that consists of one complete tar, without deltas.
     pub fn whole((blob, bytes): Blob, target: &str) -> Self {
         Self { blob, bytes, target: target.to_owned(), manifest: None, deltas: Vec::new() }
     }
@@ -244,7 +250,7 @@ impl Source {
     }
 }
 
-/// What a step can reach.
+/// A step's network access.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Network {

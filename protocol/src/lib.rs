@@ -69,5 +69,6 @@ pub use ids::{Attempt, EngineId, Epoch, ExecutionId, Fence, Incarnation, PoolNam
 pub use outcome::{InfraCause, InfraStage, Outcome};
 pub use snapshot::SnapshotId;
 
-/// The tenant of a coordinator's `--token`, and of all runs if there are no tokens.
+/// The tenant for requests that use the coordinator's `--token`. If the coordinator has no tokens, all runs belong to
+/// this tenant.
 pub const DEFAULT_TENANT: &str = "default";

@@ -6,8 +6,8 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The maximum length of each list of hosts. The lists are limited, because every heartbeat repeats a result until the
-/// coordinator acknowledges it (P9).
+/// The maximum length of each list of hosts. The lists must stay small because they are part of the attempt's result,
+/// which every heartbeat repeats until the coordinator acknowledges it (P9).
 pub const HOSTS_MAX: usize = 50;
 
 /// What the worker observed during one attempt.
@@ -17,7 +17,8 @@ pub struct Observed {
     /// The limits that the attempt's command hit, even if the command survived.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<LimitHit>,
-    /// Whether the kernel killed a process of a command without a memory limit, because its host ran out of memory.
+    /// Whether the host ran out of memory and the kernel killed one of the command's processes. This applies only to
+    /// commands that have no memory limit.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hit_host_memory: bool,
     /// The first 50 hosts that the attempt reached through its worker's proxy, as `name:port`.
@@ -37,7 +38,7 @@ pub struct LimitHit {
     pub value: u64,
 }
 
-/// A limit, by its key in a pipeline file.
+/// The kinds of limit, named after their keys in a pipeline file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]

@@ -1,4 +1,5 @@
-//! How an attempt ended: one typed value. An exit code is always one that the kernel reported (promise 2).
+//! The types that describe how an attempt ended. Longshore never makes up an exit code: every code comes from the
+//! kernel (promise 2).
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use strum::VariantArray as _;
 
-/// How an attempt ended. The last attempt's outcome is the step's.
+/// How an attempt ended. A step's outcome is the outcome of its last attempt.
 #[derive(
     Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr, strum::VariantNames,
 )]
@@ -65,19 +66,19 @@ pub enum CancelledBy {
     User,
     /// The run took longer than its timeout.
     RunTimeout,
-    /// Another step of the run failed, and this one's `keep_going` is not set.
+    /// Another step of the run failed, and the cancelled step does not have `keep_going` set.
     Sibling(String),
     /// A newer run of the same concurrency group was submitted.
     NewerRun,
 }
 
-/// The phase in which the fleet failed.
+/// The phase of an attempt in which an infrastructure failure happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum InfraStage {
     /// No worker accepted the job within its `queue_timeout`.
     Queue,
-    /// The job reached no worker, or could not be claimed.
+    /// The job reached no worker, or the worker could not take ownership of it.
     Claim,
     /// Image, parent snapshot, sources or container were not available.
     Prepare,
@@ -85,7 +86,7 @@ pub enum InfraStage {
     Exec,
     /// The command passed, but its files could not be saved.
     Snapshot,
-    /// The worker was lost: its lease ended, or it returned without the attempt.
+    /// The worker's lease expired, or the worker came back and no longer had the attempt.
     Lease,
 }
 
@@ -95,8 +96,8 @@ fn known_cause<'de, D: Deserializer<'de>>(from: D) -> Result<Option<InfraCause>,
     Ok(word.and_then(|word| InfraCause::of_text(&word)))
 }
 
-/// A cause of `infra` that the coordinator handles specially. Any other cause counts against the limit on
-/// infrastructure retries.
+/// A cause of an infrastructure failure that the coordinator handles specially. Any other cause counts against the
+/// limit on infrastructure retries.
 #[derive(
     Clone,
     Copy,
@@ -118,8 +119,9 @@ pub enum InfraCause {
     /// The Docker Engine lacks the step's image and cannot pull it, or has a different image under that name than the
     /// run uses. The retry goes to a host that has the right image (P24).
     ImageMissing,
-    /// The Engine cannot get the pinned content of a service image or build base, or it has an image that the run
-    /// failed to resolve. Before the retry, that image is transferred or resolved again (P24).
+    /// The worker and the run disagree about a service image or a build's base image. Either the worker cannot get the
+    /// version that the run pinned, or it has an image that the run failed to resolve. The image is transferred or
+    /// resolved again before the retry (P24).
     ImageDiffers,
     /// A registry refused a pull with status 429: the step waits for the registry, and is retried without counting
     /// against any limit (P24).
@@ -131,18 +133,22 @@ pub enum InfraCause {
     /// The coordinator's permission to start (`go`) did not reach an exclusive attempt in time, so the attempt never
     /// started (P18). It is retried without counting against any limit.
     GoVoid,
-    /// The step wrote files that no snapshot can hold: not retried, because a retry would write them again.
+    /// The step wrote files whose names begin with `.wh.`, which an image layer cannot contain. The step is not
+    /// retried, because it would write the files again.
     ReservedNames,
-    /// Several workers were lost while they ran the step: not retried (promise 5).
+    /// Several workers were lost while running this step, so the step itself may be the cause. It is not retried
+    /// (promise 5).
     Poison,
-    /// A row declared itself unscored: retried after a longer pause, and counted apart from the fleet's faults.
+    /// A row's command reported that the row could not be scored. The row is retried after a longer pause, and these
+    /// retries are counted separately from infrastructure failures.
     Unscored,
-    /// A row's command passed, but its values cannot be read. That is a fault of the harness rather than a wrong
-    /// answer. The row is not retried.
+    /// A row's command passed, but the output values that it wrote cannot be parsed. This counts as a fault of the
+    /// evaluation script, not as a failed row. The row is not retried.
     InvalidValues,
 }
 
-/// Why the fleet failed: a text for people, and the cause if the coordinator handles it specially.
+/// The reason for an infrastructure failure: a human-readable message, plus a machine-readable cause if the coordinator
+/// handles that cause specially.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InfraReason {
     text: String,
@@ -150,7 +156,7 @@ pub struct InfraReason {
 }
 
 impl InfraCause {
-    /// This cause with details for people.
+    /// Combines this cause with human-readable details.
     pub fn with(self, details: impl fmt::Display) -> InfraReason {
         InfraReason { text: format!("{self}: {details}"), cause: Some(self) }
     }
@@ -194,12 +200,13 @@ impl Outcome {
     /// The reason of a step that is skipped because its `when` is false.
     pub const CONDITION: &str = "its condition";
 
-    /// Whether children may start.
+    /// Whether the step passed, so that its child steps may start.
     pub fn is_passed(&self) -> bool {
         matches!(self, Self::Passed)
     }
 
-    /// Whether the fleet retries the step, without counting that against the user's `retry` rule (promise 5).
+    /// Whether this is an infrastructure failure. Longshore retries such failures without counting them against the
+    /// user's `retry` setting (promise 5).
     pub fn is_infra(&self) -> bool {
         matches!(self, Self::Infra { .. })
     }
@@ -212,7 +219,7 @@ impl Outcome {
         }
     }
 
-    /// Whether the user's command or pipeline failed, and not the fleet (promise 5).
+    /// Whether the failure lies with the user's command or pipeline, rather than with the infrastructure (promise 5).
     pub fn is_users_failure(&self) -> bool {
         matches!(
             self,

@@ -14,7 +14,7 @@ pub const PASS_HEADER: &str = "longshore-pass";
 /// The body of `POST /v1/workers/{worker}/pass`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PassRequest {
-    /// The key in the worker's `hello`.
+    /// The worker's public key, which it also sends in its `hello` event.
     pub key: PublicKey,
     /// The worker's pool.
     pub pool: PoolName,

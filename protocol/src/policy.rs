@@ -14,11 +14,11 @@ use crate::job::{Network, StepSpec};
 /// The key in `pools` that applies to every pool without an entry of its own.
 pub const OTHER_POOLS: &str = "*";
 
-/// The prefix of the tenants that run pull requests from forks. Only a pool with [`forks`](PoolRules::forks) accepts
-/// their steps.
+/// The name prefix of the tenants that run pull requests from forks. Only a pool with [`forks`](PoolRules::forks)
+/// accepts their steps.
 pub const FORK_TENANTS: &str = "forks/";
 
-/// The operator's rules.
+/// The operator's policy, which restricts who may use each pool and what its steps may do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Policy {
     /// The rules by pool name, with `*` for all other pools. A pool without rules allows everything.
@@ -46,7 +46,8 @@ pub struct PoolRules {
     pub services: bool,
     /// Whether services may be privileged.
     pub privileged: bool,
-    /// Whether images may be built. A build has the Docker Engine's network, any base image, and no limits.
+    /// Whether images may be built. Builds are not restricted: they use the Docker Engine's network, can start from any
+    /// base image, and have no resource limits.
     pub builds: bool,
     /// Whether steps may have `sudo: true`.
     pub sudo: bool,
@@ -70,9 +71,9 @@ pub enum NetworkKind {
 /// One thing that a step asks for and its pool does not allow.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Breach {
-    /// The key of the step that violates the policy.
+    /// The step setting that violates the policy, such as `network` or `image`.
     pub key: String,
-    /// The rule's key in the policy.
+    /// The policy setting that is violated, such as `networks` or `images`.
     pub rule: String,
     /// A human-readable description of the violation.
     pub message: String,
@@ -85,7 +86,8 @@ pub enum StartImage<'a> {
     None,
     /// The step starts from the image with this name.
     Named(&'a str),
-    /// Only this prefix of the image's name is known. Rows or other steps determine the rest.
+    /// Only this prefix of the image's name is known. The rest is filled in later, from a data set row or from another
+    /// step's output.
     BeginsWith(&'a str),
 }
 
@@ -97,7 +99,7 @@ impl Policy {
 }
 
 impl PoolRules {
-    /// Checks one of [`images`](Self::images).
+    /// Validates one pattern of the [`images`](Self::images) list.
     pub fn check_pattern(pattern: &str) -> Result<(), String> {
         Pattern::new(pattern).map(drop).map_err(|error| format!("`{pattern}` is no pattern: {}", error.msg))
     }
@@ -166,8 +168,8 @@ impl PoolRules {
         self.images.as_ref().is_none_or(|patterns| patterns.iter().any(fits))
     }
 
-    /// Whether every image whose name begins with `start` is allowed. Only a pattern that ends in `**` matches every
-    /// possible rest.
+    /// Whether every image whose name begins with `start` is allowed. Only a pattern that ends in `**` is guaranteed to
+    /// match however the name continues.
     fn allows_images_from(&self, start: &str) -> bool {
         let fits = |pattern: &String| pattern.strip_suffix("**").is_some_and(|fixed| start.starts_with(fixed));
         self.images.as_ref().is_none_or(|patterns| patterns.iter().any(fits))

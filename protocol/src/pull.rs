@@ -1,4 +1,5 @@
-//! When a worker asks a registry for an image, and which content the image's name has in a run (P24).
+//! Pull policies, which decide when a worker pulls an image, and the pinning of each image name to one image for a
+//! whole run (P24).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::hashes::ImageHash;
 
-/// Docker's registry for references that name none.
+/// The registry that Docker uses when an image reference does not name one.
 pub const DEFAULT_REGISTRY: &str = "docker.io";
 
 /// When an image is pulled. Policies are ordered from the strictest to the most lenient.
@@ -33,27 +34,28 @@ pub struct ImageRules {
     /// copy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub required: bool,
-    /// The names that the run has resolved.
+    /// The image that each name is pinned to for this run.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub pinned: BTreeMap<String, PinnedImage>,
-    /// The names for which the run has found no image. If the worker finds one, the step must not run on it.
+    /// The image names that the run failed to resolve. Even if the worker finds an image under such a name, the step
+    /// must not use it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unresolved: BTreeSet<String>,
 }
 
 impl ImageRules {
-    /// Whether the rules leave everything to the worker.
+    /// Whether no rule is set, so that the worker uses its own defaults.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// The content that an image's name has in a run.
+/// The exact image that a name is pinned to for the duration of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PinnedImage {
-    /// The hash of the content.
+    /// Longshore's own hash of the image's layers and configuration, which is the same on every Docker Engine.
     pub image: ImageHash,
-    /// The digest by which the registry serves this content, even after the tag has moved.
+    /// The image's registry digest, with which it can still be pulled after the tag has moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
     /// The image's id on the Docker Engine that resolved it. The id stays valid when a new build takes over the name.

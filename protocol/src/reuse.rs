@@ -8,37 +8,40 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ContainerUse {
-    /// The attempt ran in its parent's container, or in one that was reset after a sibling.
+    /// The attempt reused its parent step's container, or a container that a sibling had used and that was then reset.
     Reused,
     /// No container with the files that the attempt needs was available.
     NoneWaiting,
     /// The step has `fresh: true`.
     Fresh,
-    /// The step has services or devices, or runs its image's entrypoint.
+    /// The step cannot share a container, because it has services or devices, or runs its image's entrypoint.
     Unshared,
-    /// The worker has no supervisors, or keeps no containers.
+    /// Reuse is off on this worker, because it runs containers without a supervisor or does not keep containers after a
+    /// step.
     Disabled,
-    /// The worker cannot read the layers of its containers.
+    /// The worker cannot read its containers' file system layers, which it needs in order to reset a container.
     NoLayers,
-    /// An earlier row's files are committed, or are kept for a child step.
+    /// The earlier row's container was not reset, because its files are committed as a snapshot or kept for a child
+    /// step.
     FilesKept,
-    /// An earlier row was cancelled or ended as `infra`.
+    /// The container was not reused, because an earlier row in it was cancelled or had an infrastructure failure.
     Interrupted,
     /// An earlier row changed a file that existed only in its container, so there was no original to restore.
     NoOriginal,
     /// An earlier row changed a file that has several hard links.
     HardLink,
-    /// An earlier row made another change that cannot be undone exactly.
+    /// An earlier row made a change that cannot be undone exactly, and that no other variant covers.
     Irreversible,
     /// Undoing a row's changes would have taken longer than creating a new container.
     TooMuch,
-    /// After many rows, a reset had so much to compare that creating a new container was faster.
+    /// After many rows, the container had accumulated so many files to check that creating a new container was faster
+    /// than resetting it.
     Worn,
-    /// An earlier row left a TCP connection that held its port.
+    /// An earlier row left behind a TCP connection that was still occupying a port.
     PortHeld,
     /// Cleaning or resetting a container failed.
     ResetFailed,
-    /// The worker runs steps under a different container runtime.
+    /// The worker uses a non-default container runtime, such as gVisor, under which containers are never reset.
     Runtime,
     /// A reason that was added in a later version.
     #[serde(other)]

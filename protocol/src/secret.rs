@@ -104,7 +104,7 @@ impl PublicKey {
 #[serde(transparent)]
 pub struct Sealed(pub String);
 
-/// The coordinator's response to a worker that owns a step with secrets.
+/// The coordinator's response to a worker that needs a step's secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SecretsAnswer {

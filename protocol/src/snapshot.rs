@@ -35,23 +35,25 @@ impl SnapshotId {
         Self::cached(&RecipeHash::of(&[b"staged ", description].concat())).on_image(image)
     }
 
-    /// The whole name of a [cached](Self::cached) snapshot whose files started from this image.
+    /// Completes the name of a [cached](Self::cached) snapshot by appending the hash of its base image.
     #[must_use]
     pub fn on_image(&self, image: ImageHash) -> Self {
         Self(format!("{self}-{image}"))
     }
 
-    /// The name of a base image that came from another host. Storing it under the name that the user wrote would hide
-    /// later versions of the image (P24).
+    /// The local name for a base image that was copied from another host. The copy is not tagged with the name that the
+    /// user wrote, because it would then shadow newer versions of the image (P24).
     pub fn of_image(image: ImageHash) -> Self {
         Self(format!("longshore/image:{image}"))
     }
 
-    /// Whether a reference names a snapshot or a built image, in any spelling. Such images contain a tenant's files.
+    /// Whether an image reference points to one of Longshore's snapshots or built images, however the reference is
+    /// spelled. Such images contain a tenant's files.
     pub fn is_named_by(reference: &str) -> bool {
         let short = ["docker.io/", "index.docker.io/"].iter().find_map(|hub| reference.strip_prefix(hub));
         let tag = short.unwrap_or(reference).strip_prefix("longshore/").and_then(|rest| rest.split_once(':'));
-        // The tag of such an image begins with a hash or an id, which a version tag never does.
+        // The tags of snapshots and built images begin with at least 32 hex digits, which an ordinary version tag never
+        // does.
         tag.is_some_and(|(_, tag)| tag.bytes().take_while(u8::is_ascii_hexdigit).count() >= 32)
     }
 
@@ -71,7 +73,7 @@ impl SnapshotId {
         (!self.is_cached() && !self.is_image() && !self.is_built()).then_some(owner)
     }
 
-    /// Whether `name` is this snapshot's name, or its name without the image.
+    /// Whether this snapshot's name equals `name`. For a cached snapshot, `name` may omit the trailing image hash.
     pub fn is_under(&self, name: &Self) -> bool {
         let rest = self.0.strip_prefix(&name.0);
         rest.is_some_and(|rest| rest.is_empty() || name.is_cached() && rest.starts_with('-'))

@@ -75,14 +75,16 @@ impl Topology {
         self.queue("jobs", format!("{shard}.pool.{pool}"), kind)
     }
 
-    /// A pool's second queue, for jobs that need [what 0.2.0 can
-    /// do](crate::capabilities::Capabilities::of_second_queue). Workers of 0.1.0 do not read it (P28).
+    /// A pool's second job queue, for jobs that need the
+    /// [capabilities of version 0.2.0](crate::capabilities::Capabilities::of_second_queue). Version 0.1.0 workers do
+    /// not read this queue, so they never get such jobs (P28).
     pub fn pool2_jobs(&self, shard: Shard, pool: &PoolName) -> Queue {
         let kind = QueueKind::Quorum { delivery_limit: Some(JOB_DELIVERY_LIMIT) };
         self.queue("jobs", format!("{shard}.pool2.{pool}"), kind)
     }
 
-    /// Jobs that need the host of this worker, or more capabilities than a shared queue guarantees.
+    /// One worker's own job queue. It is for jobs that must run on that worker's host, or that need capabilities which
+    /// other workers of the pool may lack.
     pub fn worker_jobs(&self, shard: Shard, worker: &WorkerId) -> Queue {
         let kind = QueueKind::Quorum { delivery_limit: Some(JOB_DELIVERY_LIMIT) };
         self.queue("jobs", format!("{shard}.worker.{worker}"), kind)
@@ -113,8 +115,8 @@ impl Topology {
         self.queue("dead", "letters".to_owned(), QueueKind::Quorum { delivery_limit: None })
     }
 
-    /// The purpose of the queue with this name, one of [`PURPOSES`](Self::PURPOSES). Metrics use it as a label, because
-    /// there are as many queue names as workers.
+    /// The purpose of the queue with this name, one of [`PURPOSES`](Self::PURPOSES). Metrics are labelled with the
+    /// purpose instead of the queue name, because the number of names grows with the number of workers.
     pub fn purpose(&self, queue: &str) -> &'static str {
         let rest = queue.strip_prefix(&self.prefix).and_then(|rest| rest.strip_prefix('.')).unwrap_or_default();
         let word = rest.split('.').next().unwrap_or_default();
@@ -142,7 +144,8 @@ impl Topology {
 
     fn queue(&self, what: &str, routing_key: String, kind: QueueKind) -> Queue {
         let exchange = format!("{}.{what}", self.prefix);
-        // An expired heartbeat is useless (P8), so it is not dead-lettered.
+        // Only queues with a delivery limit get a dead-letter queue. The heartbeat queue needs none, because an expired
+        // heartbeat is useless (P8).
         let limited = matches!(kind, QueueKind::Quorum { delivery_limit: Some(_) });
         let dead_letters = limited.then(|| format!("{}.dead.letters", self.prefix));
         Queue { name: format!("{exchange}.{routing_key}"), kind, exchange, routing_key, dead_letters }

@@ -20,8 +20,8 @@ use crate::snapshot::SnapshotId;
 /// Asks a worker to store a snapshot of its Docker Engine where other hosts can fetch it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Push {
-    /// The snapshot to push. For a name from [`SnapshotId::of_image`], the image `base` is used instead if it has the
-    /// same content.
+    /// The snapshot to push. If this names a base image ([`SnapshotId::of_image`]), the worker pushes its local image
+    /// `base` instead, provided that the content is the same.
     pub snapshot: SnapshotId,
     /// The image that the snapshot's files started from, as the user wrote it.
     pub base: String,
@@ -37,7 +37,7 @@ pub struct Fetch {
     /// The image that the snapshot's files started from. The worker pulls this image if it lacks layers that were not
     /// pushed.
     pub base: String,
-    /// If the image `base` was built, the images that it was built from.
+    /// If `base` is an image that Longshore built, these are the base images of that build.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub built_from: Vec<String>,
     /// Where the snapshot was pushed.

@@ -10,7 +10,7 @@ use crate::metric::{MetricDoc, MetricKind, describe_and_touch};
 /// The release, such as `0.3.0`.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// The one metric that every process has.
+/// The metric that reports Longshore's version. Every process exports it.
 pub const BUILD_INFO: MetricDoc = MetricDoc {
     name: "longshore_build_info",
     kind: MetricKind::Gauge,

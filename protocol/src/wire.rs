@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 /// added.
 pub const VERSION: u32 = 1;
 
-/// The first bytes of every encoded message. A body that starts with them needs no separate search for the version,
-/// which takes a millisecond for a megabyte of output.
+/// The first bytes of every encoded message. If a body starts with them, the decoder skips parsing it a second time for
+/// the version, which would take a millisecond per megabyte.
 const PREFIX: &[u8] = br#"{"v":1,"#;
 const _: () = assert!(VERSION == 1, "PREFIX contains the version");
 
@@ -76,8 +76,8 @@ pub fn decode<M: DeserializeOwned>(body: &[u8]) -> Result<M, Unreadable> {
     serde_json::from_slice(body).map_err(Unreadable::Shape)
 }
 
-/// Appends a message to a body that already has one, for [`decode_all`]. The broker's work is per body, so fewer bodies
-/// are cheaper. Returns `false` and changes nothing if the body would become too large.
+/// Appends another message to a non-empty body, which the receiver splits again with [`decode_all`]. Batching saves
+/// work, because the broker's cost is per body. Returns `false` and changes nothing if the body would become too large.
 pub fn share(body: &mut Vec<u8>, message: &[u8]) -> bool {
     let fits = body.len() + 1 + message.len() <= SHARED_BYTES_MAX;
     if fits {
@@ -87,8 +87,8 @@ pub fn share(body: &mut Vec<u8>, message: &[u8]) -> bool {
     fits
 }
 
-/// Decodes the messages of one body, in order. Each is one line, and most bodies have one. Fails if any of them cannot
-/// be read, because only the whole body can be acked.
+/// Decodes the messages of one body, in order. Each message is one line, and most bodies contain only one message.
+/// Fails if any message cannot be read, because only the whole body can be acked.
 pub fn decode_all<M: DeserializeOwned>(body: &[u8]) -> Result<Vec<M>, Unreadable> {
     if body.len() > BODY_BYTES_MAX {
         return Err(Unreadable::TooLarge { bytes: body.len() });
@@ -96,8 +96,8 @@ pub fn decode_all<M: DeserializeOwned>(body: &[u8]) -> Result<Vec<M>, Unreadable
     body.split(|byte| *byte == SEPARATOR).map(decode).collect()
 }
 
-/// Decodes the messages of one body that can be read, in order, and returns the first error of the others. Use this for
-/// messages that may safely arrive twice, because the readable ones are processed even though the body is
+/// Decodes the messages in a body, in order, and skips those that are invalid. Also returns the first error, if any.
+/// Use this for messages that may safely arrive twice, because the readable ones are processed even though the body is
 /// dead-lettered.
 pub fn decode_some<M: DeserializeOwned>(body: &[u8]) -> (Vec<M>, Option<Unreadable>) {
     if body.len() > BODY_BYTES_MAX {

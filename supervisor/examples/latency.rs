@@ -17,10 +17,11 @@ mod sandbox;
 
 use sandbox::{Sandbox, Worker, command};
 
-/// What the tests' own is; here it comes as an argument.
+/// A placeholder for the supervisor's path, which the shared test module expects. This example takes the real path from
+/// its command line.
 const BINARY: &str = "";
 
-/// Enough for a median that is the same twice.
+/// The number of measurements, which is enough for a reproducible median.
 const RUNS: u32 = 500;
 
 fn main() {

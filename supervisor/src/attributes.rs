@@ -16,7 +16,8 @@ pub const SELINUX_LABEL: &[u8] = b"security.selinux";
 /// The size limit for the list of names, and for each value. It is as much as ext4 stores for one file.
 const BYTES_MAX: usize = 4096;
 
-/// The attributes of an open file that this process may see. Very large ones are an error.
+/// Reads all extended attributes of an open file that this process is allowed to see. Fails if they exceed the size
+/// limit.
 pub fn read(file: impl AsFd) -> Result<Attributes, Errno> {
     let mut names = [0; BYTES_MAX];
     let mut value = [0; BYTES_MAX];

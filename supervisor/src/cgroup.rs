@@ -17,7 +17,8 @@ const OOM_KILLS: Counter =
 const FAILED_FORKS: Counter = Counter { controller: "pids", files: ["pids.events"; 2], line: "max" };
 const THROTTLED: Counter = Counter { controller: "cpu", files: ["cpu.stat"; 2], line: "nr_throttled" };
 
-/// The files with the counts, where the host has them. They are found once, at the start.
+/// The cgroup files that hold the counters, as far as the host provides them. They are located once, when the
+/// supervisor starts.
 pub(crate) struct Groups {
     memory: Option<PathBuf>,
     pids: Option<PathBuf>,
@@ -27,11 +28,11 @@ pub(crate) struct Groups {
 /// The counts since the container started. A count is 0 if the host does not provide it.
 #[derive(Clone, Copy)]
 pub(crate) struct Counts {
-    /// The number of OOM kills. The kernel counts before it kills, so the number includes every victim that has been
-    /// reaped.
+    /// The number of OOM kills. The kernel increments the counter before it kills, so the count is up to date by the
+    /// time a killed process is reaped.
     pub(crate) oom_kills: u64,
     pub(crate) failed_forks: u64,
-    /// Periods in which the container had used up its share of the CPUs.
+    /// The number of scheduler periods in which the container was throttled for using up its CPU quota.
     pub(crate) throttled: u64,
 }
 
@@ -83,8 +84,8 @@ fn counter(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
 }
 
-/// The possible paths of a counter's file. A container sees its own part of the cgroup tree, named as on the host or,
-/// with a cgroup namespace, as `/`.
+/// Returns the paths at which a cgroup counter's file may be found. Only the container's own cgroup subtree is mounted.
+/// `/proc` lists that subtree under its host path, or as `/` if the container has a cgroup namespace.
 fn candidates(counter: &Counter, own: &str, mounts: &[Mount]) -> Vec<PathBuf> {
     let place = |path: &str, mount: &Mount, file: &str| {
         let below = Path::new(path).strip_prefix(&mount.root).unwrap_or(Path::new(""));

@@ -25,8 +25,8 @@ use crate::sandbox::Sandbox;
 use crate::sys;
 use crate::watch::Watch;
 
-/// KILL is sent again after this interval. A process that survives it is inside a system call, and ends when that
-/// returns; another one may have been started through the Engine meanwhile.
+/// KILL is repeated at this interval until no process is left. A process can outlast the first KILL while it is inside
+/// a system call, and `docker exec` may have started a new process in the meantime.
 const KILL_AGAIN_MS: u64 = 100;
 
 /// The number of SIGKILL.
@@ -48,8 +48,9 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// How many bytes can be read from the pipe now. Once the command's processes are gone, there is no limit, because
-    /// a pipe holds little. A limit could then cause a deadlock with a worker that is waiting for the command's exit.
+    /// How many bytes may be read from the pipe now. Once the command's processes have exited, the buffer limit no
+    /// longer applies. Little data is left in the pipe by then, and waiting for buffer space could deadlock with a
+    /// worker that is waiting for the exit status.
     pub(crate) fn room(&self, processes_gone: bool) -> usize {
         if processes_gone { usize::MAX } else { self.ring.room() }
     }
@@ -76,11 +77,12 @@ pub(crate) struct Command {
     started_ms: u64,
     /// P17: when the supervisor kills the command, whatever the worker does.
     limit_at_ms: u64,
-    /// P18: the command's lease. `None` once TERM was sent because the lease was expiring.
+    /// P18: the renewable deadline of an exclusive step's command. It is set to `None` once the deadline is so close
+    /// that TERM has been sent.
     lease: Option<Lease>,
-    /// When the limit or the lease ended the command.
+    /// When the command was stopped because its time limit or its lease expired.
     timed_out_ms: Option<u64>,
-    /// When KILL is sent, and then when it is sent again.
+    /// When to send the next KILL, which is repeated until all processes have exited.
     kill_at_ms: Option<u64>,
     killed: bool,
     by: EndedBy,
@@ -98,13 +100,15 @@ pub(crate) struct Command {
     watch: Watch,
     /// The command's proxy, kept until the command's processes are gone.
     pub(crate) proxy: Option<Proxy>,
-    /// Set for a sandbox, which has no first process. It is kept until the sandbox expires or is killed.
+    /// The sandbox's state, if this command is a sandbox rather than a program. It is kept until the sandbox expires or
+    /// is killed.
     pub(crate) sandbox: Option<Box<Sandbox>>,
     /// The command's secret files and cache locks, kept until its processes are gone.
     provided: Option<Provided>,
     /// The operator's CA certificates, kept until the command's processes are gone.
     authorities: Option<Rc<Authorities>>,
-    /// The error, if a file that a secret had displaced could not be restored.
+    /// A secret's file temporarily replaces any existing file at its path. This is the error if that original file
+    /// could not be restored.
     damage: Option<String>,
     /// Set when both streams have ended and nothing runs any more.
     pub(crate) exit: Option<Exit>,
@@ -117,7 +121,8 @@ pub(crate) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 impl Command {
     pub(crate) fn start(start: &StartCommand, groups: &Groups, link: &Link) -> Result<Self, CannotStart> {
         let authorities = Authorities::beside(link.path()).map(Rc::new);
-        // Each process of a sandbox has its own variables, and gets the certificates when it starts.
+        // Add the CA certificate variables, unless this is a sandbox. A sandbox adds them separately for each process
+        // that it starts.
         let of_step = authorities.as_ref().filter(|_| !start.guards.sandbox);
         let trusting = of_step.map(|authorities| authorities.trust(start.clone())).transpose()?;
         let start = trusting.as_ref().unwrap_or(start);
@@ -211,8 +216,9 @@ impl Command {
         match rustix::io::read(pipe, &mut scratch[..room]) {
             Ok(0) => source.end(),
             Ok(read) => source.push(&scratch[..read]),
-            // Treat an empty pipe as the end of the stream. No process is left to write. The pipe is still open only
-            // because its write end was sent over a socket and is still queued there, perhaps forever.
+            // Treat an empty pipe as the end of the stream. All processes have exited, so nothing can write to the
+            // pipe. The end of file may still never come, if a process passed the pipe's write end over a Unix socket
+            // where it is still queued.
             Err(Errno::AGAIN) if self.processes_gone => source.end(),
             Err(Errno::AGAIN | Errno::INTR) => {}
             Err(_) => source.end(),
@@ -267,7 +273,7 @@ impl Command {
         self.main_status.is_some() && !self.processes_gone
     }
 
-    /// Whether only the rest of the command's output is still to be read.
+    /// Whether the command's processes have all exited, but its pipes have not been read to the end yet.
     pub(crate) fn is_draining(&self) -> bool {
         self.processes_gone && self.exit.is_none()
     }
@@ -295,7 +301,7 @@ impl Command {
     /// Sends the signals that are due.
     fn enforce_deadlines(&mut self, now_ms: u64) {
         if let Some(lease) = self.lease.filter(|lease| now_ms >= lease.term_at_ms()) {
-            // P18: from here on the lease cannot be extended.
+            // P18: drop the lease, so that it cannot be extended once the command is being stopped.
             self.lease = None;
             self.timed_out_ms.get_or_insert(now_ms);
             self.terminate(EndedBy::Lease, lease.dead_by_ms, lease.grace_ms);
@@ -314,7 +320,8 @@ impl Command {
         }
     }
 
-    /// Acts on deadlines and on processes that have ended. Every child that has ended must be reaped before this.
+    /// Enforces the deadlines, and updates the command's state after processes have exited. The caller must first reap
+    /// all exited children.
     pub(crate) fn advance(&mut self, now_ms: u64, groups: &Groups) {
         if self.main_status.is_none() {
             self.sample_memory(now_ms, groups);
@@ -339,8 +346,8 @@ impl Command {
         if self.exit.is_none() && self.processes_gone && self.sources.iter().all(|source| source.pipe.is_none()) {
             let hit = self.watch.end(groups);
             if self.sample_at_ms.is_some() {
-                // Raise the sampled peak to the largest single process's peak, which the kernel tracks even between two
-                // samples.
+                // Sampling can miss a short memory spike. So report at least the peak of the largest single process,
+                // which the kernel tracks continuously.
                 let seen = self.usage.peak_memory_bytes.max(groups.used_bytes());
                 self.usage.peak_memory_bytes = seen.max(Some(self.usage.max_rss_bytes));
             }
@@ -364,8 +371,8 @@ impl Command {
         }
     }
 
-    /// P17: the time at which the container ends if the worker does not react. It is set only after the time limit or
-    /// the lease has ended the command.
+    /// P17: when the supervisor exits if the worker never deals with a command that has timed out. Returns `None`
+    /// unless the command was stopped by its time limit or its lease.
     pub(crate) fn abandoned_at_ms(&self, orphan_ms: u64) -> Option<u64> {
         self.timed_out_ms.map(|at| at.saturating_add(orphan_ms))
     }
@@ -376,7 +383,7 @@ impl Command {
         self.sources.iter_mut().for_each(|source| source.ring.rewind());
     }
 
-    /// The stream whose next piece is the oldest.
+    /// The index of the stream (stdout or stderr) that has the oldest unsent output.
     pub(crate) fn next_to_send(&self) -> Option<usize> {
         let at = |which: usize| self.sources[which].ring.next().map(|piece| piece.at_ms);
         match (at(0), at(1)) {

@@ -42,8 +42,9 @@ impl Directory {
         Ok(Self { path: PathBuf::from("/"), opened: rustix::fs::open("/", flags, Mode::empty())? })
     }
 
-    /// Opens the directory at `path`, relative to this directory. With `owner`, missing directories are created for
-    /// that owner. `is_own_link` names the links that are not to be followed, by their own paths.
+    /// Opens the directory at `path`, relative to this directory. If `owner` is given, missing directories are created
+    /// with that owner. `is_own_link` is called with the path of each symbolic link, and returns true if the link must
+    /// not be followed.
     pub(crate) fn enter(
         &self,
         path: &Path,

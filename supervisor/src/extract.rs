@@ -15,11 +15,12 @@ use longshore_supervisor::injection::Kind;
 /// The size of a chunk of the tar. It is large enough to make the worker's overhead per chunk negligible.
 const CHUNK_BYTES: usize = 512 * 1024;
 
-/// What a search from `/` leaves out.
+/// The directories that are skipped when an output pattern searches from `/`.
 const NO_FILES: [&str; 3] = ["/dev", "/proc", "/sys"];
 
-/// Sends chunks of the tar (`length u32 LE | bytes`), an empty one, and an [`Extracted`] as JSON. After an error the
-/// worker sees the connection end early. P17: a worker that reads nothing for `patience` is considered gone.
+/// Packs the requested files and sends them to the worker. The tar is sent in chunks (`length u32 LE | bytes`),
+/// followed by an empty chunk and an [`Extracted`] as JSON. After an error the worker sees the connection end early.
+/// P17: a worker that reads nothing for `patience` is considered gone.
 pub(crate) fn send(socket: &Path, key: &[u8], request: &Extract, patience: Duration) -> io::Result<()> {
     let mut worker = UnixStream::connect(socket)?;
     worker.set_write_timeout(Some(patience))?;

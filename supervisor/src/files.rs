@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, RenameFlags, Timespec, Timestamps, UTIME_OMIT};
 use rustix::io::Errno;
 
-/// How many names of a directory are held at once: some tens of KiB.
+/// How many directory entries are read into memory at once. Their names take some tens of KiB.
 const NAMES_MAX: usize = 512;
 
 /// Whether `open` might follow links despite `O_NOFOLLOW`. It is set under an alternative container runtime, because
@@ -27,7 +27,7 @@ pub(crate) fn open_dir(at: impl AsFd, name: impl rustix::path::Arg) -> Result<Ow
     })
 }
 
-/// Opens the directory of a file. No link is followed.
+/// Opens the parent directory of `path`, without following symbolic links.
 pub(crate) fn open_parent(root: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
     open_below(root, path.parent().unwrap_or(Path::new("")))
 }
@@ -71,8 +71,8 @@ pub(crate) fn is_empty(directory: impl AsFd) -> Result<bool, Errno> {
 
 /// Removes everything in a directory. `Err` names what could not be removed, a mount point for instance.
 ///
-/// A tree of any depth takes the same memory: a directory that is not empty is first moved up to `directory`, and
-/// emptied there.
+/// Memory use does not depend on the tree's depth. Instead of recursing, this function moves each non-empty
+/// subdirectory up into `directory`, and empties it there.
 pub(crate) fn empty(directory: impl AsFd) -> Result<(), String> {
     let directory = directory.as_fd();
     let mut moved = 0_u64;
@@ -83,7 +83,8 @@ pub(crate) fn empty(directory: impl AsFd) -> Result<(), String> {
             return Ok(());
         }
         for name in names {
-            // Each round removes some of the directory's entries.
+            // Retry until the entry is gone. If it is a non-empty directory, each iteration removes one batch of its
+            // contents.
             while let Err(error) = remove_shallow(directory, &name) {
                 if error != Errno::NOTEMPTY {
                     return Err(explain(&name, error));
@@ -143,14 +144,14 @@ fn move_up(from: impl AsFd, name: &CStr, to: impl AsFd, moved: &mut u64) -> Resu
     }
 }
 
-/// Removes a file, and leaves the directory's own time as it was.
+/// Removes a file, and preserves the modification time of its parent directory.
 pub(crate) fn unlink_unseen(directory: impl AsFd, name: impl rustix::path::Arg) -> Result<(), Errno> {
     let before = rustix::fs::fstat(&directory)?;
     rustix::fs::unlinkat(&directory, name, AtFlags::empty())?;
     set_mtime(directory, before.st_mtime, i64::try_from(before.st_mtime_nsec).unwrap_or(0))
 }
 
-/// Sets the time of an open file's last change. Its time of access stays.
+/// Sets an open file's modification time, and leaves its access time unchanged.
 pub(crate) fn set_mtime(file: impl AsFd, seconds: i64, nanos: i64) -> Result<(), Errno> {
     rustix::fs::futimens(file, &mtime(seconds, nanos))
 }
@@ -162,7 +163,7 @@ pub(crate) fn mtime(seconds: i64, nanos: i64) -> Timestamps {
     }
 }
 
-/// A name for messages.
+/// Formats a file name for error messages.
 pub(crate) fn shown(name: &CStr) -> String {
     OsStr::from_bytes(name.to_bytes()).to_string_lossy().into_owned()
 }

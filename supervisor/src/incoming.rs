@@ -9,8 +9,8 @@ use rustix::io::Errno;
 
 use crate::link::Link;
 
-/// The most other messages that are queued while a tar is arriving. These messages acknowledge the last command's
-/// output, and a worker never sends more than this many.
+/// The maximum number of unrelated messages that are queued while a tar is being received. Such messages are
+/// acknowledgements of the previous command's output, and a worker never sends more than this many.
 const DEFERRED_MAX: usize = 1024;
 
 /// A tar's bytes, as the worker sends them.

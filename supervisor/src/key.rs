@@ -13,8 +13,9 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    /// Reads the key and, if there is one, writes the probe files. This must be called before the first connection,
-    /// because the worker then deletes the key file before any command runs.
+    /// Reads the authentication key. If there is a key, also creates the probe files with which the worker checks that
+    /// the Docker Engine sees the container's writes. Call this before connecting: the worker deletes the key file
+    /// after the first connection, so that no command can read it.
     pub(crate) fn read(socket: &Path) -> io::Result<Self> {
         let bytes = match fs::read(socket.with_file_name(KEY_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -29,7 +30,7 @@ impl Key {
         Ok(Self { bytes, has_probes })
     }
 
-    /// What each connection to the worker begins with.
+    /// The key's bytes, which are sent at the start of each connection to the worker.
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
     }

@@ -33,7 +33,7 @@ const READ_BYTES: usize = 128 * 1024;
 /// Why a connection is closed. The supervisor then reconnects.
 #[derive(Debug)]
 pub(crate) enum Lost {
-    /// The worker closed it, or is gone.
+    /// The worker closed the connection, or has died.
     Closed,
     /// A message is not of this protocol, or came at the wrong time.
     Garbage,
@@ -51,11 +51,11 @@ struct Connection {
     out: Vec<u8>,
     /// How much of `out` is sent.
     out_sent: usize,
-    /// Whether the worker has sent a hello of this version.
+    /// Whether the worker has sent a hello message with a matching protocol version.
     greeted: bool,
 }
 
-/// The connection, or the wait for the next one.
+/// The connection to the worker, or the reconnect timer while there is no connection.
 pub(crate) struct Link {
     path: PathBuf,
     pub(crate) key: Key,
@@ -110,7 +110,7 @@ impl Link {
         self.pause_ms = (self.pause_ms * 2).min(RETRY_MS_MAX);
     }
 
-    /// Closes the connection, and plans the next one.
+    /// Closes the connection, and schedules a reconnect.
     pub(crate) fn close(&mut self) {
         self.connection = None;
         self.schedule_retry();
@@ -151,11 +151,12 @@ impl Link {
         self.connection.as_mut().map(|connection| &mut connection.out)
     }
 
-    /// Queues a message. Without a connection it is dropped: the next hello carries the same information.
+    /// Queues a message for the worker. If there is no connection, the message is dropped, because the hello message
+    /// after the reconnect reports the same state.
     pub(crate) fn send(&mut self, message: &FromSupervisor) {
         if let Some(connection) = &mut self.connection {
-            // Ignore the encoding error. The message cannot be too long: reasons are the only long texts, and those are
-            // cut where they are made.
+            // Ignore the result, because encoding fails only for an oversized message. Error messages are the only long
+            // fields, and they have already been truncated.
             let _ = encode(message, &mut connection.out);
         }
     }

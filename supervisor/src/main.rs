@@ -1,11 +1,13 @@
 //! The supervisor: process 1 of a container. `docs/internals/decisions/supervisor.md` explains its design.
 //!
-//! Read [`supervisor`], the loop, first. It talks to the worker through a [`link`], starts a [`command`] that was
-//! [`prepare`]d and [`provide`]d for, keeps its output in a [`ring`], [`unpack`]s tars, [`extract`]s files, and
-//! [`clean`]s the container for the next command. It keeps a [`watch`] on the command's limits, and may offer it a
-//! [`proxy`]. A command without a program of its own is a [`sandbox`]. A second process of this program may [`probe`] a
-//! service, or give the operator's [`authorities`] to a service or a build. The supervisor only ever has one thread, so
-//! it can end a step even when that step has filled the process table.
+//! Start reading at [`supervisor`], the event loop, which talks to the worker through [`link`]. [`prepare`] and
+//! [`provide`] set up a [`command`], [`watch`] checks its limits, and [`ring`] buffers its output. [`proxy`] gives the
+//! command restricted network access. [`unpack`] copies files in, [`extract`] copies files out, and [`clean`] prepares
+//! the container for the next command. A [`sandbox`] runs processes on request instead of one command.
+//!
+//! This program can also run as an ordinary process, to [`probe`] a service, or to pass the operator's CA certificates
+//! ([`authorities`]) to a service or a build. The supervisor only ever has one thread, so it can end a step even when
+//! that step has filled the process table.
 
 mod authorities;
 mod cgroup;
@@ -43,13 +45,13 @@ use supervisor::{End, Supervisor};
 
 /// Wrong arguments (`EX_USAGE`).
 const EXIT_USAGE: u8 = 64;
-/// The kernel refuses what the supervisor needs to start (`EX_OSERR`).
+/// The exit code if a system call fails while the supervisor is starting (`EX_OSERR`).
 const EXIT_SYSTEM: u8 = 71;
 /// P17: the container ended because it had no worker (`EX_TEMPFAIL`).
 const EXIT_ORPHANED: u8 = 75;
 
-/// The highest value to which the soft limit of open files is raised. The hard limit of open files may be a billion,
-/// and some programs loop over every possible descriptor.
+/// The highest value to which the soft limit of open files is raised. Going all the way to the hard limit, which may be
+/// a billion, would be harmful, because some programs loop over every possible descriptor.
 const OPEN_FILES_RAISED_MAX: u64 = 1024 * 1024;
 
 fn main() -> ExitCode {
@@ -63,7 +65,8 @@ fn main() -> ExitCode {
     let socket = arguments.next();
     let orphan = arguments.next();
     let more = arguments.next();
-    // P17: the orphan timeout is an argument, so that it applies even if the worker dies before the first connection.
+    // P17: the orphan timeout says how long to keep running without a worker. It is passed on the command line, so that
+    // it applies even if the worker dies before the first connection.
     let orphan_ms = orphan.map_or(Some(ORPHAN_MS_DEFAULT), |orphan| orphan.to_str()?.parse().ok());
     let (Some(socket), Some(orphan_ms), None) = (socket, orphan_ms, more) else {
         eprintln!("usage: longshore-supervisor SOCKET [ORPHAN_MS], as process 1 of a container");
@@ -91,9 +94,11 @@ fn main() -> ExitCode {
     }
 }
 
-/// Docker 29 gives a container a soft limit of 1,024 open files, and earlier Engines give it the hard limit. A sandbox
-/// needs several files for each process. Commands inherit the raised limit, so a step behaves alike on every Engine. A
-/// step's own `nofile` stays, because it sets both limits.
+/// Raises the soft limit on open files, because a sandbox needs several descriptors for each process.
+///
+/// Docker 29 sets the soft limit to 1,024, while earlier versions set it to the hard limit. Commands inherit the raised
+/// limit, so a step behaves the same on every version. A step's own `nofile` ulimit is unaffected, because it sets both
+/// the soft and the hard limit.
 fn raise_open_files() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let raised = maximum.unwrap_or(u64::MAX).min(OPEN_FILES_RAISED_MAX);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 /// One line of `/proc/self/mountinfo`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mount {
-    /// Which part of its file system is mounted; `/` is all of it.
+    /// The directory within the file system that is mounted. `/` means the whole file system.
     pub(crate) root: PathBuf,
     pub(crate) at: PathBuf,
     pub(crate) read_only: bool,
@@ -39,7 +39,7 @@ fn text(field: &[u8]) -> String {
     String::from_utf8_lossy(field).into_owned()
 }
 
-/// Decodes `\040` and its like, which stand for blanks and line ends.
+/// Decodes the octal escapes in a path, such as `\040`, which stand for whitespace.
 fn path(field: &[u8]) -> PathBuf {
     let mut bytes = Vec::with_capacity(field.len());
     let mut rest = field;

@@ -23,8 +23,8 @@ pub(crate) fn for_input(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
     Ok((writer, reader))
 }
 
-/// Creates a pipe that belongs to the command's user, as a container runtime does: opening `/dev/stdout` opens the pipe
-/// again, which needs the permission.
+/// Creates a pipe that is owned by the command's user, as a container runtime does. Otherwise the command would lack
+/// permission to reopen the pipe through `/dev/stdout`.
 fn of_user(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
     if uid != 0 && fchown(&writer, Some(Uid::from_raw(uid)), None).is_err() {

@@ -13,7 +13,7 @@ use crate::users;
 /// Docker's default, for an image that sets no PATH.
 const PATH_DEFAULT: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Looks everything up and makes the working directory. Nothing is started.
+/// Resolves the command's user, environment and program, and creates its working directory. Does not start the command.
 pub(crate) fn prepare(start: &StartCommand) -> Result<ExecPlan, CannotStart> {
     let refused = |exit, reason: String| CannotStart { id: start.id.clone(), exit, reason, fault: Fault::Request };
     if u8::try_from(start.id.len()).is_err() {
@@ -49,8 +49,8 @@ pub(crate) fn prepare(start: &StartCommand) -> Result<ExecPlan, CannotStart> {
     })
 }
 
-/// Makes the directory and its parents if they are missing, and gives them to the user: a command can write where it
-/// runs.
+/// Creates the working directory and any missing parents. New directories belong to the command's user, so that the
+/// command can write there.
 fn make_workdir(workdir: &str, owner: Owner) -> Result<(), String> {
     if !workdir.starts_with('/') {
         return Err("is not absolute".to_owned());

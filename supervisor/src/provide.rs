@@ -16,7 +16,8 @@ use rustix::io::Errno;
 use crate::directory::{Directory, Owner};
 use crate::displaced::Displaced;
 
-/// The exit code of a step whose secret's file cannot be made, or taken away: a shell's code for "cannot execute".
+/// The exit code that a step gets if a secret's file cannot be created or removed. Shells use this code for "cannot
+/// execute".
 pub(crate) const SECRET_FAILED: u8 = 126;
 
 /// The cache locks and secret files of a running command. Dropping this value unlocks the caches and removes the
@@ -24,8 +25,8 @@ pub(crate) const SECRET_FAILED: u8 = 126;
 #[derive(Default)]
 pub(crate) struct Provided {
     locks: Vec<File>,
-    /// Secrets' files, and the links to them. Their directories are kept open, because the command may move them. Each
-    /// entry includes the file that it displaced, if any.
+    /// The secret files and their symbolic links, which are removed after the command. Each entry has the open parent
+    /// directory (the command might move it), the file name, and any original file that must be put back.
     remove: Vec<(Directory, OsString, Option<Displaced>)>,
 }
 
@@ -80,10 +81,12 @@ impl Provided {
         Ok(linked?)
     }
 
-    /// Removes the secrets. Fails if a file that a secret had displaced is lost.
+    /// Removes the secret files, and restores the files that they had replaced. Fails if such a file cannot be
+    /// restored.
     pub(crate) fn withdraw(&mut self) -> Result<(), String> {
         let mut result = Ok(());
-        // Also remove a file that has replaced a link: `sed -i` and many other programs put a changed copy there.
+        // Remove whatever is at each secret's path, even if it is no longer our symbolic link. Programs such as
+        // `sed -i` replace the link with an edited copy of the secret.
         for (directory, name, displaced) in self.remove.drain(..).rev() {
             let _ = unlinkat(&directory.opened, &name, AtFlags::empty()); // the command may have removed it
             match displaced.map(|file| file.put_back(&directory.opened, &name)) {
@@ -104,9 +107,9 @@ impl Drop for Provided {
     }
 }
 
-/// Gives a former mount point to the owner of its parent directory. The Engine creates mount points owned by root, and
-/// nothing in the container can reach them under their mounts. So a snapshot has them owned by root, even in a user's
-/// home.
+/// Changes the owner of a former mount point to the owner of its parent directory. The Docker Engine creates mount
+/// points as root, and they cannot be changed while something is mounted on them. So a snapshot contains them as
+/// root-owned directories, even in a user's home.
 fn give_back(mount_point: &Path) -> io::Result<()> {
     let own = fs::symlink_metadata(mount_point)?;
     let above = fs::metadata(mount_point.join(".."))?;

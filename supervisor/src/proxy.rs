@@ -1,5 +1,5 @@
-//! The proxy on the container's loopback. It only passes bytes on: each connection gets a socket of its own to the
-//! worker, which reads the request and allows or refuses it.
+//! The proxy on the container's loopback. It only forwards bytes, over a separate socket to the worker for each
+//! connection. The worker reads the request and allows or refuses it.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -43,7 +43,7 @@ impl Proxy {
             && self.connections.len() < CONNECTIONS_MAX
             && let Ok((client, _)) = self.listener.accept()
         {
-            // While the worker is disconnected, the client sees its connection end.
+            // If the worker cannot be reached, the client's connection is simply closed.
             if let (Ok(()), Ok(()), Ok(worker)) =
                 (client.set_nonblocking(true), client.set_nodelay(true), link::connect_to(&self.worker))
             {

@@ -1,4 +1,4 @@
-//! Passes bytes between two sockets that do not block, in both directions.
+//! Forwards bytes in both directions between two non-blocking sockets.
 
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 
@@ -46,7 +46,7 @@ impl Relay {
     }
 }
 
-/// Moves what can be moved without waiting.
+/// Forwards as many bytes from `from` to `to` as possible without blocking.
 fn pass(from: &Side, to: &mut Side, scratch: &mut [u8]) -> rustix::io::Result<()> {
     if !to.unsent.is_empty() {
         to.unsent = to.unsent.split_off(send_some(&to.socket, &to.unsent)?);
@@ -58,7 +58,8 @@ fn pass(from: &Side, to: &mut Side, scratch: &mut [u8]) -> rustix::io::Result<()
         match recv(&from.socket, &mut *scratch, RecvFlags::empty()) {
             Ok((0, _)) => {
                 to.is_complete = true;
-                // Ignore a failed shutdown. The socket may be closed already, with an answer that is still to be read.
+                // Ignore a failed shutdown. The peer may already have closed the socket, and its response must still be
+                // read and forwarded.
                 let _ = shutdown(&to.socket, Shutdown::Write);
             }
             Ok((read, _)) => to.unsent = scratch[send_some(&to.socket, &scratch[..read])?..read].to_vec(),

@@ -25,7 +25,7 @@ impl Supervisor {
     /// Reads once from the worker, and does what it asks. Returns whether anything was read.
     pub(crate) fn receive(&mut self) -> Result<bool, Lost> {
         let any = self.link.read()?;
-        // Messages before an error are handled, and those after it are dropped.
+        // Handle messages until one fails. Any messages after the failed one are dropped.
         while let (None, Some(message)) = (self.end, self.next_message()?) {
             if self.link.is_greeted() {
                 self.handle(message)?;
@@ -132,13 +132,14 @@ impl Supervisor {
     }
 
     fn start(&mut self, start: &StartCommand) {
-        // A worker that missed the answer asks again, and gets the same answer.
+        // Starting is idempotent. A worker that missed the response repeats its request, and gets the same response.
         if let Some(command) = self.command_of(&start.id) {
             let started = Started { id: start.id.clone(), pid: command.pid() };
             return self.link.send(&FromSupervisor::Started(started));
         }
         if let Some(reason) = self.reason_against(start) {
-            // This refusal is not stored for the next hello, which must still report the running command.
+            // Send the refusal without storing it. After a reconnect, the hello message must still report the existing
+            // command, not this failed start.
             let cannot =
                 CannotStart { id: start.id.clone(), exit: None, reason: reason.to_owned(), fault: Fault::Container };
             return self.link.send(&FromSupervisor::CannotStart(cannot));
@@ -156,8 +157,8 @@ impl Supervisor {
             Err(mut cannot) => {
                 shorten(&mut cannot.reason);
                 self.link.send(&FromSupervisor::CannotStart(cannot.clone()));
-                // A refusal because of a locked cache is not stored, since the worker retries such a start, even after
-                // a restart.
+                // Remember the failure, so that it can be reported after a reconnect. A locked cache is the exception,
+                // because the worker retries such a start, even after the worker restarts.
                 self.command = None;
                 self.refused = (cannot.fault != Fault::Busy).then_some(cannot);
             }

@@ -4,19 +4,19 @@ use std::collections::VecDeque;
 
 use longshore_supervisor::wire::OUTPUT_BYTES_MAX;
 
-/// The buffer size for each stream. The worker acknowledges only whole lines, of at most 64 KiB plus a newline. The
-/// buffer must hold much more than one such line, or the line could never be completed. When the buffer is full, the
-/// command blocks on its pipe. So a command with much output pauses for the few seconds that a worker takes to restart.
-/// The buffer is no larger because it counts against the container's memory limit.
+/// The buffer size for each stream. It must be much larger than the longest line (64 KiB plus a newline), because the
+/// worker acknowledges only complete lines. When the buffer is full, the command blocks on its pipe. So a command with
+/// much output pauses for the few seconds that a worker takes to restart. The buffer is no larger because it counts
+/// against the container's memory limit.
 pub(crate) const RING_BYTES_MAX: usize = 1 << 20;
 
-/// How many read timestamps are remembered. Beyond that, bytes get the time of the bytes before them. With one read a
-/// millisecond this lasts four seconds, and takes 64 KiB.
+/// The maximum number of read timestamps in the buffer. Once it is reached, new output reuses the latest timestamp.
+/// This many timestamps take 64 KiB, and cover four seconds at one read per millisecond.
 const MARKS_MAX: usize = 4096;
 
 const _: () = assert!(RING_BYTES_MAX > OUTPUT_BYTES_MAX + 1);
 
-/// When the bytes from this offset on were read.
+/// A timestamp for buffered output: the time at which the bytes starting at an offset were read from the pipe.
 struct Mark {
     offset: u64,
     at_ms: u64,
@@ -48,7 +48,7 @@ impl Piece<'_> {
 }
 
 impl Ring {
-    /// The offset of the first byte that is still here.
+    /// The stream offset of the oldest byte in the buffer.
     pub(crate) fn from(&self) -> u64 {
         self.from
     }
@@ -58,13 +58,13 @@ impl Ring {
         self.from + self.bytes.len() as u64
     }
 
-    /// How many bytes may be read.
+    /// The free space in the buffer, in bytes.
     pub(crate) fn room(&self) -> usize {
         RING_BYTES_MAX.saturating_sub(self.bytes.len())
     }
 
-    /// Appends what was read. Only masked output, and the rest of a command that has ended, may exceed
-    /// [`Self::room`].
+    /// Appends output to the buffer. `bytes` may exceed [`Self::room`] in only two cases: masking secrets has made the
+    /// output longer, or the command has exited and its pipe is being drained.
     pub(crate) fn push(&mut self, bytes: &[u8], at_ms: u64) {
         let offset = self.have();
         let known = self.marks.back().is_some_and(|mark| mark.at_ms == at_ms);
@@ -96,7 +96,8 @@ impl Ring {
         if self.sent == self.have() {
             return None;
         }
-        // INVARIANT: the first mark is at or below `from`, so one is at or below `sent`.
+        // Find the timestamp that applies to the offset `sent`. INVARIANT: there always is one, because the first
+        // mark's offset is at most `from`, and `from <= sent`.
         let after = self.marks.partition_point(|mark| mark.offset <= self.sent);
         let at_ms = self.marks.get(after.checked_sub(1)?)?.at_ms;
         let end = self.marks.get(after).map_or(self.have(), |mark| mark.offset);

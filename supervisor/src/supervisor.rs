@@ -27,13 +27,13 @@ const LOOK_MS_MAX: u64 = 60_000;
 /// our child, so no signal reports its end.
 const KILLING_MS: u64 = 10;
 
-/// The heartbeat interval, which is a tenth of the worker's timeout.
+/// How often the supervisor sends a heartbeat. The worker gives up after ten times this interval.
 const SPEAK_EVERY_MS: u64 = 1000;
 
 /// Why the supervisor ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The worker asked for it.
+    /// The worker told the supervisor to exit.
     Requested,
     /// P17: there is no worker any more.
     Orphaned,
@@ -45,22 +45,22 @@ pub(crate) struct Supervisor {
     pub(crate) groups: Groups,
     pub(crate) baseline: Baseline,
     pub(crate) command: Option<Command>,
-    /// The last command, if it did not start.
+    /// Why the last command could not start, if it failed to.
     pub(crate) refused: Option<CannotStart>,
     /// Whether another command may start.
     pub(crate) clean: bool,
     /// P17: how long the container lives without a worker.
     pub(crate) orphan_ms: u64,
-    /// Since when there is no worker; `None` while there is one.
+    /// The time since which no worker has been connected. `None` while a worker is connected.
     pub(crate) alone_since_ms: Option<u64>,
-    /// Messages that came in the middle of a tar.
+    /// Messages that arrived while a tar was being received, and that are handled afterwards.
     pub(crate) deferred: VecDeque<ToSupervisor>,
     pub(crate) end: Option<End>,
     speak_at_ms: u64,
     scratch: Vec<u8>,
 }
 
-/// What can be read without blocking.
+/// The descriptors that `poll` has reported as ready.
 struct Readable {
     link: bool,
     streams: [bool; 2],
@@ -118,7 +118,8 @@ impl Supervisor {
         if let Some(sandbox) = self.command.as_mut().and_then(|command| command.sandbox.as_mut()) {
             sandbox.advance(&ready.others, &self.groups, &mut self.scratch);
         }
-        // Read only once per iteration: a worker that sends without end must not keep the streams waiting.
+        // Read from the worker only once per iteration, so that a flood of messages cannot starve the command's output
+        // streams.
         if ready.link && self.receive().is_err() {
             self.disconnect();
         }
@@ -140,12 +141,13 @@ impl Supervisor {
     /// Polls until something can be read, or a deadline is reached.
     fn wait(&self) -> Readable {
         let streams: [_; 2] = std::array::from_fn(|which| {
-            // A stream is not polled while its buffer is full: the end of a stream would wake the loop again and again.
+            // Do not poll an output pipe while its buffer is full. We could not read from it, and a closed pipe would
+            // wake the loop again and again.
             let command = self.command.as_ref()?;
             let source = &command.sources[which];
             source.pipe.as_ref().filter(|_| source.room(command.is_draining()) > 0)
         });
-        // What a command that has ended left in its pipes is read at once.
+        // Do not wait in `poll` if the command has exited and its pipes still have to be drained.
         let at_once = self.command.as_ref().is_some_and(Command::is_draining) && streams.iter().any(Option::is_some);
         let timeout_ms = if at_once { 0 } else { self.timeout_ms() };
 
@@ -190,8 +192,8 @@ impl Supervisor {
         next_ms.saturating_sub(now_ms)
     }
 
-    /// P17: when the container ends as an orphan. That happens if there is no worker, or if the worker does nothing
-    /// about a command that its limit has ended.
+    /// P17: the time at which the supervisor gives up on the worker and exits. This deadline applies while no worker is
+    /// connected, and while the worker has not dealt with a command that timed out.
     fn orphan_at_ms(&self) -> Option<u64> {
         let alone = self.alone_since_ms.map(|since| since.saturating_add(self.orphan_ms));
         let abandoned = self.command.as_ref().and_then(|command| command.abandoned_at_ms(self.orphan_ms));
@@ -229,8 +231,8 @@ impl Supervisor {
         self.alone_since_ms.get_or_insert_with(clock::boot_ms);
     }
 
-    /// Sends a heartbeat. Under an alternative container runtime such as gVisor, a command can stop the supervisor, and
-    /// so escape its limits. The worker then notices the missing heartbeats.
+    /// Sends a heartbeat, so that the worker notices if the supervisor is suspended. Under an alternative container
+    /// runtime such as gVisor, a command can suspend the supervisor to escape its limits.
     fn show_life(&mut self, now_ms: u64) {
         if let Some(command) = self.command.as_ref().filter(|command| command.exit.is_none())
             && self.link.has_key()

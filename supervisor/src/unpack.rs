@@ -1,8 +1,8 @@
 //! Unpacks a tar into the container's file system, by the rules of [`injection`](longshore_supervisor::injection).
 //!
-//! Memory use is constant, except for the names of the tar's links and directories. A directory of the tar that is a
-//! symbolic link in the image is unpacked at the link's target, and the link stays. Links that the tar itself creates
-//! are never followed.
+//! Memory use is constant, except for the names of the tar's links and directories. If the tar has a directory where
+//! the image has a symbolic link, the directory's contents go to the link's target, and the link stays. Links that the
+//! tar itself creates are never followed.
 
 use std::collections::HashSet;
 use std::ffi::{CString, OsStr};
@@ -23,10 +23,10 @@ use crate::files;
 /// The buffer size for copying a file's content.
 const COPY_BYTES: usize = 128 * 1024;
 
-/// The one extended attribute that outlives a commit.
+/// The only extended attribute that `docker commit` preserves.
 const CAPABILITY: &str = "security.capability";
 
-/// Unpacks below `target`. On an error, part of the tar may be there.
+/// Unpacks a tar into the directory `target`. After an error, some files may have been written.
 pub(crate) fn unpack(target: &str, owner: Owner, input: impl Read) -> Result<(), InjectError> {
     let mut unpacker = Unpacker {
         target: Rc::new(make_target(target, owner)?),
@@ -40,7 +40,7 @@ pub(crate) fn unpack(target: &str, owner: Owner, input: impl Read) -> Result<(),
     unpacker.set_times().map_err(InjectError::Container)
 }
 
-/// Makes the target and what is missing above it.
+/// Creates the target directory and any missing parents.
 fn make_target(target: &str, owner: Owner) -> Result<Directory, InjectError> {
     let path = check_target(target)?;
     let root = Directory::root().map_err(|error| InjectError::Container(error.into()))?;
@@ -52,15 +52,16 @@ struct Unpacker {
     owner: Owner,
     /// Symbolic links that this tar made, by their paths in the container: nothing is unpacked below them.
     links: HashSet<PathBuf>,
-    /// The directories' own times, by their paths in the container. They are set last, because creating an entry
-    /// changes its directory's time.
+    /// The path of each unpacked directory, and the modification time that it must get. They are set last, because
+    /// creating an entry changes its directory's time.
     times: Vec<(PathBuf, u64)>,
-    /// The directory that was opened last, by its name in the tar: entries of one directory follow each other.
+    /// A cache of the most recently opened parent directory, with its path in the tar. Consecutive entries usually have
+    /// the same parent.
     parent: Option<(PathBuf, Rc<Directory>)>,
     buffer: Vec<u8>,
 }
 
-/// Where an entry goes.
+/// The location in the container at which a tar entry is created.
 struct Place {
     directory: Rc<Directory>,
     name: CString,
@@ -85,8 +86,8 @@ impl Place {
         removed.map_err(|reason| io::Error::other(format!("cannot be replaced: {reason}")))
     }
 
-    /// Creates a new file. An existing file is rare, so it is looked up only after the creation fails. On an overlay
-    /// the lookup costs more than the creation.
+    /// Creates a new file. It checks for an existing file only if the creation fails, because that case is rare, and on
+    /// overlayfs the check costs more than the creation.
     fn create_file(&self) -> io::Result<OwnedFd> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let open = || rustix::fs::openat(self.parent(), &self.name, flags, Mode::RUSR | Mode::WUSR);
@@ -159,8 +160,8 @@ impl Unpacker {
             Ok(()) => {}
             Err(Errno::EXIST) => {
                 if let Some(found) = self.directory_behind(entry, &place)? {
-                    // The link and its target belong to the image and stay unchanged. The entry's metadata describes a
-                    // directory in place of the link.
+                    // The image has a symbolic link where the tar has a directory. Unpack into the link's target, but
+                    // do not apply the entry's metadata, because the link and its target belong to the image.
                     self.parent = Some((entry.path.clone(), Rc::new(found)));
                     return Ok(());
                 }
@@ -175,8 +176,9 @@ impl Unpacker {
         Ok(())
     }
 
-    /// Handles a directory entry whose path already exists. If the path is a link of the image to a directory, returns
-    /// that directory. Otherwise the path is a directory afterwards.
+    /// Handles a directory entry whose path already exists. If the image has a symbolic link to a directory there,
+    /// returns the link's target. Otherwise replaces any non-directory at the path with a new directory, and returns
+    /// `None`.
     fn directory_behind(&self, entry: &Entry<'_>, place: &Place) -> Result<Option<Directory>, InjectError> {
         let kind = place.kind();
         if kind == Some(FileType::Symlink) && !self.links.contains(&place.path) {
@@ -187,7 +189,8 @@ impl Unpacker {
                 Err(error) => return Err(entry.no_directory(error)),
             }
         }
-        // A directory is merged; mode and owner become the entry's.
+        // Replace anything that is not a directory. An existing directory keeps its contents, and gets the mode and
+        // owner of the tar entry.
         if kind != Some(FileType::Directory) {
             place.clear().map_err(|error| entry.failed(error))?;
             let made = rustix::fs::mkdirat(place.parent(), &place.name, Mode::RWXU);
@@ -250,8 +253,8 @@ impl Unpacker {
         Ok(set_mtime_by_name(place, entry.mtime)?)
     }
 
-    /// Records that another file now has this name, so directories that were opened through the name are no longer
-    /// valid.
+    /// Records that the file at a path has been replaced. This invalidates the cached parent directory if it was opened
+    /// through that path.
     fn replaced(&mut self, name: &Path, path: &Path) {
         self.links.remove(path);
         if self.parent.as_ref().is_some_and(|(known, _)| known.starts_with(name)) {
@@ -267,8 +270,8 @@ impl Unpacker {
         rustix::fs::fchmod(&file, Mode::from_raw_mode(entry.mode))?;
         for (name, value) in &entry.attributes {
             match rustix::fs::fsetxattr(&file, name.as_str(), value, XattrFlags::empty()) {
-                // A capability must be kept. Other attributes are set where the file system and the container's own
-                // capabilities allow it, as the Engine does it.
+                // Like the Docker Engine, skip attributes that the file system does not support or that the container
+                // may not set. File capabilities are the exception: failing to set them is an error.
                 Err(Errno::NOTSUP | Errno::PERM) if name != CAPABILITY => {}
                 set => set?,
             }

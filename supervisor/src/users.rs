@@ -1,13 +1,13 @@
 //! Finds the user that a command runs as, in the container's own `/etc/passwd` and `/etc/group`.
 //!
-//! The tables are parsed here: a static program that asks the C library for a name would load the image's modules for
-//! it. The rules are Docker's (moby `user.GetExecUser`).
+//! This module parses the files itself, because the C library's lookup would load the image's NSS modules into this
+//! statically linked program. The rules are Docker's (moby `user.GetExecUser`).
 
 use std::fs::{File, OpenOptions};
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
 
-/// The largest table that is read: ten thousand users are about 1 MiB.
+/// The maximum number of bytes that are read from `/etc/passwd` or `/etc/group`. Ten thousand users take about 1 MiB.
 const TABLE_BYTES_MAX: u64 = 8 << 20;
 
 /// A user's numeric ids and home directory.

@@ -30,8 +30,8 @@ impl Consumer {
         Self(Box::new(deliveries))
     }
 
-    /// Waits for the next delivery, also while the connection is lost. Dropping the future loses no delivery. Returns
-    /// `None` only after this broker was closed or deleted the queue.
+    /// Waits for the next delivery, and keeps waiting across reconnects. Dropping the future loses no delivery. Returns
+    /// `None` only if this broker client has been closed, or has itself deleted the queue.
     pub async fn next(&mut self) -> Option<Delivery> {
         self.0.next().await
     }
@@ -43,8 +43,8 @@ impl Consumer {
     }
 }
 
-/// A received message. If it is dropped without being acknowledged or requeued, the broker redelivers it. That happens
-/// only when the connection ends, or when the consumer has ended and all its other deliveries are gone too.
+/// A received message. If it is dropped without being acknowledged or requeued, the broker redelivers it. Redelivery is
+/// not immediate: it waits until the connection ends, or until the consumer and all its other deliveries are gone.
 #[derive(Debug)]
 pub struct Delivery {
     /// The body, as it was published.

@@ -6,13 +6,14 @@ use crate::topology::Topology;
 use crate::wire::Unreadable;
 
 /// The header of a dead letter that contains the reason. We publish our dead letters ourselves, because `basic.reject`
-/// has no place for a reason. Those that the broker dead-letters lack this header.
+/// has no place for a reason. Messages that the broker itself moves to the dead-letter queue lack this header.
 pub const REASON_HEADER: &str = "x-longshore-reason";
 
 /// The header of a dead letter that names the queue from which it was removed.
 pub const QUEUE_HEADER: &str = "x-longshore-queue";
 
-/// The metric of [`dead_letter`], for the table of metrics of each process that consumes.
+/// Describes the metric that [`dead_letter`] records. Every process that consumes messages lists it in its table of
+/// metrics.
 pub const DEAD_LETTERS_METRIC: MetricDoc = MetricDoc {
     name: "longshore_dead_letters_total",
     kind: MetricKind::Counter,
@@ -20,9 +21,9 @@ pub const DEAD_LETTERS_METRIC: MetricDoc = MetricDoc {
     labels: &[("queue", &Topology::PURPOSES)],
 };
 
-/// The maximum length of a dead letter's reason. The reason may quote the message, for instance an unknown `type` of
-/// any length. All headers of an AMQP message must fit into one frame (128 KiB with RabbitMQ), else the broker refuses
-/// it and the consumer is still stuck.
+/// The maximum length of the reason in a dead letter's header. The reason may quote an arbitrarily long part of the
+/// message, such as an unknown `type`. If the headers exceeded one AMQP frame (128 KiB with RabbitMQ), the broker would
+/// refuse the dead letter, and the unreadable message would keep blocking its consumer.
 const REASON_BYTES_MAX: usize = 1024;
 
 /// The maximum size of the headers that are kept from the original message. Together with our own headers, they must
@@ -51,8 +52,8 @@ pub async fn dead_letter(
     let purpose = topology.purpose(&queue);
     letter.headers.insert(QUEUE_HEADER.to_owned(), queue);
     if let Err(error) = publish(broker, topology, letter).await {
-        // Requeue the message. An unacked delivery would use up a part of the consumer's prefetch until the connection
-        // ends.
+        // Requeue the message, because it could not be published as a dead letter. An unacked delivery would use up a
+        // part of the consumer's prefetch until the connection ends.
         if let Err(error) = delivery.requeue().await {
             tracing::debug!(%error, "the connection of an unreadable message is gone: the broker redelivers it");
         }

@@ -28,9 +28,9 @@ pub trait Broker: Send + Sync {
     fn declare<'a>(&'a self, queues: &'a [Queue]) -> BoxFuture<'a, Result<(), BrokerError>>;
 
     /// Publishes messages in order, on one channel, without a pause between them. `Ok` means that every message was
-    /// confirmed *and not returned* (P2). After an error, any of them may have arrived: the caller publishes all of
-    /// them again, and receivers detect duplicates by event number, output offset or fence (the attempt and its owner).
-    /// Waits for a connection. Dropping the future has the same uncertain result as an error.
+    /// confirmed by the broker *and not returned as unroutable* (P2). After an error, any of them may have arrived: the
+    /// caller publishes all of them again, and receivers detect duplicates by event number, output offset or fence (the
+    /// attempt and its owner). Waits for a connection. Dropping the future has the same uncertain result as an error.
     fn publish(&self, messages: Vec<Outgoing>) -> BoxFuture<'_, Result<(), PublishError>>;
 
     /// Declares a queue and consumes from it, with at most `prefetch` (at least 1) unacked messages. Waits for a
@@ -41,8 +41,8 @@ pub trait Broker: Send + Sync {
     /// queue does not exist.
     fn message_count<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<u32, BrokerError>>;
 
-    /// Deletes a queue and its messages, for a worker that was removed for good. This broker's consumers of the queue
-    /// end; consumers of other connections declare it again. Succeeds if the queue does not exist.
+    /// Deletes a queue and its messages, for a worker that was removed for good. This client's own consumers of the
+    /// queue end, but a consumer on another connection recreates the queue. Succeeds if the queue does not exist.
     fn delete<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<(), BrokerError>>;
 
     /// Whether there is a connection now, for health pages.
@@ -69,9 +69,9 @@ impl Outgoing {
         Self { to, body, headers: BTreeMap::new() }
     }
 
-    /// Appends the message to a batch. Adds it to the last body with the same destination if there is room, for
-    /// receivers that read [several messages of one body](crate::wire::decode_all). Messages to one destination keep
-    /// their order.
+    /// Appends this message to the batch `messages`. If there is room, the message is merged into the body of the last
+    /// entry with the same destination, so the receiver must use [`decode_all`](crate::wire::decode_all). Messages to
+    /// one destination keep their order.
     pub fn join(self, messages: &mut Vec<Self>) {
         let before = messages.iter_mut().rev().find(|before| before.to == self.to);
         if !before.is_some_and(|before| wire::share(&mut before.body, &self.body)) {

@@ -53,19 +53,21 @@ impl Dockerfile {
         Self(decode_lines(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).replace("\r\n", "\n")))
     }
 
-    /// The images named after `# syntax=`, `FROM`, `--from=` and `--mount=from=`, each once. A name may still depend on
-    /// [the platform](on_this_platform).
+    /// The images named after `# syntax=`, `FROM`, `--from=` and `--mount=from=`, each once. A name may still contain
+    /// platform variables such as `${TARGETARCH}`, which [`on_this_platform`] fills in.
     pub fn images(&self, args: &Variables) -> Vec<String> {
         let mut seen = BTreeSet::new();
         self.image_words(args).into_iter().map(|(_, image)| image).filter(|image| seen.insert(image.clone())).collect()
     }
 
-    /// Removes a trailing `:latest`, which gives the name that the image has in a pipeline that builds it.
+    /// Removes a trailing `:latest` from an image name, so that it can be compared with the names of the images that
+    /// the pipeline builds.
     pub fn as_built(image: &str) -> &str {
         image.strip_suffix(":latest").unwrap_or(image)
     }
 
-    /// Returns the Dockerfile with new names for the images that a pipeline [builds](Self::as_built).
+    /// Returns a copy of the Dockerfile in which image names are replaced according to `names`. This is used for images
+    /// that the pipeline itself builds. A name also matches [without `:latest`](Self::as_built).
     #[must_use]
     pub fn with_images(&self, args: &Variables, names: &BTreeMap<String, String>) -> Self {
         let renamed = self.image_words(args).into_iter().filter_map(|(word, image)| {
@@ -74,8 +76,8 @@ impl Dockerfile {
         self.replacing(renamed.collect())
     }
 
-    /// Rewrites the sources that could match any top-level entry of the build context, so that they read from `dir`
-    /// instead. This affects `.` and `*`, but not `src`.
+    /// Rewrites the `COPY` and `ADD` sources that could match any top-level entry of the build context, so that they
+    /// read from `dir` instead. This affects `.` and `*`, but not `src`.
     #[must_use]
     pub fn with_top_in(&self, args: &Variables, dir: &str) -> Self {
         let mut variables = Variables::new();
@@ -104,7 +106,8 @@ impl Dockerfile {
         self.replacing(changes)
     }
 
-    /// Each word that names an image, with that name.
+    /// Finds the image references in the Dockerfile. Returns each reference as it is written, together with the image
+    /// name after variable expansion.
     fn image_words(&self, args: &Variables) -> Vec<(&str, String)> {
         let mut images = Vec::from_iter(directive(&self.0, "syntax").map(|image| (image, image.to_owned())));
         // Only the `ARG`s before the first stage apply to a `FROM`.
@@ -169,7 +172,8 @@ fn parts_of(path: &str) -> Vec<&str> {
     parts
 }
 
-/// Moves the source path `written` under `dir`, if the path reads the top level of the build context.
+/// If the `COPY` or `ADD` source `written` covers the top level of the build context, as `.` and `*` do, returns it
+/// together with a replacement path under `dir`.
 fn moved<'a>(written: &'a str, variables: &Variables, dir: &str) -> Option<(&'a str, String)> {
     let path = expand(written, variables);
     let parts = parts_of(&path);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::instructions::Instruction;
 
-/// The variables that `BuildKit` sets, unless `args` do.
+/// The platform variables that `BuildKit` predefines. Build arguments can override them.
 const PLATFORM: [&str; 8] = [
     "TARGETPLATFORM",
     "TARGETOS",
@@ -33,7 +33,7 @@ const DEPTH_MAX: u32 = 8;
 /// Values by name.
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// The variables that are defined before the Dockerfile's first line.
+/// Returns the platform variables, which are predefined before the Dockerfile's first line.
 pub(super) fn of_platform(args: &Variables) -> Variables {
     PLATFORM.map(|name| (name.to_owned(), args.get(name).cloned().unwrap_or_else(|| open(name)))).into()
 }

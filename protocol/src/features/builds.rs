@@ -32,11 +32,12 @@ pub struct Build {
     /// The name that the pipeline gives to the built image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The other builds of the pipeline that this build's Dockerfile names. The submitter sets this field.
+    /// The pipeline's other built images that this Dockerfile refers to. The client that submits the run sets this
+    /// field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub from: Vec<Build>,
-    /// The other images that this build and the builds in `from` name. The submitter sets this field, unless it is of
-    /// version 0.2.0.
+    /// The external images (those that the pipeline does not build) that this build and the builds in `from` refer to.
+    /// The client that submits the run sets this field, but a 0.2.0 client leaves it empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bases: Vec<String>,
     /// Whether each worker builds the image again for this run, without `BuildKit`'s cache. The coordinator sets this
@@ -52,7 +53,8 @@ impl Build {
     /// The repository of built images.
     pub const REPOSITORY: &str = "longshore/built";
 
-    /// The maximum number of builds that one build is based on, directly or indirectly. Each job carries all of them.
+    /// The maximum number of builds that one build is based on, directly or indirectly. The number is limited because a
+    /// job includes the definitions of all those builds.
     pub const FROM_MAX: usize = 16;
 
     /// All builds that this build is based on, followed by the build itself.

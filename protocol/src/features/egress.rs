@@ -67,7 +67,8 @@ impl FromStr for HostPattern {
             None => (text, None),
         };
         let (host, is_below) = host.strip_prefix("*.").map_or((host, false), |parent| (parent, true));
-        // A wildcard needs a domain name. With a numeric last label, it could match only IP addresses.
+        // Allow a wildcard only in front of a domain name. If the last label is numeric, the pattern could match only
+        // IP addresses.
         let is_name = |host: &String| host.rsplit('.').next().is_some_and(|top| top.starts_with(char::is_alphabetic));
         let host = normal_host(host).filter(|host| !is_below || (is_name(host) && !host.contains(':')));
         let hint = "write `example.org`, `*.example.org` or `example.org:443`, in ASCII";

@@ -50,7 +50,8 @@ pub struct Features {
     /// Whether the values that the step writes to `$LONGSHORE_OUTPUT` are read.
     #[serde(skip_serializing_if = "Not::not")]
     pub values: bool,
-    /// Whether the step's command names [`SUMMARY_VARIABLE`]. With a supervisor every step may write a summary.
+    /// Whether the text of the step's command mentions [`SUMMARY_VARIABLE`]. Without a supervisor, only such a step
+    /// gets a summary file. With a supervisor, every step gets one.
     #[serde(skip_serializing_if = "Not::not")]
     pub summary: bool,
     /// Outputs of other steps, put into this step's container after the sources. The coordinator sets this field.
@@ -72,7 +73,7 @@ pub struct Features {
     /// Whether the command is passed to the image's entrypoint. An empty command then means the image's own command.
     #[serde(skip_serializing_if = "Not::not")]
     pub entrypoint: bool,
-    /// What the step's container is created with.
+    /// The container settings that are fixed at creation, such as mounts and ulimits.
     #[serde(skip_serializing_if = "Shape::is_empty")]
     pub shape: Shape,
     /// Whether the step gets a new container even if a container with the same files is available.
@@ -88,12 +89,12 @@ pub struct Features {
     /// How much the step's command may write, caches included. `None`: the worker's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_bytes: Option<u64>,
-    /// The resources that the step asked for, before the worker applied default limits, if they changed it. This is set
-    /// only in that worker's own record.
+    /// The resources that the step originally requested. The worker sets this field only if applying its default limits
+    /// changed the step's size, and only in its own copy of the step.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub own_size: Option<Box<crate::capacity::Size>>,
-    /// The row that the step runs. The coordinator sets this field.
+    /// The data set row that this job processes. The coordinator sets this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub row: Option<Box<Row>>,
     /// Set if the step is a sandbox.
@@ -121,7 +122,7 @@ impl Features {
             .with_if(self.egress.is_some() || self.disk_bytes.is_some() || self.shape.sudo, Capability::Guards)
     }
 
-    /// Whether the step has only its command.
+    /// Whether the step uses none of the optional features.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -20,7 +20,8 @@ pub struct Input {
     pub from: StepName,
     /// The output files of the producing step.
     pub files: OutputFiles,
-    /// The file or directory among the outputs; empty for all outputs.
+    /// The path of the file or directory to copy, within the producing step's outputs. An empty path selects all
+    /// outputs.
     pub path: String,
     /// The directory in the container that receives the file, or the directory's content.
     pub target: String,
@@ -33,10 +34,11 @@ pub struct Input {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Outputs {
-    /// The attempt's files. They are in the blob store before this is reported.
+    /// The attempt's output files. The worker uploads them to the blob store before it reports the result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub files: Option<OutputFiles>,
-    /// The attempt's values, at most [`VALUES_BYTES_MAX`](super::VALUES_BYTES_MAX).
+    /// The key-value pairs that the command wrote to `$LONGSHORE_OUTPUT`. Their total size is at most
+    /// [`VALUES_BYTES_MAX`](super::VALUES_BYTES_MAX).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub values: BTreeMap<String, String>,
     /// The blob with the attempt's summary: UTF-8 Markdown, made from at most

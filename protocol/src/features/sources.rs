@@ -1,38 +1,42 @@
-//! What a job needs in order to update a cached snapshot to the sources of the job's own run (P36).
+//! A cached snapshot may contain the source files of an earlier run. These types tell a worker how to update those
+//! files to the current run's version (P36).
 
 use serde::{Deserialize, Serialize};
 
 use crate::hashes::{Blob, BlobHash};
 use crate::job::Source;
 
-/// Tells a worker how to update sources. Present only in the jobs of a step that is cached by `key` or `files`, and of
-/// the steps that continue with its files.
+/// Tells a worker how to update the source files in a cached snapshot. A job has this feature only if its step is
+/// cached by `key` or `files`, or inherits its files from such a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TrackedSources {
     /// The sources of the step's ancestors in this run, oldest first.
     pub inherited: Vec<Source>,
-    /// The [survey](crate::sources::Survey) (the record of source files) of the parent's snapshot, if that snapshot was
-    /// made with different sources. The worker updates the files to `inherited` before it adds the step's own sources.
+    /// Set if the parent's snapshot was made with different sources than this run has. The blob
+    /// [lists the source files](crate::sources::Survey) in that snapshot. The worker first updates those files to match
+    /// `inherited`, and then adds the step's own sources.
     pub update: Option<Blob>,
     /// Whether other steps or rows need the same update.
     pub has_siblings: bool,
-    /// Earlier updates that the step's own sources are copied on top of. The copy must not reset an updated file to its
-    /// old modification time.
+    /// The source updates that were applied to ancestors' snapshots, where this step's own sources overwrite the same
+    /// paths. The worker needs them so that copying the sources does not reset an updated file to its old modification
+    /// time.
     pub overwritten: Vec<EarlierUpdate>,
-    /// Whether the parent had `only_files`. The parent might have compiled stub files in place of the other sources, so
-    /// the step's own sources must look newer than anything in the parent's snapshot.
+    /// Whether the parent step used `only_files`, and so saw only some of the source files. The parent might have
+    /// compiled stubs in place of the missing files. To make build tools recompile, this step's sources must get newer
+    /// timestamps than anything in the parent's snapshot.
     pub completes_parent: bool,
     /// Whether the worker records the state of the source files after the command, so that later runs can update them.
     pub survey: bool,
 }
 
-/// An ancestor whose cached snapshot was made with other sources.
+/// An ancestor step whose cached snapshot had outdated source files, and so needed an update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlierUpdate {
     /// The record of the source files in the ancestor's snapshot.
     pub survey: Blob,
-    /// How many of the [inherited](TrackedSources::inherited) sources the ancestor sees.
+    /// How many entries at the start of [`TrackedSources::inherited`] apply to this ancestor.
     pub sources: usize,
 }
 

@@ -1,7 +1,7 @@
-//! The files to which a command appends its values and its summary.
+//! The files through which a command reports its output values and its Markdown summary.
 
-/// The maximum size of a step's values. They are sent in the `finished` event, and stay in the coordinator's memory
-/// with their run.
+/// The maximum size of a step's output values. They are sent in the `finished` event, and stay in the coordinator's
+/// memory with their run.
 pub const VALUES_BYTES_MAX: usize = 128 * 1024;
 
 /// The variable with the path of the file to which a command appends its values.

@@ -1,5 +1,5 @@
-//! The connection that a worker with sandboxes keeps to the leader (P34). The worker opens the connection, so it needs
-//! no listening port.
+//! The persistent connection between a worker that runs sandboxes and the leading coordinator (P34). The worker opens
+//! the connection, so it needs no listening port.
 //!
 //! The worker upgrades a request to [`PROTOCOL`]. From then on both speak HTTP/2 with their roles reversed: the
 //! coordinator opens a [`Channel`] for each call, which begins with an [`Order`]. Each channel has its own flow
@@ -47,13 +47,14 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
-/// The first message on a channel. The responses use the supervisor's protocol.
+/// The first message that the coordinator sends on a channel. It names the sandbox, and tells the worker what to do
+/// with it. The responses use the supervisor's protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// The sandbox's attempt.
+    /// The attempt that is running the sandbox.
     pub claim: AttemptId,
-    /// The hosts that the sandbox may currently reach. This is sent with every order, because a restarted worker knows
-    /// only what its job said.
+    /// The hosts that the sandbox may currently reach. The coordinator repeats them on every channel, because a worker
+    /// that restarts forgets any changes since the sandbox was created.
     pub reach: Reach,
     /// If set, the worker commits the sandbox's files to this snapshot. Otherwise it connects the channel to the
     /// sandbox's supervisor.
@@ -65,12 +66,13 @@ pub struct Order {
 pub struct Reach {
     /// The allowed hosts. `None` means no network access.
     pub egress: Option<Egress>,
-    /// Increases with each change of the network access, because orders may arrive out of sequence.
+    /// A version number that increases with each change of the network access. It lets the worker ignore older settings
+    /// that arrive late.
     pub revision: u32,
 }
 
 impl Order {
-    /// Reads an order from the channel, without consuming any bytes after it.
+    /// Reads the channel's first message, without consuming any bytes after it.
     pub async fn read(channel: &mut Channel) -> io::Result<Self> {
         let mut json = vec![0; channel.read_u32_le().await?.min(ORDER_BYTES_MAX) as usize];
         channel.read_exact(&mut json).await?;
@@ -101,7 +103,7 @@ impl Opener {
         Ok((Self(requests), carried))
     }
 
-    /// Opens a channel, and sends its order followed by the bytes in `then`, without waiting for the worker.
+    /// Opens a channel, and sends `order` followed by the bytes in `then`. Does not wait for the worker's response.
     pub async fn open(&self, order: &Order, then: &[u8]) -> io::Result<Channel> {
         let request = http::Request::post("http://worker/").body(()).expect("a constant");
         let mut requests = self.0.clone().ready().await.map_err(io::Error::other)?;
@@ -148,7 +150,7 @@ pub async fn accept<T: AsyncRead + AsyncWrite + Unpin>(io: T, mut serve: impl Fn
     }
 }
 
-/// Returns when the other side no longer answers.
+/// Pings the peer periodically, and returns an error when the peer stops responding.
 async fn ping(pings: Option<PingPong>) -> io::Error {
     let mut pings = pings.expect("they are taken once");
     loop {

@@ -1,4 +1,4 @@
-//! Lines, as readers of a log get them.
+//! The types for single lines of a step's log, as they are returned to clients.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -72,7 +72,8 @@ impl Serialize for LineData {
     }
 }
 
-/// The two JSON forms of bytes, for reading and for the schema.
+/// The two ways in which a line's bytes are encoded in JSON. This type is used for deserializing and for the JSON
+/// schema.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum LineDataForm {

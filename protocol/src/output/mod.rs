@@ -30,31 +30,34 @@ pub struct OutputMessage {
     /// The output. The segments of a stream follow one another without a gap.
     #[schemars(with = "Vec<segment::SegmentForm>")]
     pub runs: Vec<Segment>,
-    /// The beginnings of lines that have not ended yet, at most one per stream. They are shown, but not stored: the
-    /// whole lines follow in `runs`.
+    /// The beginnings of lines that have not ended yet, at most one per stream. They are shown live but not stored,
+    /// because each line is sent again in the `runs` field once it is complete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<segment::SegmentForm>")]
     pub partial: Vec<Segment>,
 }
 
-/// The maximum amount of output in one message. RabbitMQ moves 64 KiB messages at 200–370 MB/s on the reference
-/// machine, and larger ones no faster. But each message wakes up its sender and its reader, which was half of their
-/// work with 64 KiB.
+/// The maximum amount of output in one message. RabbitMQ's throughput already peaks with 64 KiB messages, at 200–370
+/// MB/s on the reference machine. The limit is higher because each message also wakes its sender and its reader, and at
+/// 64 KiB those wake-ups were half of their work.
 pub const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 
 /// How much output of one attempt may be in the broker and not yet stored (P15), so that a step that prints as fast as
 /// it can does not fill the broker.
 pub const WINDOW_BYTES: u64 = 8 * 1024 * 1024;
 
-/// The lowest limit on an attempt's output that is sent but not yet stored: the size of one message.
+/// The smallest flow-control window: an attempt may always have at least one full message of output that is sent but
+/// not yet stored.
 pub const WINDOW_BYTES_MIN: u64 = MESSAGE_BYTES_MAX as u64;
 
-/// After how much newly stored output the coordinator sends [`Control::Stored`](crate::control::Control::Stored). It is
-/// a quarter of the smallest window, so that a worker which writes at the speed of the store never waits.
+/// The coordinator acknowledges output with [`Control::Stored`](crate::control::Control::Stored) each time it has
+/// stored this many more bytes. The amount is a quarter of the smallest flow-control window, so a worker never waits
+/// for an acknowledgement as long as storage keeps up.
 pub const STORED_EVERY_BYTES: u64 = WINDOW_BYTES_MIN / 4;
 
-/// How much output each attempt may have in flight, on a worker that holds `attempts` attempts. The attempts share one
-/// path through the broker, so one attempt's output delays the lines of the others (P15).
+/// How much output each attempt may have in flight, on a worker that holds `attempts` attempts. The window shrinks as
+/// the number of attempts grows, because they share one path through the broker, where one attempt's backlog delays the
+/// others' output (P15).
 pub fn window_bytes(attempts: usize) -> u64 {
     (WINDOW_BYTES / u64::try_from(attempts.max(1)).unwrap_or(u64::MAX)).max(WINDOW_BYTES_MIN)
 }

@@ -1,8 +1,8 @@
-//! Segments: the form in which output is sent and stored.
+//! Output is sent and stored in segments, which are groups of consecutive lines.
 //!
-//! The offset and time of a line take as much room as the line itself, and a busy step writes hundreds of lines in a
-//! millisecond. So lines that were read together stay together from the command's pipe to the reader of the log, and
-//! are counted by their newlines.
+//! Storing an offset and a timestamp for every line would take as much space as the text, and a busy step writes
+//! hundreds of lines per millisecond. So lines that were read together stay in one segment, from the command's pipe to
+//! the reader of the log. A segment's lines are counted by counting its newlines.
 
 use std::fmt;
 
@@ -15,15 +15,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::line::{Ending, LINE_BYTES_MAX, Line, LineData, LineDataForm, Stream};
 
-/// The longest segment: one line of the greatest length with its newline, or several shorter ones.
+/// The maximum size of a segment's data. It fits the longest possible line and its newline.
 pub const SEGMENT_BYTES_MAX: usize = LINE_BYTES_MAX + 1;
 
-/// The approximate size of a segment's other fields, as JSON and in memory.
+/// The approximate size of a segment without its output bytes, both as JSON and in memory.
 const OVERHEAD_BYTES: usize = 96;
 
 /// One or more consecutive lines of a stream.
 ///
-/// In JSON the bytes are `text` if they are UTF-8. They are `base64` if they are not (P1), or if that is shorter.
+/// In JSON, the bytes are normally in the field `text`. The field `base64` is used instead if the bytes are not valid
+/// UTF-8 (P1), or if base64 is shorter than the escaped text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Segment {
     /// The stream that the segment belongs to.
@@ -46,8 +47,8 @@ impl Segment {
         self.offset.saturating_add(self.bytes.len() as u64)
     }
 
-    /// The segment's size as it counts towards limits. It includes the other fields, so that limits also hold for many
-    /// short segments.
+    /// The segment's size as it counts towards limits. It includes a fixed overhead for the metadata, so that the
+    /// limits also work for many short segments.
     pub fn weight(&self) -> usize {
         self.bytes.len() + OVERHEAD_BYTES
     }
@@ -130,8 +131,8 @@ impl Serialize for Segment {
     }
 }
 
-/// Whether base64 is shorter. JSON writes a control character with six bytes, so the messages of a step that prints
-/// zeros would be six times larger than the limit for its output (P15).
+/// Whether `text` is longer as a JSON string than in base64. JSON escapes a control character with six bytes. Without
+/// base64, a step that prints zero bytes would send six times as much data as its output limit allows (P15).
 fn is_long_as_text(text: &str) -> bool {
     let controls = text.bytes().filter(|byte| *byte < b' ' && !b"\n\r\t".contains(byte)).count();
     5 * controls > text.len() / 3

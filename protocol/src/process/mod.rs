@@ -1,6 +1,6 @@
-//! Tasks, the time of day, random numbers and blocking work. Worker and coordinator use them only through this module,
-//! so that the simulator can stop a process at any await, set its clock and choose its random numbers
-//! (`docs/internals/decisions/simulator.md`).
+//! Wrappers for spawning tasks, reading the wall clock, generating random numbers and running blocking work. Worker and
+//! coordinator use them only through this module, so that the simulator can stop a process at any await, set its clock
+//! and choose its random numbers (`docs/internals/decisions/simulator.md`).
 //!
 //! Durations are measured with [`tokio::time::Instant`], which follows a paused clock.
 
@@ -24,8 +24,8 @@ where
 {
     #[cfg(feature = "simulated")]
     return simulated::spawn(task);
-    // Because the task is boxed, tokio's code for a task is compiled once for each type of result instead of once for
-    // each task.
+    // Box the future to reduce code size. Tokio's task code is then compiled once per output type instead of once per
+    // future type.
     #[cfg(not(feature = "simulated"))]
     tokio::spawn(futures_util::FutureExt::boxed(task))
 }
@@ -59,8 +59,8 @@ impl Tasks {
     }
 }
 
-/// Milliseconds since the Unix epoch; 0 if the host's clock is before it. For timestamps that people read, and for
-/// pauses between attempts. The clock may jump, so no lease is measured with it (P8).
+/// Milliseconds since the Unix epoch; 0 if the host's clock is before it. Use this only for timestamps that people
+/// read, and for pauses between attempts. The clock may jump, so no lease is measured with it (P8).
 pub fn wall_ms() -> u64 {
     #[cfg(feature = "simulated")]
     if let Some(ms) = simulated::wall_ms() {
@@ -100,8 +100,8 @@ pub fn ordered_id() -> Uuid {
     Uuid::now_v7()
 }
 
-/// Tells the simulator that this process executes a control message of this epoch (P22). Does nothing outside the
-/// simulator.
+/// Tells the simulator that this process is acting on a control message from the leader of `epoch` (P22). Does nothing
+/// outside the simulator.
 #[inline]
 pub fn obeys(epoch: crate::Epoch) {
     #[cfg(feature = "simulated")]
@@ -110,7 +110,7 @@ pub fn obeys(epoch: crate::Epoch) {
     let _ = epoch;
 }
 
-/// Runs work that blocks or takes long on a thread for that purpose. Propagates a panic.
+/// Runs blocking or slow work on the thread pool for blocking tasks. A panic in `work` propagates to the caller.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     #[cfg(feature = "simulated")]
     if let Some(process) = simulated::current() {

@@ -18,7 +18,8 @@ use tokio::time::Instant;
 thread_local! {
     /// The process whose task is being polled.
     static CURRENT: RefCell<Option<Process>> = const { RefCell::new(None) };
-    /// See [`outside`].
+    /// The process whose clock and random numbers are used by code that belongs to no simulated process. [`outside`]
+    /// sets it.
     static OUTSIDE: RefCell<Option<Process>> = const { RefCell::new(None) };
 }
 
@@ -34,7 +35,7 @@ struct ProcessState {
     name: String,
     dead: AtomicBool,
     frozen: AtomicBool,
-    /// The start of the process in the runtime's time, and what its wall clock showed then.
+    /// When the process started, by tokio's clock. `wall_began_ms` is the same moment by the process's wall clock.
     began: Instant,
     wall_began_ms: AtomicI64,
     /// The state of the random number generator.
@@ -45,7 +46,7 @@ struct ProcessState {
     points: Points,
     /// The epoch of the last control message that the process executed.
     obeyed: AtomicU64,
-    /// Whether the CPU time of the process's tasks is measured, and that time in ns.
+    /// Whether the CPU time of the process's tasks is being measured. The next field holds the total, in nanoseconds.
     timed: AtomicBool,
     busy_ns: AtomicU64,
 }
@@ -80,14 +81,14 @@ impl Process {
         &self.0.name
     }
 
-    /// Starts a task of this process from outside.
+    /// Spawns a task in this simulated process. The caller need not be running in the process.
     pub fn spawn<F>(&self, task: F) -> JoinHandle<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
         let handle = tokio::spawn(Confined { process: self.clone(), task: Box::pin(task) });
         let mut tasks = self.0.tasks.lock();
-        // Removes ended tasks only before the list would grow.
+        // Remove finished tasks from the list only when it is full and would otherwise reallocate.
         if tasks.len() == tasks.capacity() {
             tasks.retain(|task| !task.is_finished());
         }
@@ -95,8 +96,9 @@ impl Process {
         handle
     }
 
-    /// Simulates SIGKILL: no task is polled again, and all are dropped. Every simulated service that the process uses
-    /// must check [`is_dead`](Self::is_dead) and ignore effects of those drops.
+    /// Simulates SIGKILL: no task is polled again, and all are dropped. Dropping the tasks runs destructors, which a
+    /// real SIGKILL would not. So every simulated service must check [`is_dead`](Self::is_dead) and ignore calls from a
+    /// dead process.
     pub fn kill(&self) {
         self.0.dead.store(true, Ordering::Relaxed);
         for task in self.0.tasks.lock().drain(..) {
@@ -154,8 +156,8 @@ impl Process {
         Duration::from_nanos(self.0.busy_ns.load(Ordering::Relaxed))
     }
 
-    /// Runs work of another machine (the broker's, say) that happens in a task of this process. Its time is not
-    /// measured.
+    /// Runs `act` without counting its CPU time towards this process. Use it for work that another machine, such as the
+    /// broker, would do in reality.
     pub fn elsewhere<T>(&self, act: impl FnOnce() -> T) -> T {
         if !self.0.timed.load(Ordering::Relaxed) {
             return act();
@@ -167,7 +169,7 @@ impl Process {
     }
 
     fn random(&self) -> u64 {
-        // The step of SplitMix64 (Steele, Lea, Flood 2014).
+        // Advance the state of the SplitMix64 generator (Steele, Lea, Flood 2014).
         let state = self.0.random.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
         let mut z = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -175,15 +177,16 @@ impl Process {
         z ^ (z >> 31)
     }
 
-    /// Called before and after each effect. The simulator may kill or stop the process here. After a kill, this
-    /// function never returns. After a stop, it returns when the process continues.
+    /// A fault injection point, called before and after each side effect. The simulator may kill or stop the process
+    /// here. After a kill, this function never returns. After a stop, it returns when the process continues.
     pub async fn point(&self) {
         (self.0.points)(self);
         if self.is_dead() {
             std::future::pending::<()>().await;
         }
         if self.is_frozen() {
-            // `Confined` polls again after `thaw`.
+            // Yield while the process is suspended. The `Confined` wrapper polls this task again only after `thaw`
+            // resumes the process.
             tokio::task::yield_now().await;
         }
     }
@@ -207,10 +210,11 @@ pub fn outside(process: Option<Process>) {
     OUTSIDE.set(process);
 }
 
-/// The monotonic clock of every host. Nobody sets it, and no host sleeps.
+/// The simulated time since boot, in milliseconds. It is the same on every host, because the simulator never adjusts
+/// this clock or suspends a host.
 pub fn boot_ms() -> Option<u64> {
     let outside = OUTSIDE.with_borrow(Clone::clone)?;
-    // Starts high, so that a time shortly before the start of the schedule is not zero.
+    // Add a large offset, so that times shortly before the start of the simulation are still above zero.
     Some(1_000_000_000 + u64::try_from(outside.0.began.elapsed().as_millis()).unwrap_or(u64::MAX))
 }
 
@@ -243,7 +247,7 @@ pub(super) fn obeys(epoch: crate::Epoch) {
     }
 }
 
-/// A task of a process.
+/// Wraps a task so that it runs as part of one simulated process.
 struct Confined<F> {
     process: Process,
     task: Pin<Box<F>>,

@@ -1,5 +1,6 @@
-//! The part of [`tokio::sync::watch`] that Longshore uses, for the simulator. It wakes tasks in the order in which they
-//! began to wait. Tokio distributes them randomly over eight lists, so a simulation could not be reproduced.
+//! A deterministic replacement for the parts of [`tokio::sync::watch`] that Longshore uses. It wakes tasks in the order
+//! in which they began to wait. Tokio's own channel spreads waiting tasks randomly over eight lists, which would make
+//! simulations impossible to reproduce.
 
 use std::ops::Deref;
 use std::sync::Arc;

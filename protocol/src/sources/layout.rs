@@ -1,4 +1,4 @@
-//! All sources that a step sees, by their paths in the container.
+//! Merges all source directories of a step into one file list, keyed by path in the container.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,10 +8,10 @@ use crate::hashes::Blob;
 use crate::job::Source;
 use crate::process::blocking;
 
-/// The sources of a step's ancestors and its own, each copied over the earlier ones.
+/// The merged source files of a step and its ancestors. Where paths overlap, a later source overwrites an earlier one.
 #[derive(Debug, Default)]
 pub struct Layout {
-    /// The target of each source.
+    /// The directory in the container that each source is copied to.
     pub(super) targets: Vec<Name>,
     pub(super) entries: BTreeMap<Name, Placed>,
 }

@@ -43,7 +43,7 @@ pub enum Kind {
     Directory = 1,
     /// A symbolic link.
     Link = 2,
-    /// Only in the manifest of a delta: the name no longer exists.
+    /// The entry was deleted. This occurs only in the manifest of a delta (the changes since an earlier upload).
     Removed = 3,
 }
 
@@ -131,7 +131,7 @@ impl Manifest {
     }
 }
 
-/// A name, then each directory above it, the nearest first.
+/// Iterates over a path and then its parent directories, nearest first.
 pub fn ancestors(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::successors(Some(name), |name| Some(&name[..memchr::memrchr(b'/', name)?]))
 }
@@ -142,7 +142,7 @@ pub fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend(bytes);
 }
 
-/// The unread rest of an encoding. Each method returns `None` if too few bytes are left.
+/// A cursor over the encoded bytes that have not been read yet. Each method returns `None` if too few bytes are left.
 #[derive(Debug)]
 pub struct Decoder<'a>(pub &'a [u8]);
 

@@ -1,8 +1,9 @@
 //! How the sources of steps are described and compared (P36, `docs/internals/decisions/sources.md`).
 //!
-//! A [`Manifest`] lists the entries of one packed directory or of one delta. A [`Layout`] places all sources that a step
-//! sees at their targets. A [`Survey`] records what a cached step did to that layout, and decides whether its snapshot can
-//! get an [`Update`] to the layout of another run.
+//! A [`Manifest`] lists the entries of one packed directory, or the changes since an earlier upload. A [`Layout`]
+//! merges the manifests of all of a step's sources, by their paths in the container. A [`Survey`] records which of
+//! those paths a cached step changed. From a survey and a later run's layout, an [`Update`] works out whether and how
+//! the cached snapshot can be brought up to date.
 
 mod layout;
 mod manifest;

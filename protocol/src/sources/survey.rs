@@ -18,7 +18,7 @@ pub struct Survey {
     /// The owner of each source's files, keyed by the source's index. A step may have changed the owner with
     /// `chown -R`.
     pub(super) owners: BTreeMap<usize, Owner>,
-    /// An upper bound on the modification times of the built files, in seconds since the Unix epoch.
+    /// An upper bound on the modification times of the files that the step produced, in seconds since the Unix epoch.
     pub(super) built_at: u64,
 }
 
@@ -31,7 +31,8 @@ pub struct Owner {
     pub gid: u64,
 }
 
-/// Makes a [`Survey`] from the entries that a container has below the targets of its sources.
+/// Builds a [`Survey`], the record of what a step did to its source files, from the entries in the container's source
+/// directories.
 #[derive(Debug)]
 pub struct Surveyor<'a> {
     layout: &'a Layout,
@@ -42,18 +43,20 @@ pub struct Surveyor<'a> {
 }
 
 impl<'a> Surveyor<'a> {
-    /// Starts a survey of the sources in `layout`. `now` is the worker's clock after the step's command, in seconds
-    /// since the Unix epoch.
+    /// Starts comparing a container's files with the sources in `layout`. `now` is the worker's clock after the step's
+    /// command, in seconds since the Unix epoch.
     pub fn new(layout: &'a Layout, now: u64) -> Self {
         Self { layout, intact: BTreeMap::new(), touched: BTreeSet::new(), built_at: now }
     }
 
-    /// Whether [`add`](Self::add) looks at the hash of this path. Built files need not be hashed.
+    /// Whether this path comes from the sources. [`add`](Self::add) uses the content hash only for such paths, so the
+    /// caller need not hash files that the step produced.
     pub fn is_source(&self, name: &[u8]) -> bool {
         self.layout.entries.contains_key(name)
     }
 
-    /// Notes one entry of the container. Add a directory before its content.
+    /// Records one file, directory or link that was found in the container. A directory must be added before its
+    /// contents.
     pub fn add(&mut self, name: &[u8], found: &Entry, owner: Owner) {
         let given = self.layout.entries.get(name).map(|placed| &placed.entry);
         if given.is_none_or(|given| given.mtime != found.mtime) {
@@ -73,8 +76,8 @@ impl<'a> Surveyor<'a> {
         }
     }
 
-    /// Completes the survey. A source file counts as changed by the step if it was not found, or if its owner differs
-    /// from the owner of most files of its source.
+    /// Finishes the comparison. A source file also counts as changed by the step if it is missing from the container,
+    /// or if it has a different owner than most files from the same source directory.
     pub fn finish(self) -> Survey {
         let Self { layout, intact, mut touched, built_at } = self;
         let mut counts: BTreeMap<(usize, Owner), u64> = BTreeMap::new();

@@ -23,14 +23,15 @@ pub struct Update {
     pub built_at: u64,
 }
 
-/// Why a snapshot cannot be updated: the result could differ from any real run on the new sources.
+/// Why a cached snapshot cannot be updated to new sources. In each case, the updated snapshot could differ from the
+/// result of really running the step on those sources.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotUpdatable {
     /// A source file was deleted. Anything that was built from it would remain in the snapshot.
     #[error("{0} was deleted")]
     Deleted(String),
-    /// An entry changed its type, or a link changed its target. Build tools would follow the link and see the old
-    /// modification time of the new target.
+    /// An entry changed its type, or a link changed its target. Build tools could miss a changed link, because they
+    /// follow it and see only the target's modification time, which may be old.
     #[error("{0} has another type, or is a link that leads elsewhere")]
     Replaced(String),
     /// Both the cached step and the new sources changed a path. The update would undo the step's work.
@@ -39,8 +40,8 @@ pub enum NotUpdatable {
 }
 
 impl Update {
-    /// Loads a survey and the manifests of `sources` with `read`, and compares them. The error is a human-readable
-    /// message.
+    /// Computes the update from two inputs, which it loads with `read`: the record of a snapshot's source files
+    /// (`survey`), and the file lists of the new `sources`. The error is a human-readable message.
     pub async fn load<F>(survey: &Blob, sources: &[Source], read: impl Fn(Blob) -> F) -> Result<Self, String>
     where
         F: Future<Output = Result<Vec<u8>, String>>,
@@ -57,7 +58,8 @@ impl Update {
         .await
     }
 
-    /// Computes the update that brings the snapshot that `survey` describes to the sources of another run.
+    /// Computes the changes that bring a snapshot's source files, recorded in `survey`, up to date with the new sources
+    /// in `layout`.
     pub fn between(survey: &Survey, layout: &Layout) -> Result<Self, NotUpdatable> {
         let cleared = cleared_directories(survey, layout)?;
         let is_cleared = |name: &[u8]| !cleared.is_empty() && ancestors(name).any(|above| cleared.contains(above));
@@ -86,9 +88,9 @@ impl Update {
     }
 }
 
-/// The directories within `.git` that must be replaced because a file in them was deleted. Any other deletion is an
-/// error. Nothing is built from git's own files, and each fetch renames its packs. So a deletion inside `.git` is
-/// allowed: the directory that had the file is written anew.
+/// The directories within `.git` that must be replaced because a file in them was deleted. A deletion outside `.git` is
+/// an error. Deletions inside `.git` are allowed because nothing is built from Git's own files, and because each fetch
+/// renames the pack files.
 fn cleared_directories(survey: &Survey, layout: &Layout) -> Result<BTreeSet<Name>, NotUpdatable> {
     let mut cleared = BTreeSet::new();
     for deleted in survey.given.0.keys().filter(|name| !layout.entries.contains_key(*name)) {

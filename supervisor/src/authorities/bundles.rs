@@ -5,7 +5,8 @@ use std::path::Path;
 
 use super::{Environment, copies, value};
 
-/// The variables that name a bundle. Each is paired with the variable that its program falls back to.
+/// The environment variables that point to a CA bundle. The second name in each pair is the variable that programs fall
+/// back to when the first is unset.
 const VARIABLES: [(&str, Option<&str>); 9] = [
     ("SSL_CERT_FILE", None), // OpenSSL, Python, Ruby, Go
     ("CURL_CA_BUNDLE", Some("SSL_CERT_FILE")),
@@ -27,8 +28,9 @@ const SYSTEM_BUNDLES: [&str; 5] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// Returns the image's system bundle, or the host's if the image has none. A command may install the missing bundle,
-/// and must then still be able to reach public servers.
+/// Returns the image's system CA bundle, or the host's bundle if the image has none. The fallback matters for a command
+/// that installs the CA package itself: our variables override that package's bundle, so they must already cover public
+/// servers.
 pub(super) fn of_system(host_bundle: &Path) -> Vec<u8> {
     SYSTEM_BUNDLES.iter().map(Path::new).chain([host_bundle]).find_map(copies::read_original).unwrap_or_default()
 }

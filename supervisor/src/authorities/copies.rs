@@ -1,5 +1,5 @@
-//! Reads an image's certificates, and writes the extended copies. The copies are in `/dev`, which snapshots do not
-//! include.
+//! Reads an image's CA certificate files, and writes copies to which the operator's certificates have been added. The
+//! copies are in `/dev`, which snapshots do not include.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -13,7 +13,8 @@ use longshore_supervisor::wire::PRIVATE_DIR;
 /// counts towards the step's memory.
 const ORIGINAL_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
-/// Reads only a regular file that everybody may read: a pipe would block the supervisor, and the copy is public.
+/// Reads a certificate file, but only if it is a regular, world-readable file. A pipe would block the supervisor, and a
+/// private file would be exposed by our world-readable copy.
 pub(super) fn read_original(path: &Path) -> Option<Vec<u8>> {
     let file = fs::metadata(path).ok().filter(|_| path.is_absolute())?;
     let is_usable = file.is_file() && file.mode() & 0o004 != 0 && (1..=ORIGINAL_BYTES_MAX).contains(&file.len());
@@ -45,8 +46,8 @@ pub(super) fn is_copy(path: &str) -> bool {
     path.starts_with(PRIVATE_DIR)
 }
 
-/// Whether a path names a copy that no longer exists. A template may have recorded such a path from an earlier command,
-/// and the variable then counts as not set.
+/// Whether `path` points to one of our certificate copies that no longer exists. A sandbox template may have saved such
+/// a path in an environment variable. Callers treat that variable as unset.
 pub(super) fn is_stale(path: &str) -> bool {
     is_copy(path) && !Path::new(path).exists()
 }

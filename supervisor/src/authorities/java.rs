@@ -9,7 +9,8 @@ use super::{Environment, copies, value};
 /// The variable from which every JVM reads options. Options given in any other way override it.
 const TOOL_OPTIONS: &str = "JAVA_TOOL_OPTIONS";
 
-/// The variables in which a user may name a store: those of the JVM, and those of common start scripts.
+/// The environment variables in which a user may configure a trust store. Some are read by the JVM, and the rest by
+/// common start scripts.
 const OPTIONS: [&str; 6] =
     [TOOL_OPTIONS, "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS", "JAVA_OPTS", "MAVEN_OPTS", "GRADLE_OPTS"];
 
@@ -21,7 +22,8 @@ const JDK_STORES: [&str; 4] =
     ["lib/security/jssecacerts", "lib/security/cacerts", "jre/lib/security/jssecacerts", "jre/lib/security/cacerts"];
 
 pub(super) fn add_variables(env: &mut Environment, added: &[u8], system: &[u8]) -> io::Result<()> {
-    // Our trust store is in PKCS #12, which Java reads only if the configured store type is `jks` or `pkcs12`.
+    // Check which store types the user has configured. Our trust store is a PKCS #12 file, which Java reads only if the
+    // type is `jks` or `pkcs12`.
     let mut types = OPTIONS.iter().filter_map(|name| property(value(env, name)?, STORE_TYPE));
     if !types.all(|kind| kind.eq_ignore_ascii_case("jks") || kind.eq_ignore_ascii_case("pkcs12")) {
         return Ok(());
@@ -45,7 +47,8 @@ pub(super) fn add_variables(env: &mut Environment, added: &[u8], system: &[u8]) 
     Ok(())
 }
 
-/// Extends the stores of the JDKs in `JAVA_HOME` and `PATH`. A JDK that the command installs gets the system's roots.
+/// Writes a trust store and returns its path. It combines `added` with the certificates of the JDKs in `JAVA_HOME` and
+/// `PATH`. If there is no JDK yet, the `system` certificates are used instead, for a JDK that the command may install.
 fn default_store(env: &Environment, added: &[u8], system: &[u8]) -> io::Result<String> {
     let mut directories = value(env, "PATH").unwrap_or("/usr/local/bin:/usr/bin").split(':');
     let program = directories.find_map(|directory| fs::canonicalize(Path::new(directory).join("java")).ok());
@@ -69,7 +72,8 @@ fn extended(originals: &[PathBuf], added: &[u8]) -> Option<Vec<u8>> {
     Some(Keystore::encode(&stores))
 }
 
-/// The last value of a property. Quotes may surround the value or the whole option.
+/// Returns the last value that the JVM options give to a system property. Quotes may surround the value or the whole
+/// option.
 fn property<'a>(options: &'a str, prefix: &str) -> Option<&'a str> {
     const QUOTES: [char; 2] = ['"', '\''];
     let (before, rest) = options.rsplit_once(prefix)?;

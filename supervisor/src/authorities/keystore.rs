@@ -1,4 +1,4 @@
-//! Reads Java's trust stores, and joins them into one in PKCS #12 (RFC 7292).
+//! Reads Java's trust stores, and merges them into a single PKCS #12 file (RFC 7292).
 //!
 //! The result has no MAC, so Java opens it with any password or none. The encrypted parts of an original are copied as
 //! they are, and Java decrypts them with the password that the user gives it.
@@ -15,7 +15,7 @@ const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
 const EXPLICIT: u8 = 0xa0;
 
-// Whole values in DER: the integer 3, and object identifiers.
+// Complete DER encodings of the version number 3 and of the object identifiers that PKCS #12 uses.
 const VERSION: &[u8] = b"\x02\x01\x03";
 const DATA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
 const CERTIFICATE_BAG: &[u8] = b"\x06\x0b\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01\x03";
@@ -65,7 +65,8 @@ impl Keystore {
             for position in 0..chain_length {
                 field(rest, 2)?; // "X.509"
                 let certificate = field(rest, 4)?;
-                // Java trusts a key's own certificate, but not its issuers.
+                // Keep only the first certificate in a private key's chain. Java trusts that certificate, but not its
+                // issuers.
                 if position == 0 {
                     bags.extend(bag(certificate));
                 }
@@ -89,7 +90,8 @@ fn bag(certificate: &[u8]) -> Vec<u8> {
     der(SEQUENCE, &[CERTIFICATE_BAG, &der(EXPLICIT, &[&typed(X509_CERTIFICATE, certificate)]), &attributes])
 }
 
-/// Bytes with the identifier of their type: the form of both `ContentInfo` and `CertBag`.
+/// Encodes `bytes` in DER, together with the object identifier `kind`. PKCS #12 uses this structure for both
+/// `ContentInfo` and `CertBag`.
 fn typed(kind: &[u8], bytes: &[u8]) -> Vec<u8> {
     der(SEQUENCE, &[kind, &der(EXPLICIT, &[&der(OCTET_STRING, &[bytes])])])
 }

@@ -1,8 +1,9 @@
 //! Makes a command trust the operator's CA certificates, in addition to those that it trusts anyway.
 //!
-//! Most programs take a variable that *replaces* their certificates, so each variable points to one of the [`copies`]
-//! with the operator's certificates added: [`bundles`] in PEM, and a [`keystore`] for [`java`]. A rule makes [`sudo`]
-//! keep the variables. Services and builds have no supervisor as process 1, and use this program as a [`wrapper`].
+//! Most programs accept an environment variable that *replaces* their trusted certificates. So we make [`copies`] of
+//! the image's certificate files, add the operator's certificates, and point the variables to the copies. The copies
+//! are PEM [`bundles`], and a [`keystore`] for [`java`]. A sudoers rule makes [`sudo`] keep the variables. Services and
+//! builds have no supervisor as process 1, so they run this program as a [`wrapper`] instead.
 
 mod bundles;
 mod copies;
@@ -21,7 +22,8 @@ use self::sudo::SudoRule;
 /// A list of environment variables. If two variables have the same name, the later one wins.
 type Environment = Vec<(String, String)>;
 
-/// The operator's certificates. Dropping them removes the rule for sudo.
+/// The operator's CA certificates. Dropping this value removes the sudoers rule that preserves the certificate
+/// variables.
 pub(crate) struct Authorities {
     operator_bundle: PathBuf,
     pub(crate) sudo: SudoRule,

@@ -1,5 +1,5 @@
-//! Makes `sudo` keep the certificate variables. `sudo` reads rules only from `/etc`, so a symbolic link to the rule
-//! exists there while processes run.
+//! Installs a sudoers rule that makes `sudo` keep the CA certificate variables. `sudo` reads rules only from `/etc`, so
+//! we keep a symbolic link to the rule there while the step's processes are running.
 
 use std::cell::Cell;
 use std::fs::{self, Permissions};
@@ -29,7 +29,7 @@ impl SudoRule {
         }
     }
 
-    /// Undoes [`withdraw`](Self::withdraw).
+    /// Reinstalls the sudoers rule after [`withdraw`](Self::withdraw) has removed it.
     pub(crate) fn restore(&self) {
         if self.is_wanted.get() && !Path::new(LINK).exists() {
             let _ = self.link(); // on a full disk, the command that frees space must still start

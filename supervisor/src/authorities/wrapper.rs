@@ -1,4 +1,5 @@
-//! Gives the certificates to a process that no supervisor starts. The first argument selects the form:
+//! A wrapper that sets the CA certificate variables for a process that is not started by a supervisor. It can be called
+//! in four ways:
 //!
 //! ```text
 //! trust PROGRAM ARGUMENT...             executes the program with the variables

@@ -1,5 +1,6 @@
-//! The viewer: the only process of a container that reads the Engine's layers for a worker. It is a program of its own,
-//! so that the supervisor, which is in every container, stays small.
+//! The viewer is a helper program that reads the Docker Engine's layer directories on a worker's behalf. It runs alone
+//! in its own container. It is a separate binary to keep the supervisor small, because the supervisor is in every
+//! container.
 
 use std::process::ExitCode;
 

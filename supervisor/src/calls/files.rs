@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// A path as one user sees it.
+/// A path, and the user for whom it is resolved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     /// The user. `None` means the sandbox's default user.
     pub user: Option<String>,
-    /// Absolute, below `~`, or relative to the sandbox's working directory.
+    /// The path. It can be absolute, begin with `~`, or be relative to the sandbox's working directory.
     pub path: String,
 }
 
-/// What is done at a [`Place`].
+/// The file operation to perform on the path in a [`Place`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileAction {
-    /// Describes the path. The reply is its entry.
+    /// Reads the path's metadata. The reply is an [`Entry`].
     Stat,
     /// Lists the entries under a directory, sorted by name. Each directory precedes its contents.
     List {
@@ -45,7 +45,7 @@ pub enum FileAction {
     },
 }
 
-/// What is at a path.
+/// The metadata of a file, directory or link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// The absolute path.

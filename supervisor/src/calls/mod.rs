@@ -47,7 +47,7 @@ pub enum Kind {
     Stderr = 2,
 }
 
-/// The first frame of a connection.
+/// A request to a sandbox. It is sent as the first frame of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Call {
@@ -55,7 +55,7 @@ pub enum Call {
     Live {
         /// After this time the sandbox ends or pauses, even without a worker.
         for_ms: u64,
-        /// Whether the sandbox pauses at that time instead of ending.
+        /// Whether the sandbox pauses instead of ending when `for_ms` has passed.
         pauses: bool,
         /// The defaults for the sandbox's commands.
         settings: Settings,
@@ -68,7 +68,8 @@ pub enum Call {
     Ping,
     /// Asks for the sandbox's resource usage. The reply is `Usage`.
     Usage,
-    /// Starts a process and streams its output. A repeated call only streams the output.
+    /// Starts a process and streams its output. If the call is retried, it streams the existing process's output and
+    /// does not start a second process.
     Start(Start),
     /// Streams the output of a process, which may have ended.
     Attach {
@@ -137,7 +138,7 @@ pub enum Reply {
         /// Whether the process writes to a terminal.
         has_terminal: bool,
     },
-    /// This many bytes of output are no longer kept.
+    /// This many bytes of output are skipped, because they have been dropped from the buffer.
     Gap(u64),
     /// The process has ended, and all its output was sent.
     Ended(Ended),
@@ -184,7 +185,7 @@ pub struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// The call is wrong.
+    /// The request is invalid.
     Invalid,
     /// There is no such path, process or watcher.
     NotFound,
@@ -192,7 +193,7 @@ pub enum Cause {
     Exists,
     /// The user does not exist in the container.
     UnknownUser,
-    /// The kernel does not allow it.
+    /// The kernel denied permission for the operation.
     Denied,
     /// The disk is full.
     NoSpace,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::wire::Status;
 
-/// How much of a process's last output is kept for a caller who attaches later, or again.
+/// How much of a process's most recent output is kept for callers that attach late or reconnect.
 pub const HISTORY_BYTES: usize = 2 << 20;
 
 /// The arguments of [`Call::Start`](super::Call::Start).
@@ -31,7 +31,8 @@ pub struct Start {
     pub terminal: Option<Size>,
     /// After this time the process is killed, with all its descendants.
     pub timeout_ms: Option<u64>,
-    /// Whether the process starts exactly as the sandbox's step would, with `env` on top.
+    /// Whether to start the process like a step's command: with the step's user, working directory and environment,
+    /// plus `env`. The sandbox's own defaults are then ignored.
     pub as_step: bool,
 }
 

@@ -50,7 +50,7 @@ impl DevNodes {
         Self { directory: Some(Directory { opened, mode: stat.st_mode, owner: (stat.st_uid, stat.st_gid) }), nodes }
     }
 
-    /// Removes what was added, and restores what can be restored.
+    /// Removes the entries that a command added to `/dev`, and restores the original entries where possible.
     pub(super) fn restore(&self) -> Result<(), String> {
         let Some(Directory { opened: directory, mode, owner }) = &self.directory else { return Ok(()) };
         let uid = Some(Uid::from_raw(owner.0));
@@ -83,7 +83,7 @@ impl DevNodes {
 }
 
 impl Node {
-    /// Whether the two differ only in mode and owner.
+    /// Whether two entries of `/dev` are the same, ignoring their mode and owner.
     fn is_same_node(&self, other: &Self) -> bool {
         let kind = |node: &Self| FileType::from_raw_mode(node.mode);
         (kind(self), self.device, &self.points_at) == (kind(other), other.device, &other.points_at)

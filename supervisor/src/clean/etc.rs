@@ -9,11 +9,13 @@ use crate::mounts::{self, Mount};
 
 const FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
-/// The most bytes that are read from each file. The Engine's files have a few hundred bytes, or half of this limit with
-/// ten thousand extra hosts. A longer file was changed by a command, and is truncated for the comparison.
+/// The most bytes that are read from each file. The files normally have a few hundred bytes, and even ten thousand
+/// extra hosts would fill only half of this limit. A longer file was changed by a command, and is truncated for the
+/// comparison.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The files as they were at the start. Files that are not mounts belong to the image, and are not restored.
+/// The original state of the files that the Docker Engine mounts into `/etc`. If such a file is not a mount point, it
+/// belongs to the image and is not restored.
 pub(super) struct Files(Vec<Known>);
 
 struct Known {

@@ -30,7 +30,8 @@ pub(super) fn remove_all() -> Result<(), String> {
     Ok(())
 }
 
-/// The id and owner in each line. The columns are found by name, because they differ between the three tables.
+/// Parses a table in `/proc/sysvipc`, and returns the id and owner of each object. The columns are found by name,
+/// because they differ between the three tables.
 fn objects(table: &str, id_column: &str) -> Vec<(i32, u32)> {
     let mut lines = table.lines();
     let names: Vec<&str> = lines.next().unwrap_or_default().split_whitespace().collect();

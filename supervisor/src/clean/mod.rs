@@ -16,14 +16,17 @@ use crate::clock;
 use crate::mounts;
 use crate::sys::{self, Reaped, Signals};
 
-/// How long killed processes may take to end. It takes longer only inside a system call that cannot be interrupted.
+/// How long to wait for killed processes to exit. A process takes longer only if it is stuck in an uninterruptible
+/// system call.
 const KILL_MS_MAX: u64 = 10_000;
 
-/// The margin for comparing a file's ctime with the container's start. The kernel's clock for files lags by up to one
-/// tick of 10 ms. With a much larger margin, the files of a snapshot that was unpacked just before would count as new.
+/// The margin for deciding whether a file's ctime is later than the container's start. File timestamps lag behind the
+/// real time by up to 10 ms. The margin must stay small, or the files of a snapshot that was unpacked just before the
+/// start would count as new.
 const CTIME_BEHIND_MS: u64 = 20;
 
-/// How often to look for processes that are not our children (an `exec` through the Engine): nothing signals their end.
+/// How often to check whether killed processes have exited. Polling is needed because a process from `docker exec` is
+/// not our child, so its exit sends us no signal.
 const LOOK_MS: i64 = 10;
 
 /// The container as it was before the first command.
@@ -33,10 +36,11 @@ pub(crate) struct Baseline {
     /// The directories that no snapshot keeps, such as volumes. They are recorded when the first command arrives,
     /// because that command names the volumes.
     scratch: Option<scratch::ScratchDirs>,
-    /// When the container began, in milliseconds since the Unix epoch: the image's files are older.
+    /// When the container started, in milliseconds since the Unix epoch. Files with an earlier ctime come from the
+    /// image.
     began: u64,
-    /// Whether nothing has run and nothing was unpacked since the last cleanup. This saves work, because resetting a
-    /// container takes three cleanups in a row.
+    /// Whether nothing has run and nothing was unpacked since the last cleanup. If so, the next cleanup can skip part
+    /// of its work. That is common, because resetting a container involves three cleanups in a row.
     is_restored: bool,
 }
 
@@ -72,8 +76,9 @@ impl Baseline {
     }
 
     /// Cleans the whole container. An error says why the container must not run another command. Even then, as much as
-    /// possible is removed. `contents` is set if all files were searched for sockets. `originals` is the file that
-    /// [`Clean::undo`] reads from.
+    /// possible is removed. If the cleanup scans the whole file system for sockets, it also stores what a commit needs
+    /// to know about the files in `contents`. The file `originals` holds the file contents that [`Clean::undo`]
+    /// restores.
     pub(crate) fn restore(
         &mut self,
         clean: &Clean,
@@ -81,8 +86,8 @@ impl Baseline {
         contents: &mut Option<Contents>,
         signals: &Signals,
     ) -> Result<(), String> {
-        // Kill all processes again, because an `exec` through the Engine can start one at any time. If there was one,
-        // the container must be restored again.
+        // Kill all processes again, because `docker exec` can start a process at any time. If any process existed, the
+        // container no longer counts as clean.
         self.is_restored &= !sys::signal_all(libc::SIGKILL);
         kill_all(signals)?;
         let beside_files = if self.is_restored { Ok(()) } else { self.restore_beside_files(&clean.volumes) };

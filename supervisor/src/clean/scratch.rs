@@ -14,7 +14,7 @@ use crate::mounts::Mount;
 /// These paths and everything under them belong to the Engine: no command writes there, and they are not emptied.
 const ENGINE_PATHS: [&str; 3] = ["/dev/longshore", "/proc", "/sys"];
 
-/// These two mounts are not emptied themselves: `/` holds the files, and the nodes in `/dev` are restored by `dev`.
+/// These two mounts are never emptied. `/` holds the step's files, and the `dev` module restores `/dev`.
 const NOT_SCRATCH: [&str; 2] = ["/", "/dev"];
 
 /// All scratch directories, as they were when the first command came.
@@ -22,7 +22,8 @@ pub(super) struct ScratchDirs(Vec<ScratchDir>);
 
 struct ScratchDir {
     path: PathBuf,
-    /// The directory is opened only once. A command may change the links in its path, but cannot change the mount.
+    /// The directory is opened once and kept open, because a command could redirect its path by changing a symbolic
+    /// link. A command cannot change the mount itself.
     directory: OwnedFd,
     stat: Stat,
     attributes: Option<Attributes>,
@@ -51,8 +52,8 @@ impl ScratchDirs {
     }
 }
 
-/// Whether a mount must be emptied between commands. That applies to the message queues and to each whole tmpfs of the
-/// container, but not to a tmpfs that only hides a file such as `/proc/kcore`.
+/// Whether a mount must be emptied between commands. This is true for the message queue mount and for the container's
+/// tmpfs mounts. It is false for a partial tmpfs mount that only masks a file such as `/proc/kcore`.
 fn is_scratch(mount: &Mount) -> bool {
     let allowed = !ENGINE_PATHS.iter().any(|other| mount.at.starts_with(other))
         && !NOT_SCRATCH.iter().any(|other| mount.at == Path::new(other));

@@ -1,5 +1,5 @@
-//! Removes socket files: a commit does not keep them, so the next command must not see them either. When all files are
-//! searched for sockets, the search also records the problems that a commit would have.
+//! Removes socket files: a commit does not keep them, so the next command must not see them either. If this requires
+//! scanning the whole file system, the scan also records files that could make a commit fail.
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
@@ -14,9 +14,9 @@ use rustix::io::Errno;
 use crate::files;
 use crate::mounts;
 
-/// Removes the listed sockets, or searches the whole root file system for them. Their directories keep their times, as
-/// they do in a container that is made from a commit. `began` is when this container began, in milliseconds since the
-/// Unix epoch.
+/// Removes the listed sockets, or searches the whole root file system for them. The parent directories keep their
+/// modification times, as they would in a container that is made from a commit. `began` is when this container began,
+/// in milliseconds since the Unix epoch.
 pub(super) fn remove(clean: &Clean, began: u64, contents: &mut Option<Contents>) -> Result<(), String> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::open("/", flags, Mode::empty()).map_err(|error| format!("/: {error}"))?;
@@ -52,7 +52,8 @@ fn search(root: impl AsFd, began: u64, contents: &mut Contents) -> Result<(), St
     let root = root.as_fd();
     // The free space includes the blocks reserved for root, because the Engine runs as root.
     contents.free = rustix::fs::fstatvfs(root).ok().map(|stat| stat.f_bfree.saturating_mul(stat.f_frsize));
-    // Mounts are known by path, not by device: a part of the same file system may be mounted.
+    // Recognize mount points by their paths. Comparing device numbers would miss a bind mount from the same file
+    // system.
     let mounted: HashSet<PathBuf> = mounts::read().into_iter().map(|mount| mount.at).collect();
     let mut pending = vec![PathBuf::from(".")];
     while let Some(path) = pending.pop() {
@@ -60,7 +61,8 @@ fn search(root: impl AsFd, began: u64, contents: &mut Contents) -> Result<(), St
         if !is_root && mounted.contains(&Path::new("/").join(path.strip_prefix(".").unwrap_or(&path))) {
             continue;
         }
-        // A path longer than the kernel's limit is an error too, because its contents cannot be checked.
+        // Fail on any directory that cannot be scanned, even if its path is merely too long for the kernel, because it
+        // might contain sockets.
         look_into(root, &path, began, &mut pending, contents)
             .map_err(|error| format!("{}: {error}", path.display()))?;
     }
@@ -94,8 +96,8 @@ fn look_into(
             FileType::Socket => files::unlink_unseen(&directory, name)?,
             FileType::RegularFile => {
                 let stat = rustix::fs::statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
-                // Count only the files with a recent ctime. A commit does not write the image's files again. A file
-                // that is changed gets a new inode, and a new ctime.
+                // Count only the files whose ctime is later than the container's start, because a commit writes only
+                // new and changed files. Changing a file of the image gives it a new inode with a new ctime.
                 if latest_ms(stat.st_ctime, stat.st_ctime_nsec) >= began {
                     let number = |value: i64| u64::try_from(value).unwrap_or(0);
                     contents.add_file(&inside, number(stat.st_size), number(stat.st_blocks), stat.st_nlink);
@@ -107,7 +109,8 @@ fn look_into(
     Ok(())
 }
 
-/// The latest time that a file's time stamp can stand for: some file systems keep only seconds.
+/// Converts a file timestamp to milliseconds, choosing the latest time that it could mean. Some file systems truncate
+/// timestamps to whole seconds.
 fn latest_ms(seconds: i64, nanoseconds: u64) -> u64 {
     let ms = if nanoseconds == 0 { 999 } else { nanoseconds / 1_000_000 };
     u64::try_from(seconds).unwrap_or(0).saturating_mul(1000).saturating_add(ms)

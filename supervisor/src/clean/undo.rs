@@ -1,5 +1,5 @@
-//! Undoes what a step did to its container's files. The worker finds the changes, but must not change the layers of a
-//! mounted overlay.
+//! Undoes what a step did to its container's files. The worker finds the changes, but the supervisor reverts them from
+//! inside the container, because the layers of a mounted overlay must not be modified from outside.
 
 use std::ffi::{CString, OsStr};
 use std::fs::File;
@@ -37,7 +37,7 @@ fn at(path: &[u8], act: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), Stri
     act(path).map_err(|error| format!("/{}: {error}", path.display()))
 }
 
-/// Removes whatever is at a path. Returns its directory, and its name there.
+/// Removes whatever exists at `path`. Returns the open parent directory and the file name.
 fn clear(root: impl AsFd, path: &Path) -> io::Result<(impl AsFd, CString)> {
     let directory = files::open_parent(root, path)?;
     let name = name_of(path)?;

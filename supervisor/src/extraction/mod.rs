@@ -36,7 +36,7 @@ pub enum Extracted {
         /// The patterns that matched nothing.
         missing: Vec<String>,
     },
-    /// The tar would be too large with this file, and is of no use.
+    /// Adding the named file would exceed the size limit. The incomplete tar must be discarded.
     TooLarge(String),
     /// A file cannot be read, and the tar is of no use. The string is a human-readable reason.
     Unreadable(String),

@@ -9,7 +9,7 @@ use tar::{Builder, EntryType, Header};
 use super::{Extract, Extracted};
 use crate::injection::Kind;
 
-/// The unit of a tar, and the size of a header.
+/// The size of a tar block. Each header takes one block.
 const BLOCK: u64 = 512;
 
 /// Why packing ends early.
@@ -27,7 +27,7 @@ impl From<io::Error> for PackError {
     }
 }
 
-/// What the container's file system says of an entry.
+/// The metadata of a file in the container.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FileInfo {
     /// The file mode. Only the permission bits are packed.
@@ -36,8 +36,8 @@ pub struct FileInfo {
     pub size: u64,
     /// The modification time, in seconds since the Unix epoch.
     pub mtime: u64,
-    /// The nanoseconds of the modification time. A tar's header has no field for them, so they take the place of the
-    /// access time.
+    /// The nanoseconds of the modification time. A tar's header has no field for them, so they are stored in the
+    /// header's access time field.
     pub mtime_nanos: u64,
     /// The owner.
     pub uid: u64,
@@ -51,8 +51,8 @@ pub struct Packer<W: Write> {
     tar: Builder<W>,
     bytes_left: u64,
     with_metadata: bool,
-    /// The names packed so far, to avoid duplicates when patterns overlap. The last pattern's names are not recorded,
-    /// because nothing can repeat them.
+    /// The names packed so far, to avoid duplicates when patterns overlap. Names that match the last pattern are not
+    /// added, because no later pattern could match them again.
     seen: HashSet<PathBuf>,
     is_last: bool,
     files: u64,
@@ -94,7 +94,8 @@ impl<W: Write> Packer<W> {
         Ok(Extracted::Packed { files: packer.files, missing: packer.missing })
     }
 
-    /// Adds what the current pattern selects. `content` has `info.size` bytes if it is a file.
+    /// Adds an entry that the current pattern has matched to the tar. For a regular file, `content` supplies its
+    /// `info.size` bytes.
     pub fn add(&mut self, name: &Path, kind: &Kind, info: FileInfo, content: impl Read) -> Result<(), PackError> {
         let name: PathBuf = name.components().collect();
         let (entry_type, link) = match kind {

@@ -8,15 +8,17 @@ use glob::MatchOptions;
 const OPTIONS: MatchOptions =
     MatchOptions { case_sensitive: true, require_literal_separator: true, require_literal_leading_dot: false };
 
-/// A path, perhaps with `*`, `?`, `[…]` and `**`. It selects what it matches, and all that is below that.
+/// A path that may contain the wildcards `*`, `?`, `[…]` and `**`. If it matches a directory, everything in that
+/// directory is selected too.
 ///
-/// A file's *name* among the outputs is its path as the pattern writes it, without a leading `/`.
+/// A selected file is stored in the outputs under the path that the pattern matched, without a leading `/`.
 #[derive(Clone, Debug)]
 pub struct Pattern {
     is_absolute: bool,
     /// The directories before the first wildcard; the whole path if there is none.
     base: PathBuf,
-    /// The rest of the pattern after `base`, and its number of path components unless it contains `**`.
+    /// The glob that follows `base`, and the number of path components that it matches. The number is `None` if the
+    /// glob contains `**`.
     rest: Option<(glob::Pattern, Option<usize>)>,
 }
 
@@ -53,14 +55,14 @@ impl Pattern {
         Path::new("/").join(workdir.filter(|_| !self.is_absolute).unwrap_or("/")).join(&self.base)
     }
 
-    /// Whether the pattern selects this path, which is relative to its base.
+    /// Whether the pattern selects the path `below`, which is relative to [`base`](Self::base).
     pub fn selects(&self, below: &Path) -> bool {
         let Some((rest, _)) = &self.rest else { return true };
         let matches = |path: &Path| rest.matches_with(&path.to_string_lossy(), OPTIONS);
         below.ancestors().any(|path| !path.as_os_str().is_empty() && matches(path))
     }
 
-    /// Whether the pattern may select something in this directory, which is relative to its base.
+    /// Whether the directory `below` could contain a match. The path is relative to [`base`](Self::base).
     pub fn enters(&self, below: &Path) -> bool {
         let levels = self.rest.as_ref().and_then(|(_, levels)| *levels);
         levels.is_none_or(|levels| below.components().count() < levels) || self.selects(below)

@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = 4096;
 /// The prefix of the PAX record for an extended attribute. The attribute's name follows it.
 pub const ATTRIBUTE_RECORD: &str = "SCHILY.xattr.";
 
-/// An entry that may be injected. Its owner in the tar is ignored.
+/// A validated tar entry that may be unpacked into the container. The owner that the tar records is ignored.
 pub struct Entry<'a> {
     /// The path, relative to the target, without `.` and doubled slashes; never empty.
     pub path: PathBuf,
@@ -26,11 +26,11 @@ pub struct Entry<'a> {
     pub mode: u32,
     /// The modification time, in seconds since the Unix epoch.
     pub mtime: u64,
-    /// Extended attributes, `security.capability` for instance. Only files and directories keep theirs.
+    /// Extended attributes, `security.capability` for instance. They are applied only to regular files and directories.
     pub attributes: Vec<(String, Vec<u8>)>,
     /// How many bytes `content` has.
     pub size: u64,
-    /// What a file holds.
+    /// The content of a regular file.
     pub content: &'a mut dyn Read,
     /// The name as it appears in the tar, for error messages.
     name: String,
@@ -61,8 +61,8 @@ pub fn check_target(target: &str) -> Result<PathBuf, InjectError> {
     relative(Path::new(target.trim_start_matches('/'))).ok_or_else(|| refuse(Refusal::ParentDir))
 }
 
-/// Hands each entry of a tar to `inject`. Reads the input to its very end, because a reader that checks a hash fails
-/// only there.
+/// Hands each entry of a tar to `inject`. Always reads the input to its very end, because a reader that verifies a hash
+/// reports a mismatch only at the end.
 pub fn each_entry(
     input: impl Read,
     mut inject: impl FnMut(&mut Entry<'_>) -> Result<(), InjectError>,
@@ -75,7 +75,8 @@ pub fn each_entry(
     }
     let mut rest = archive.into_inner();
     if rest.has_ended {
-        // A tar ends in blocks of zeros. Only their absence reveals a tar that was truncated between two entries.
+        // Reject a tar that lacks its final blocks of zeros. That is the only way to detect a tar that was truncated
+        // between two entries.
         let cut = io::Error::new(io::ErrorKind::UnexpectedEof, "the tar ends without its end mark");
         return Err(InjectError::Input(cut));
     }
@@ -97,8 +98,8 @@ impl<R: Read> Read for Input<R> {
     }
 }
 
-/// Validates one entry of the tar. Returns `None` for entries that create no file: the target's own directory, and
-/// headers that say something about later entries.
+/// Validates one entry of the tar. Returns `None` for entries that create no file: the entry for the target directory
+/// itself, and headers that only hold metadata for later entries.
 fn check<'a, R: Read>(entry: &'a mut tar::Entry<'_, R>) -> Result<Option<Entry<'a>>, InjectError> {
     let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
     let refuse = |why| InjectError::Entry { entry: name.clone(), why };

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::walk::{WalkError, absolute};
 use crate::wire::{Fault, InjectFailed};
 
-/// Why a tar was not injected, or only a part of it.
+/// Why unpacking a tar into a container failed. Some files may have been written.
 #[derive(Debug, thiserror::Error)]
 pub enum InjectError {
     /// The bytes cannot be read, or are not a complete tar.
@@ -45,7 +45,7 @@ pub enum Refusal {
     /// An entry's name is absolute, or has `..`.
     #[error("leads out of the target")]
     LeadsOut,
-    /// A name is empty, and is not the target's own directory.
+    /// The entry's name is empty. That is allowed only for the directory entry that stands for the target itself.
     #[error("has no name")]
     NoName,
     /// The path is longer than the kernel allows.
@@ -69,7 +69,7 @@ pub enum Refusal {
     /// A hard link names something that is not there, or cannot be linked.
     #[error("is a hard link to what is no file of the target")]
     HardLinkToNoFile,
-    /// The directory of the file that a hard link names cannot be found.
+    /// The parent directory of a hard link's target cannot be resolved.
     #[error("is a hard link to nothing: {0}")]
     HardLinkToNothing(WalkError),
     /// A link would replace a non-empty directory of the image, which might contain the image's shell.

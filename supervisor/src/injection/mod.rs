@@ -1,10 +1,10 @@
-//! Which files may be injected into a container, as a tar: the rules of `docs/containers.md`, and the error messages.
+//! The rules for unpacking a tar into a container (see `docs/containers.md`), and their error messages.
 //!
 //! The supervisor applies these rules when it unpacks. Where a container has no supervisor, the worker rewrites the tar
 //! by the same rules and the Engine unpacks it.
 //!
-//! [`check_target`] checks the directory, [`each_entry`] what goes into it. A [`Walk`] follows the names and links that
-//! lead to a directory; its caller looks each name up.
+//! [`check_target`] validates the target directory, and [`each_entry`] validates the tar's entries. A [`Walk`] resolves
+//! a directory's path one component at a time, while its caller does the file system lookups.
 
 mod entry;
 mod error;

@@ -69,7 +69,7 @@ impl Iterator for Walk {
     }
 }
 
-/// The names of a path, the last one first.
+/// Splits a path into its components, in reverse order.
 fn names(path: &Path) -> Vec<OsString> {
     let name = |component| match component {
         Component::Normal(name) => Some(OsStr::to_owned(name)),

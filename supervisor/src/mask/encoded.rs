@@ -29,8 +29,8 @@ pub(super) fn base64_within(secret: &[u8]) -> Vec<String> {
         let encoded = STANDARD_NO_PAD.encode([&[0; 2][..before], secret].concat());
         // Keep only the base64 characters that depend on the secret alone, and not on the bytes around it.
         let own = encoded.get((before * 8).div_ceil(6)..(before + secret.len()) * 8 / 6).unwrap_or_default();
-        // Also mask the form without its first characters, because a line break may fall within the first few
-        // characters of the encoded secret.
+        // Also mask the encoded secret with its first few characters removed. An encoder may wrap the line within those
+        // characters, where the matcher does not allow a line break.
         for rest in (0..PART_BYTES_MIN).filter_map(|skipped| own.get(skipped..)) {
             forms.push(rest.to_owned());
             forms.push(rest.replace('+', "-").replace('/', "_"));

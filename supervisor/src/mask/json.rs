@@ -5,7 +5,8 @@ use serde_json::Value;
 
 use super::PART_BYTES_MIN;
 
-/// Fields that describe a credential and are no part of it. Their values are in ordinary output all the time.
+/// The JSON fields that are not masked, because they only describe a credential. Their values often appear in ordinary
+/// output.
 const PUBLIC_FIELDS: [&str; 8] = [
     "type",
     "token_type",
@@ -17,16 +18,16 @@ const PUBLIC_FIELDS: [&str; 8] = [
     "auth_provider_x509_cert_url",
 ];
 
-/// A field with one of these in its name holds a credential.
+/// A JSON field is treated as a credential if its name contains one of these words.
 const CREDENTIAL_WORDS: [&str; 7] = ["key", "secret", "token", "pass", "pwd", "auth", "credential"];
 
 /// The shortest credential that is masked. This is the length of a PIN.
 const CREDENTIAL_BYTES_MIN: usize = 4;
 
-/// A text or a number inside a secret.
+/// A string or number inside a JSON secret.
 pub(super) struct InnerValue {
     pub(super) text: String,
-    /// Whether the name of its field says that it is a credential.
+    /// Whether the value's field name suggests a credential.
     pub(super) is_credential: bool,
 }
 

@@ -15,14 +15,15 @@ const MASK: &[u8] = b"***";
 /// masking it would hide half of a log.
 const PART_BYTES_MIN: usize = 6;
 
-/// This many values of a JSON secret are masked in every encoding, and the rest only as they are. A value has dozens of
-/// forms, and each slows down all output.
+/// How many of a JSON secret's values are masked in all their encodings, such as base64. Further values are masked only
+/// where they appear literally. Each value has dozens of encodings, and each encoding slows down the masking of all
+/// output.
 const ENCODED_VALUES_MAX: usize = 32;
 
 /// Masks one stream.
 #[derive(Clone)]
 pub struct Masker {
-    /// Every form of every secret, by its first byte.
+    /// The byte strings to mask (every encoding of every secret), indexed by their first byte.
     forms: Vec<Vec<Form>>,
     /// The last bytes of the stream, held back because they may be the start of a secret.
     held: Vec<u8>,
@@ -30,23 +31,24 @@ pub struct Masker {
     covered: usize,
 }
 
-/// One way to write a secret.
+/// One byte string to mask: a secret, a part of it, or an encoding of it.
 #[derive(Clone, PartialEq)]
 struct Form {
     bytes: Vec<u8>,
-    /// Whether an encoder may have broken this form into lines anywhere.
+    /// Whether a match may contain line breaks, because encoders such as `base64` wrap their output.
     wraps: bool,
-    /// Set for a value of a JSON secret that may be harmless, such as a host's name. [`Masker::finds`] ignores it.
+    /// Whether this string is masked but not reported by [`Masker::finds`]. This is set for values inside a JSON secret
+    /// that may be harmless, such as a host name.
     only_masked: bool,
 }
 
-/// Whether a text begins with a [`Form`].
+/// The result of matching the start of a text against one [`Form`] (encoding) of a secret.
 #[derive(PartialEq)]
 enum Match {
     No,
     /// More bytes are needed to decide.
     Undecided,
-    /// The form matches this many bytes of the text.
+    /// The secret matches, and covers this many bytes of the text.
     Yes(usize),
 }
 
@@ -54,8 +56,8 @@ impl Form {
     fn at(&self, text: &[u8]) -> Match {
         let mut at = 0;
         for (matched, byte) in self.bytes.iter().enumerate() {
-            // Allow line breaks only after the first few bytes. Otherwise any line that ends with the form's first
-            // letter would be held back.
+            // Skip line breaks inside a match only after its first few bytes. Otherwise every output line that ends
+            // with the secret's first character would be delayed as a possible match.
             if self.wraps && matched >= PART_BYTES_MIN {
                 at += usize::from(text.get(at) == Some(&b'\r'));
                 at += usize::from(text.get(at) == Some(&b'\n'));
@@ -82,8 +84,8 @@ impl fmt::Debug for Masker {
 }
 
 impl Masker {
-    /// Masks these values: as they are, line by line, quoted, in base64 and in the form of URLs. The values
-    /// inside a secret that is JSON are also masked one by one.
+    /// Creates a masker for these secrets. It masks each secret's literal text, its individual lines, and its quoted,
+    /// base64 and URL encodings. If a secret is JSON, each value in it is also masked separately.
     pub fn new<'a>(secrets: impl IntoIterator<Item = &'a str>) -> Self {
         let mut forms = vec![Vec::new(); 256];
         for secret in secrets {
@@ -104,13 +106,13 @@ impl Masker {
         self.release(false)
     }
 
-    /// Returns what was kept back, at the stream's end.
+    /// Ends the stream, and returns the bytes that were held back as the possible start of a secret.
     pub fn finish(&mut self) -> Vec<u8> {
         self.release(true)
     }
 
-    /// Whether a text contains a secret in any of its forms. A short secret is part of many words by chance, so it
-    /// counts only as a word of its own.
+    /// Whether `text` contains a secret, literally or encoded. A short secret counts only if it appears as a whole
+    /// word, because it would occur inside many words by chance.
     pub fn finds(&self, text: &[u8]) -> bool {
         let is_letter = |at: Option<usize>| at.and_then(|at| text.get(at)).is_some_and(u8::is_ascii_alphanumeric);
         let counts = |at: usize, length: usize| {
@@ -148,7 +150,8 @@ impl Masker {
 }
 
 fn forms_of(secret: &str) -> Vec<Form> {
-    // Mask the secret without its trailing newline, which the log needs and which a shell drops.
+    // Trim the secret's trailing newline before masking. A shell drops that newline, and masking it would join two
+    // lines of the log.
     let trimmed = Some(secret.trim_end()).filter(|whole| !whole.is_empty()).unwrap_or(secret);
     let mut parts: Vec<String> = secret.lines().map(|line| line.trim().to_owned()).collect();
     let lines = secret.lines().map(str::trim).filter(|line| *line != trimmed && line.len() >= PART_BYTES_MIN);
@@ -166,7 +169,7 @@ fn forms_of(secret: &str) -> Vec<Form> {
     forms
 }
 
-/// The forms of the values inside a secret that is JSON.
+/// Returns the strings to mask for the individual values inside a JSON secret.
 fn forms_inside(secret: &str) -> Vec<Form> {
     let mut forms = Vec::new();
     for (index, value) in json::values(secret).into_iter().enumerate() {

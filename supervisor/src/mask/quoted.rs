@@ -12,14 +12,15 @@ const ESCAPES: [Escape; 23] = [
     |c| backslashed(c, " !\"$&'()*,;<>?[\\]^`{|}"),
     |c| in_c(c, "'\\"),
     |c| in_c(c, "'\\").or_else(|| beyond_ascii(c, |byte| format!("\\{byte:03o}"))),
-    // The escapes of JSON: the common form, those of Python, PHP and Go, and JSON nested in a JSON string.
+    // JSON escaping: the standard variant, the variants of Python, PHP and Go, and JSON nested in a JSON string.
     json,
     json_in_ascii,
     |c| backslashed(c, "/").or_else(|| json_in_ascii(c)),
     |c| if matches!(c, '<' | '>' | '&') { Some(utf16(c)) } else { json(c) },
     |c| json(c).map(|once| escaped(&once, json)),
     |c| json_in_ascii(c).map(|once| escaped(&once, json)),
-    // Python's forms of `str` and `bytes`. Python prefers the kind of quotes that the text does not contain.
+    // The escaping in Python's `repr` of `str` and `bytes`. Python prefers the kind of quotes that the text does not
+    // contain.
     |c| in_c(c, "\\"),
     |c| in_c(c, "\\").or_else(|| beyond_ascii(c, |byte| format!("\\x{byte:02x}"))),
     |c| in_c(c, "'\\").or_else(|| beyond_ascii(c, |byte| format!("\\x{byte:02x}"))),
@@ -35,7 +36,7 @@ const ESCAPES: [Escape; 23] = [
     |c| entity(c, Some("#34"), Some("#39")),
 ];
 
-/// Returns the quoted forms that differ from the text itself.
+/// Returns `text` escaped in each supported format, omitting the results that equal `text`.
 pub(super) fn forms(text: &str) -> impl Iterator<Item = String> {
     ESCAPES.into_iter().map(|escape| escaped(text, escape)).filter(move |form| form != text)
 }

@@ -1,5 +1,5 @@
-//! Records the upper directory of a container's overlay at a time when the container has exactly the files of the
-//! parent step.
+//! Records a baseline: the state of a container's overlay upper directory while the container has exactly the parent
+//! step's files. The container can later be reset to that state.
 
 use std::collections::HashMap;
 use std::fs;
@@ -17,34 +17,35 @@ use crate::wire::FileTime;
 /// soon cheaper to create a container from the snapshot, because its upper directory starts empty.
 const ENTRIES_MAX: usize = 2_000;
 
-/// The time after which the kernel's clock for files has certainly advanced. That clock advances
-/// every 10 ms or sooner. Two changes within one tick get the same time.
+/// How long to wait until the kernel's clock for file timestamps has certainly advanced. That clock ticks at least
+/// every 10 ms, and two changes within one tick get the same timestamp.
 const TICK_MAX: Duration = Duration::from_millis(20);
 
-/// The magic numbers of ext4, XFS and Btrfs. They also move a file's change time for a write through `mmap`; tmpfs may
-/// not.
+/// The magic numbers of ext4, XFS and Btrfs. These file systems update a file's ctime even for a write through `mmap`,
+/// which tmpfs may not do.
 const EXACT_FILE_SYSTEMS: [i128; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 
 /// The state that a reset restores: the image, plus the upper directory as it was recorded.
 #[derive(Debug)]
 pub struct Baseline {
     pub(super) overlay: Overlay,
-    /// The entries, keyed by their paths relative to the upper directory. No other copy of these files exists.
+    /// The entries, keyed by their paths relative to the upper directory. Only metadata is recorded, so these files
+    /// cannot be restored if a step changes them.
     pub(super) entries: HashMap<PathBuf, Entry>,
     /// Files that were copied into the upper directory after the baseline was taken. Each is identical to the image's
     /// file as long as its [`Stamp`] (inode, size and ctime) is unchanged.
     pub(super) copies: HashMap<PathBuf, Stamp>,
-    /// Whether the change times of the upper directory show every change.
+    /// Whether the upper directory's file system updates a file's ctime on every change.
     has_exact_times: bool,
-    /// How many unchanged entries all comparisons so far have checked, beyond `IDLE_FREE` each. See `IDLE_MAX` in
-    /// [`diff`](super::diff).
+    /// A measure of wasted work: how many unchanged entries have been checked so far, not counting the first
+    /// `IDLE_FREE` of each comparison. The container is replaced when this passes `IDLE_MAX` in [`diff`](super::diff).
     pub(super) idle: usize,
     pub(super) commits_exactly: bool,
 }
 
 impl Baseline {
-    /// Records the state of the upper directory. `root` is the change time of `/`, as the container's supervisor sees
-    /// it.
+    /// Records the state of the upper directory. `root` is the ctime of `/` inside the container, which is used to
+    /// verify that this is the right directory.
     pub fn take(overlay: Overlay, root: Option<FileTime>) -> Result<Self, Unfit> {
         overlay.check_rights()?;
         overlay.check_seen()?;
@@ -68,7 +69,8 @@ impl Baseline {
         Ok(baseline)
     }
 
-    /// Makes sure that a file that is changed from now on gets another change time.
+    /// Makes sure that any later change to a file gives it a different ctime than the recorded one. This may wait for
+    /// the kernel's clock to advance.
     fn ensure_changes_show(&self) -> Result<(), Unfit> {
         let times = self.entries.values().filter_map(|entry| match entry {
             Entry::File(stamp) => Some(stamp.changed),
@@ -78,7 +80,8 @@ impl Baseline {
         if !self.times_show_changes(newest) || age(newest).is_none() {
             return Err(Obstacle::Unreadable.because("the times of the Engine's file system may not show every change"));
         }
-        // The wait is usually zero, because committing the container has taken longer than a tick.
+        // Wait until the kernel's clock has advanced past the newest ctime. The wait is usually zero, because
+        // committing the container has already taken that long.
         std::thread::sleep(until_tick(newest));
         Ok(())
     }
@@ -89,8 +92,9 @@ impl Baseline {
         self.has_exact_times && sample.nanos != 0
     }
 
-    /// Checks that the upper directory is the root that the supervisor sees. The Engine may have another mount
-    /// namespace, in which the same path is another directory.
+    /// Checks that the upper directory really belongs to the container, by comparing its ctime with `changed`, the
+    /// ctime of `/` inside the container. The path alone proves nothing, because the Docker Engine may run in a
+    /// different mount namespace.
     pub(super) fn check_root(&self, changed: Option<FileTime>) -> Result<(), Unfit> {
         let changed = changed.ok_or_else(|| Obstacle::Unreadable.because("its supervisor is of an earlier release"))?;
         if changed == FileTime::changed(&fs::metadata(&self.overlay.upper)?) {
@@ -101,7 +105,7 @@ impl Baseline {
     }
 }
 
-/// How long another change of a file may still get the same change time.
+/// How long to wait until a new change to a file is certain to get a later ctime than `changed`.
 pub(super) fn until_tick(changed: FileTime) -> Duration {
     TICK_MAX.saturating_sub(age(changed).unwrap_or_default())
 }

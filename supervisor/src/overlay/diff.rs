@@ -1,4 +1,5 @@
-//! Compares a container's upper directory with its baseline and its image.
+//! Works out how to undo a step's file changes, by comparing the container's overlay upper directory with its recorded
+//! baseline and with the image.
 
 use std::collections::HashMap;
 use std::fs;
@@ -22,20 +23,20 @@ const ENTRIES_MAX: usize = 10_000;
 const RESTORED_MAX: usize = 1_000;
 const RESTORED_BYTES_MAX: u64 = 32 << 20;
 
-/// The most bytes to compare. This covers the files that the last reset restored, and as much again that the step has
-/// rewritten.
+/// The maximum amount of file content that one comparison reads. It allows for the files that the previous reset
+/// restored, plus the same amount of files that the step has rewritten.
 const COMPARED_BYTES_MAX: u64 = 2 * RESTORED_BYTES_MAX;
 
-/// The maximum total size of paths, link targets and attributes. As JSON a byte takes up to four, and an [`Undo`] must
-/// fit into one frame.
+/// The maximum total size of the paths, link targets and attributes in an [`Undo`]. The message must fit into one
+/// frame, and JSON takes up to four characters for each byte.
 const NAME_BYTES_MAX: usize = 512 * 1024;
 
-/// This many unchanged entries per comparison do not count towards `IDLE_MAX`. Checking them costs little next to the
-/// comparison's two messages.
+/// This many unchanged entries per comparison do not count towards `IDLE_MAX`. Checking so few is cheap compared with
+/// the two messages that every comparison needs anyway.
 const IDLE_FREE: usize = 100;
 
-/// The most unchanged entries to check, summed over all comparisons, before the container is replaced. Checking this
-/// many takes as long as creating a container. So this rule wastes at most twice as much time as the best choice would.
+/// A container is replaced once its resets have checked this many unchanged entries in total. Checking this many takes
+/// as long as creating a new container, so the rule wastes at most twice as much time as the optimal choice would.
 const IDLE_MAX: usize = 40_000;
 
 /// How a container differs from its baseline.
@@ -43,18 +44,20 @@ const IDLE_MAX: usize = 40_000;
 pub struct Difference {
     /// The operations that restore the baseline.
     pub undo: Undo,
-    /// Whether a commit would keep all metadata of the image files that earlier resets restored. Restored files are
-    /// copies in the upper directory, so a commit writes them too.
+    /// Whether committing the container would lose no metadata of the image's files. A reset restores an image file by
+    /// copying it into the upper directory. A later commit then includes that copy, and may drop some of its metadata.
     pub commits_exactly: bool,
-    /// Whether a directory of the image was put back. Unlike in a new container, such a directory can be renamed.
+    /// Whether a directory of the image had to be recreated. A command can notice this: overlayfs lets it rename the
+    /// recreated directory, but not the original in a new container.
     pub recreated_directory: bool,
-    /// Where the host has the contents of the restored files, and their lengths.
+    /// For each file to restore, the host path of its original content, and its length.
     #[serde(skip)]
     sources: Vec<(PathBuf, u64)>,
 }
 
 impl Difference {
-    /// Writes this difference's [`ORIGINALS_FILE`](crate::wire::ORIGINALS_FILE).
+    /// Writes the original contents of all files to restore, in the format of
+    /// [`ORIGINALS_FILE`](crate::wire::ORIGINALS_FILE).
     pub fn write_originals(&self, out: &mut impl Write) -> io::Result<()> {
         for (source, bytes) in &self.sources {
             if io::copy(&mut entry::open(source)?.take(*bytes), out)? != *bytes {
@@ -66,8 +69,8 @@ impl Difference {
 }
 
 impl Baseline {
-    /// Computes the operations that restore the baseline. Notes the files that equal the image's, so that the next call
-    /// need not read them.
+    /// Computes the operations that restore the baseline. Also remembers which files are identical to the image's
+    /// files, so that the next call need not read them again.
     pub fn diff(&mut self, root: Option<FileTime>) -> Result<Difference, Unfit> {
         self.check_root(root)?;
         if let Some(layer) = self.overlay.lost_layer() {
@@ -77,8 +80,9 @@ impl Baseline {
             return Err(Obstacle::Worn.because("earlier steps left too many files to compare"));
         }
         let Diff { mut difference, mut copies, idle, .. } = Diff::of(self)?;
-        // Waiting for the clock's next tick would take longer than all the rest. Instead, a very recent copy is
-        // compared again next time.
+        // Remember a file as identical to the image's only if a later change would show in its ctime. A file that was
+        // written within the current clock tick is compared again next time, which is faster than waiting for the next
+        // tick.
         copies.retain(|_, stamp| self.times_show_changes(stamp.changed) && until_tick(stamp.changed).is_zero());
         self.copies = copies;
         self.idle += idle.saturating_sub(IDLE_FREE);
@@ -88,31 +92,31 @@ impl Baseline {
     }
 }
 
-/// One comparison.
+/// The working state of one comparison between a container and its baseline.
 #[derive(Default)]
 pub(super) struct Diff {
     pub(super) difference: Difference,
     /// The files of the upper directory that equal the image's.
     pub(super) copies: HashMap<PathBuf, Stamp>,
-    /// Entries that were looked at in vain: no step has changed them since the last comparison.
+    /// The number of examined entries that had not changed since the last comparison.
     pub(super) idle: usize,
-    /// Entries that were looked at.
+    /// The number of entries examined so far.
     seen: usize,
-    /// Files and directories of the baseline that are still there.
+    /// How many of the baseline's files and directories still exist.
     kept: usize,
     name_bytes: usize,
     restored_bytes: u64,
     compared_bytes: u64,
 }
 
-/// A directory of the parent step's files whose entries have not been compared yet.
+/// A directory whose entries still have to be compared. It existed when the parent step ended.
 struct Pending<'a> {
     path: PathBuf,
-    /// The lower layers that showed through this directory in the parent's files.
+    /// The image layers whose entries were visible in this directory when the parent step ended.
     layers: Layers<'a>,
     /// Whether the lower layers are now hidden, because this directory or one above it was removed or recreated.
     hides: bool,
-    /// The directory's modification time in the parent's files.
+    /// The modification time that the directory had when the parent step ended.
     modified: FileTime,
     /// The directory's modification time in the upper directory. `None` if it is gone.
     now: Option<FileTime>,
@@ -130,7 +134,8 @@ impl Diff {
         };
         diff.kept = 1;
         let layers = overlay.lower.iter().map(PathBuf::as_path).collect();
-        // Never treat the root as opaque, because it merges all layers whatever its attributes say.
+        // Never treat the root directory as opaque, because overlayfs ignores that attribute on the root and always
+        // merges all layers there.
         let mut pending = vec![diff.enter(root, &before.details, Directory { opaque: false, ..now }, layers)?];
         while let Some(directory) = pending.pop() {
             diff.look_into(baseline, &directory, &mut pending)?;
@@ -150,7 +155,8 @@ impl Diff {
         let Pending { path, layers, hides, modified, now } = directory;
         let changes = |diff: &Self| diff.difference.undo.added.len() + diff.difference.undo.restored.len();
         let changes_before = changes(self);
-        // A hidden entry that is not in the upper directory has been deleted, although it has no whiteout.
+        // If this directory now hides the image's layers, also check the names from those layers. Any such name that is
+        // missing from the upper directory has been deleted, even though it has no whiteout.
         let hidden = image::names(path, if *hides { layers } else { &[] }, ENTRIES_MAX)?;
         let mut names = hidden.ok_or_else(|| Obstacle::TooMuch.at(path, "had too many files"))?;
         if now.is_some() {
@@ -191,8 +197,8 @@ impl Diff {
                 self.kept += 1;
                 self.idle += 1;
             }
-            // Require the directory to have the same inode as before. Another inode may mean that the directory was
-            // moved away, and a cache's mount with it.
+            // Require the directory to have the same inode as before. A different inode may mean that the original
+            // directory was moved elsewhere, together with any cache that is mounted inside it.
             (Some(Entry::Directory(before)), Entry::Directory(now))
                 if before.inode == now.inode && (now.opaque || !before.opaque) =>
             {
@@ -229,7 +235,7 @@ impl Diff {
         Ok(None)
     }
 
-    /// Compares a directory that is still there, but not yet its entries.
+    /// Compares the metadata of a directory that still exists. Its entries are compared later.
     fn enter<'a>(
         &mut self,
         path: &Path,
@@ -302,9 +308,9 @@ impl Diff {
         Ok(())
     }
 
-    /// Checks that a new directory may be removed. Files that were moved into it show up as missing elsewhere. So the
-    /// check covers only its size, and that it contains no directory of the image. Reading such a moved directory
-    /// returns an error.
+    /// Checks that a directory which the step created can simply be deleted. It must not have too many entries, or
+    /// contain a directory that was moved there from the image (`Entry::read` fails for such a directory). Moved files
+    /// need no check, because they are detected as missing at their old paths.
     fn check_tree(&mut self, upper: &Path, prefix: &str) -> Result<(), Unfit> {
         walk(upper, |_, entry, kind| {
             if kind.is_dir() {

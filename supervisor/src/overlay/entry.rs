@@ -13,12 +13,13 @@ use super::unfit::{Obstacle, Unfit};
 use crate::attributes::{self, Attributes, SELINUX_LABEL};
 use crate::wire::{FileTime, Original};
 
-/// The flags of `chattr` that new files inherit or that change how a file works: `sucSiadA`, `D`, `C` and `F`. The file
-/// system sets others by itself, when a directory grows for example.
+/// The `chattr` flags that are compared: `sucSiadA`, `D`, `C` and `F`. New files inherit these flags, or they change
+/// how a file behaves. Other flags are ignored, because the file system sets them by itself, for example when a
+/// directory grows.
 const FLAGS: u32 = 0xff | 0x1_0000 | 0x80_0000 | 0x4000_0000;
 
-/// A file with more bytes of attributes is refused, because a baseline keeps them in memory. This is the most that ext4
-/// allows.
+/// The maximum size of one file's extended attributes, which is also ext4's limit. A file with more is refused, because
+/// the baseline keeps all attributes in memory.
 const ATTRIBUTE_BYTES_MAX: usize = 4096;
 
 /// Two files are compared in pieces of this size, which stay in the CPU's cache.
@@ -82,8 +83,8 @@ impl Directory {
         let opened = open(path)?;
         let attributes = attributes::read(&opened).map_err(io::Error::from)?;
         if own(&attributes, prefix, "redirect").is_some() {
-            // The directory was renamed. Its entries are in another directory of the lower layers, and a mount may have
-            // moved with it.
+            // A renamed directory of the image cannot be restored. Its entries are under a different path in the lower
+            // layers, and a mount may have moved with it.
             return Err(Obstacle::Irreversible.because("a directory of the image was renamed"));
         }
         let opaque = own(&attributes, prefix, "opaque").is_some_and(|value| value == b"y");
@@ -92,8 +93,8 @@ impl Directory {
 }
 
 impl Details {
-    /// Reads the details of a file that is not a directory. `None` if no supervisor could recreate the file: a device
-    /// or a socket, or a file whose content is in another layer.
+    /// Reads the details of a file that is not a directory. Returns `None` if the supervisor could not recreate the
+    /// file. That applies to devices, sockets, and files whose content is stored in another layer.
     pub(super) fn read(path: &Path, prefix: &str) -> Result<Option<Self>, Unfit> {
         let about = fs::symlink_metadata(path)?;
         if about.is_file() {
@@ -140,8 +141,8 @@ impl Details {
         self.original.attributes.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 
-    /// Whether a commit keeps all of the entry's attributes and, for a file, its modification time. A commit may lose a
-    /// directory's time in any case.
+    /// Whether `docker commit` would preserve all of the entry's extended attributes and its modification time. The
+    /// time is ignored for directories, because any commit may lose it.
     pub(super) fn survives_commit(&self) -> bool {
         let Original { attributes, modified, .. } = &self.original;
         attributes.iter().all(|(name, _)| name == b"security.capability")
@@ -167,8 +168,8 @@ pub(super) fn have_same_content(one: &Path, other: &Path, bytes: u64) -> io::Res
     Ok(of_one == of_other)
 }
 
-/// Opens a directory or a regular file. Other containers see the access times of a layer, so they are left unchanged if
-/// possible.
+/// Opens a directory or a regular file, if possible without updating its access time. Image layers are shared, so other
+/// containers would see the new time.
 pub(super) fn open(path: &Path) -> io::Result<File> {
     let how = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     match rustix::fs::open(path, how | OFlags::NOATIME, Mode::empty()) {
@@ -182,12 +183,13 @@ fn flags(opened: &File) -> u32 {
     rustix::fs::ioctl_getflags(opened).map_or(0, |flags| flags.bits() & FLAGS)
 }
 
-/// One of the overlay's own attributes.
+/// Looks up an extended attribute that overlayfs uses internally, such as `opaque`.
 fn own<'a>(attributes: &'a Attributes, prefix: &str, name: &str) -> Option<&'a Vec<u8>> {
     attributes.get([prefix, name].concat().as_bytes())
 }
 
-/// Whether a container sees an attribute. If it sets one with the overlay's prefix, the kernel inserts `overlay.`.
+/// Whether an extended attribute is visible inside the container. Names with `prefix` are internal to overlayfs, unless
+/// `overlay.` follows the prefix. That is how the kernel escapes such a name when the container itself sets it.
 fn is_seen(name: &[u8], prefix: &str) -> bool {
     let is_own = name.strip_prefix(prefix.as_bytes()).is_some_and(|rest| !rest.starts_with(b"overlay."));
     !name.is_empty() && !is_own && name != SELINUX_LABEL

@@ -42,7 +42,8 @@ pub(super) fn look_up<'a>(path: &Path, layers: &[&'a Path], prefix: &str) -> Res
     Ok(topmost.map(|details| Found::Directory(details, merged)))
 }
 
-/// The names in a directory of these layers, deleted ones too. `None` if there are more than `names_max`.
+/// Lists the names that any of `layers` has in `directory`, including names that are marked as deleted. Returns `None`
+/// if there are more than `names_max`.
 pub(super) fn names(directory: &Path, layers: &[&Path], names_max: usize) -> io::Result<Option<HashSet<OsString>>> {
     let mut names = HashSet::new();
     for layer in layers {

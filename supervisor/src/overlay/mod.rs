@@ -5,8 +5,8 @@
 //! records the upper directory, and `diff` later compares that directory with the record and the image. A worker
 //! without permission to read these directories delegates this work to a [`viewer`].
 //!
-//! All of this only reads, follows no link, blocks, and requires that nothing runs in the container. After any error
-//! the container cannot be reset.
+//! This code is read-only and blocking, and never follows symbolic links. No command may be running in the container.
+//! After any error the container cannot be reset.
 
 mod baseline;
 mod diff;
@@ -25,7 +25,8 @@ pub use self::diff::Difference;
 pub use self::mount::{Overlay, sees_trusted_attributes};
 pub use self::unfit::{Obstacle, Unfit};
 
-/// Calls `found` for every entry below a directory, with its path there. Links are not followed.
+/// Calls `found` for every entry below a directory, with the entry's path relative to that directory. Links are not
+/// followed.
 pub fn walk<E: From<io::Error>>(
     root: &Path,
     mut found: impl FnMut(&Path, &DirEntry, FileType) -> Result<(), E>,

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 /// The bit of `CAP_SYS_ADMIN` in a set of capabilities.
 const CAP_SYS_ADMIN: u64 = 1 << 21;
 
-/// Prefixes of the overlay's own extended attributes: usually, and under a rootless Engine.
+/// The prefixes of the extended attributes that overlayfs uses internally. The first is the default, and the second
+/// applies under a rootless Docker Engine.
 const TRUSTED: &str = "trusted.overlay.";
 const USER: &str = "user.overlay.";
 
@@ -35,7 +36,8 @@ impl Overlay {
     /// Checks that this process finds the overlay's directories.
     pub fn check_seen(&self) -> io::Result<()> {
         fs::metadata(&self.upper)?;
-        // One existing layer proves that the paths are right. Another may have been deleted while the worker was away.
+        // Require only one layer to exist, which proves that the paths are right. Other layers may have been deleted
+        // while the worker was not running.
         if !self.lower.iter().any(|layer| layer.exists()) {
             return Err(io::Error::other("its layers are not where the mount says"));
         }
@@ -63,8 +65,8 @@ impl Overlay {
         if self.is_rootless { USER } else { TRUSTED }
     }
 
-    /// Checks that this process sees the overlay's own attributes. The kernel hides them without an error, and a
-    /// replaced directory would look unchanged.
+    /// Checks that this process has permission to read the internal attributes of overlayfs. Without that permission
+    /// the kernel silently omits them, and a directory that a step replaced would look unchanged.
     pub(super) fn check_rights(&self) -> io::Result<()> {
         if !self.is_rootless && !sees_trusted_attributes()? {
             return Err(io::Error::other("reading the overlay's attributes needs CAP_SYS_ADMIN"));
@@ -83,7 +85,8 @@ impl Overlay {
         }
         let values = |name: &'static str| options.split(',').filter_map(move |option| option.strip_prefix(name));
         let upper = upper.or_else(|| values("upperdir=").next().map(Path::new)).filter(|path| path.is_absolute())?;
-        // With many layers, Docker and containerd shorten the paths: they are relative to the directory of all layers.
+        // Find the directory that contains all layers. For an image with many layers, Docker and containerd shorten the
+        // layer paths by making them relative to that directory.
         let home = upper.parent()?.parent()?;
         let lower = values("lowerdir=").flat_map(|list| list.split(':')).chain(values("lowerdir+="));
         let lower: Vec<_> = lower.map(|layer| home.join(layer)).collect();

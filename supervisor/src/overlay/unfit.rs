@@ -15,10 +15,11 @@ pub struct Unfit {
     pub because: String,
 }
 
-/// The kinds of [`Unfit`].
+/// The categories of reasons why a container cannot be reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Obstacle {
-    /// A file or directory was changed that only the upper directory had.
+    /// A step changed a file or directory that existed only in the upper directory, so there is no original to restore
+    /// it from.
     NoOriginal,
     /// A file with several hard links was changed. A restored copy would have only one link.
     HardLink,
@@ -26,7 +27,8 @@ pub enum Obstacle {
     Irreversible,
     /// Undoing the changes would take longer than creating a container.
     TooMuch,
-    /// Earlier steps have left so much in the upper directory that a new container pays off.
+    /// Earlier steps have left so much in the upper directory that creating a new container is cheaper than further
+    /// resets.
     Worn,
     /// The layers could not be read.
     Unreadable,

@@ -1,9 +1,9 @@
 //! Keeps [`Baseline`]s for a worker that lacks permission to read the Docker Engine's layers. The viewer
 //! (`src/bin/viewer.rs`) is a helper program that runs in a container with that permission.
 //!
-//! Each baseline has a connection, and ends with it. The viewer keeps one spare connection waiting at the worker's
-//! socket, and ends when that connection is closed: so it never outlives its worker. Worker and viewer always have the
-//! same version, since no worker adopts a viewer.
+//! Each baseline uses its own connection, and is dropped when that connection closes. The viewer always keeps one idle
+//! connection open to the worker's socket, and exits when that connection closes, so it never outlives its worker. A
+//! restarted worker starts a new viewer, so the two always have the same version.
 //!
 //! ```text
 //! worker                                     viewer
@@ -24,13 +24,13 @@ use serde::de::DeserializeOwned;
 use super::{Baseline, Difference, Overlay, Unfit};
 use crate::wire::FileTime;
 
-/// Serves a worker until it has gone.
+/// Serves a worker's requests until the worker disconnects.
 pub fn serve(socket: &Path) {
     while let Ok(mut stream) = UnixStream::connect(socket)
         && stream.read_exact(&mut [0]).is_ok()
     {
-        // Serve each connection in its own thread, so that one large comparison does not hold up the others. The worker
-        // sees every error as the connection's end.
+        // Serve each connection in its own thread, so that one large comparison does not hold up the others. Errors are
+        // ignored here, because they close the connection, which the worker notices.
         let _ = std::thread::Builder::new().spawn(move || serve_baseline(Connection(BufReader::new(stream))));
     }
 }
@@ -49,12 +49,14 @@ fn serve_baseline(mut worker: Connection) -> io::Result<()> {
     }
 }
 
-/// The worker's end of a baseline that a viewer keeps. After an error it is of no more use.
+/// The worker's handle to a baseline that is stored in the viewer, the helper process that reads layers. The handle is
+/// unusable after an error.
 #[derive(Debug)]
 pub struct Viewed(Connection);
 
 impl Viewed {
-    /// Claims the viewer's waiting connection. An error means that the viewer has ended.
+    /// Starts using the idle connection that the viewer process has opened in advance. An error means that the viewer
+    /// has exited.
     pub fn claim(mut stream: UnixStream) -> io::Result<Self> {
         stream.write_all(&[0])?;
         Ok(Self(Connection(BufReader::new(stream))))
@@ -66,14 +68,15 @@ impl Viewed {
         self.0.receive()?
     }
 
-    /// Runs [`Baseline::diff`] in the viewer. [`write_originals`](Self::write_originals) must follow, unless there is
-    /// no content.
+    /// Runs [`Baseline::diff`] in the viewer. If the result has file contents to restore, the caller must call
+    /// [`write_originals`](Self::write_originals) next.
     pub fn diff(&mut self, root: Option<FileTime>) -> Result<Difference, Unfit> {
         self.0.send(&root)?;
         self.0.receive()?
     }
 
-    /// As [`Difference::write_originals`], for the last difference.
+    /// Like [`Difference::write_originals`], but receives the file contents from the viewer. `difference` must be the
+    /// result of the latest `diff` call.
     pub fn write_originals(&mut self, difference: &Difference, out: &mut impl Write) -> io::Result<()> {
         let bytes = difference.undo.content_bytes();
         let copied = io::copy(&mut (&mut self.0.0).take(bytes), out)?;

@@ -18,15 +18,15 @@ use crate::command::KILL;
 use crate::relay::Relay;
 use crate::sys;
 
-/// The most directory watchers in a sandbox. Each watcher uses one of the 128 inotify instances that the host's root
-/// may have.
+/// The most directory watchers in a sandbox. Each watcher uses an inotify instance, and the root user may have only 128
+/// of those on the whole host.
 const WATCHERS_MAX: usize = 16;
 
 /// The timeout for connecting to a port of the sandbox. A loopback connection succeeds at once, unless the server has
 /// stopped accepting. The supervisor serves nothing else meanwhile.
 const CONNECT_MAX: Duration = Duration::from_millis(200);
 
-/// What becomes of a connection.
+/// What happens to a caller's connection after its call has been handled.
 enum Next {
     /// The connection closes after this reply.
     Last(Reply),
@@ -154,7 +154,8 @@ impl Sandbox {
     /// Queues the next replies or output for a caller. Returns whether more is ready to be sent.
     fn continue_with(&mut self, caller: &mut Caller) -> bool {
         let last = match &mut caller.stage {
-            // Output that the caller has not taken stays in the history, where it applies backpressure to its process.
+            // Queue no more output while earlier output is unsent. The rest stays in the process's output buffer, so a
+            // slow caller eventually blocks the process.
             Stage::Following { .. } if !caller.unsent.is_empty() => return true,
             Stage::Following { key, at } => match self.processes.get(*key) {
                 Some(process) if process.history.send_from(at, &mut caller.unsent) => return true,
@@ -187,7 +188,8 @@ impl Sandbox {
     }
 }
 
-/// Whether a call is useless while the processes are stopped, or would change files during that time.
+/// Whether a call requires the sandbox to be running rather than paused. Such a call either depends on running
+/// processes or could change files.
 fn needs_processes(call: &Call) -> bool {
     !matches!(call, Call::Live { .. } | Call::Pause | Call::Hold | Call::Ping | Call::Usage)
 }

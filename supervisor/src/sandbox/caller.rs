@@ -13,7 +13,8 @@ use super::watcher::Watcher;
 pub(super) struct Caller {
     pub(super) socket: OwnedFd,
     pub(super) stage: Stage,
-    /// The bytes of the call that have arrived. The caller sends nothing more until it gets a reply.
+    /// The part of the request that has been received so far. After its request, the caller sends nothing until it gets
+    /// a reply.
     received: Vec<u8>,
     pub(super) unsent: Vec<u8>,
 }
@@ -29,7 +30,7 @@ pub(super) enum Stage {
         key: u64,
         at: u64,
     },
-    /// A process has no room for the rest of the caller's input yet.
+    /// The caller's input is being written to a process whose standard input is currently full.
     Feeding {
         key: u64,
         rest: Vec<u8>,
@@ -108,7 +109,7 @@ impl Caller {
         self.stage = Stage::Answered;
     }
 
-    /// Sends what the socket takes. Returns whether the caller is still connected.
+    /// Sends as much queued data as possible without blocking. Returns whether the caller is still connected.
     pub(super) fn flush(&mut self) -> bool {
         while !self.unsent.is_empty() {
             match send(&self.socket, &self.unsent, SendFlags::NOSIGNAL) {

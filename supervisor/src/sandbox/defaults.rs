@@ -15,8 +15,9 @@ use crate::users::{self, Names};
 /// The script that bash reads after the login profile. It is in `/dev`, which snapshots do not include.
 const AFTER_PROFILE: &str = "/dev/longshore-profile";
 
-/// Debian's profile replaces `PATH`, and with it an image's toolchains. This restores the image's directories in their
-/// order. A toolchain that the profile has put first stays in front, and its other additions come last.
+/// A bash script that repairs `PATH` in a login shell. Debian's profile overwrites `PATH`, which drops the image's
+/// toolchain directories. The script restores the image's directories in their original order. Toolchains that the
+/// profile has prepended stay in front, and the profile's other directories move to the end.
 const RESTORE_PATH: &str = r#"unset BASH_ENV
 longshore_restore_path() {
     local rest=$PATH: entry front= back= is_behind=
@@ -84,7 +85,8 @@ impl Defaults {
         }
         let name = Names::read().of_user(view.owner.uid);
         let of_user = [("USER", name.clone()), ("LOGNAME", name), ("HOME", view.home.display().to_string())];
-        // The image's values for these variables apply only to the image's own user.
+        // Keep the image's values for user-specific variables such as `HOME` only if the process runs as the image's
+        // default user.
         let keeps_image = start.user.is_none() && self.settings.user.is_none();
         let is_new = |name: &str| !keeps_image || self.image.env.iter().all(|(known, _)| known != name);
         let mut env = self.image.env.clone();
@@ -116,7 +118,8 @@ fn write_names() {
 }
 
 impl View {
-    /// Returns an absolute path without `.` components. `..` is left to the kernel, which knows the links.
+    /// Returns an absolute path without `.` components. `..` components are kept for the kernel to resolve, because
+    /// their meaning depends on symbolic links.
     pub(super) fn path(&self, given: &str) -> PathBuf {
         let whole = match Path::new(given).strip_prefix("~") {
             Ok(rest) => self.home.join(rest),

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use longshore_supervisor::calls::{self, HISTORY_BYTES, Kind, Reply};
 
-/// Small writes to one stream share a piece of up to this size.
+/// Consecutive small writes to one stream are merged into chunks of up to this size.
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// The memory overhead that is counted for each piece. Without it, small writes that alternate between the two streams
@@ -16,7 +16,7 @@ const PIECE_COST: usize = 64;
 pub(super) struct History {
     /// The pieces of output, each with the offset of its first byte.
     pieces: VecDeque<(u64, Kind, Vec<u8>)>,
-    /// How much was written in all.
+    /// The total number of bytes that the process has written.
     end: u64,
     cost: usize,
 }
@@ -31,7 +31,8 @@ impl History {
         self.cost
     }
 
-    /// Appends output and drops the oldest, but keeps everything from the offset `needed` on.
+    /// Appends output, and drops the oldest output if the buffer is full. Bytes from the offset `needed` on are never
+    /// dropped, because a caller has yet to receive them.
     pub(super) fn push(&mut self, stream: Kind, bytes: &[u8], needed: Option<u64>) {
         match self.pieces.back_mut() {
             Some((_, last, piece)) if *last == stream && piece.len() + bytes.len() <= PIECE_BYTES => {
@@ -53,7 +54,8 @@ impl History {
         }
     }
 
-    /// Appends the frame that follows `at`, and advances `at`. Returns whether there was a frame.
+    /// Appends to `out` one frame with the output at offset `at`, and advances `at`. If that output has been dropped,
+    /// the frame reports a gap. Returns false if there is nothing to send.
     pub(super) fn send_from(&self, at: &mut u64, out: &mut Vec<u8>) -> bool {
         if *at >= self.end {
             return false;

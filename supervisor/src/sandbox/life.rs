@@ -15,10 +15,10 @@ pub(super) struct Life {
     pauses: bool,
     /// Whether a caller is keeping the sandbox's processes stopped for a snapshot.
     is_held: bool,
-    /// The record of the stopped processes. INVARIANT: set while the sandbox is paused or held.
+    /// The record of the stopped processes. INVARIANT: set while the sandbox is paused, or stopped for a snapshot.
     stopped: Option<Stopped>,
-    /// The CA certificates' rule for sudo is withdrawn while the processes are stopped, which is when snapshots are
-    /// taken.
+    /// The operator's CA certificates. Their sudoers rule is removed while the processes are stopped, so that it does
+    /// not end up in a snapshot.
     authorities: Option<Rc<Authorities>>,
 }
 

@@ -1,5 +1,5 @@
-//! A sandbox: a command without a first process, in which [callers](longshore_supervisor::calls) start processes and
-//! work on files. The sandbox is implemented in process 1, which nothing in the container can kill.
+//! A sandbox runs no program of its own. Instead, [callers](longshore_supervisor::calls) start processes in it and work
+//! on its files. The sandbox is implemented in process 1, which nothing in the container can kill.
 //!
 //! A [`caller`] is one connection, and gets its [`answers`] from the table of [`processes`], a [`watcher`], or a
 //! process that serves [`files`]. [`defaults`] provides a call's user and directory, [`life`] tracks when the sandbox
@@ -46,14 +46,15 @@ use crate::{clock, sys};
 /// How many connections are opened in advance, so that a call need not wait for a connection.
 const SPARES: usize = 4;
 
-/// The most concurrent calls. Further calls wait. With the processes' pipes this stays below the usual limit on
-/// descriptors in a container.
+/// The most concurrent calls. Further calls wait. The calls' sockets and the processes' pipes together must stay below
+/// a container's usual limit on file descriptors.
 const CALLS_MAX: usize = 1024;
 
 /// How soon to connect again while the worker is unreachable.
 const CONNECT_AGAIN_MS: u64 = 100;
 
-/// How often a sandbox without processes is checked. A host may have hundreds of idle sandboxes.
+/// How often the limits of a sandbox are checked while it has no processes. The interval is long because a host may
+/// have hundreds of idle sandboxes.
 const IDLE_LOOK_MS: u64 = 1000;
 
 pub(crate) struct Sandbox {
@@ -70,7 +71,8 @@ pub(crate) struct Sandbox {
     /// The watchers that collect changes between calls.
     watchers: BTreeMap<u32, Watcher>,
     last_watcher: u32,
-    /// Counts the watchers. Each watcher holds a clone, including those that stream their changes to a caller.
+    /// The reference count of this `Rc` tracks the number of directory watchers. Every watcher holds a clone, including
+    /// the watchers that stream their changes to a caller.
     watching: Rc<()>,
     usage: Usage,
     /// The time of the last loop iteration, if no process was running then.
@@ -111,8 +113,8 @@ impl Sandbox {
         callers.chain(watchers).chain(outputs).chain(self.ports.iter().flat_map(Relay::interest))
     }
 
-    /// When the sandbox next has work even if no descriptor is ready. `look_at_ms` is when its limits must next be
-    /// checked.
+    /// The time at which the event loop must wake up for the sandbox, even if no descriptor is ready. `look_at_ms` is
+    /// when the resource limits are next due to be checked.
     pub(crate) fn deadline_ms(&self, look_at_ms: u64) -> u64 {
         let look_at_ms = self.idle_at_ms.filter(|_| look_at_ms > 0).map_or(look_at_ms, |idle| idle + IDLE_LOOK_MS);
         let connect_at_ms = self.lacks_spares().then_some(self.connect_at_ms);
@@ -132,7 +134,7 @@ impl Sandbox {
         self.processes.reaped(pid, status);
     }
 
-    /// Does all that can be done without waiting.
+    /// Does all of the sandbox's pending work that is possible without blocking.
     pub(crate) fn advance(&mut self, ready: &Ready, groups: &Groups, scratch: &mut [u8]) {
         let now_ms = clock::boot_ms();
         self.life.advance(now_ms);

@@ -24,7 +24,7 @@ pub(super) struct Process {
     pub(super) pid: u32,
     pub(super) start: Start,
     pub(super) history: History,
-    /// Set once all of the process's output is in the history.
+    /// How the process ended. This is set only once all of its output has been read into the buffer.
     pub(super) ended: Option<Ended>,
     status: Option<Status>,
     streams: Streams,
@@ -33,7 +33,8 @@ pub(super) struct Process {
     oom_kills_before: u64,
 }
 
-/// The supervisor's ends of a process's streams. A terminal is stored as the first output, and also takes the input.
+/// The supervisor's ends of a process's streams. If the process has a terminal, that terminal serves as both the input
+/// and the first of the outputs.
 struct Streams {
     input: Option<OwnedFd>,
     outputs: [Option<OwnedFd>; 2],
@@ -81,7 +82,8 @@ impl Process {
         self.streams.input.as_ref().map(AsFd::as_fd)
     }
 
-    /// Reads each stream for which `is_ready` holds, until it has had `bytes_max`. `needed` is as in [`History::push`].
+    /// Reads output from each stream that `is_ready` accepts, stopping once `bytes_max` bytes have been read from it.
+    /// Buffered output from the offset `needed` on is preserved (see [`History::push`]).
     pub(super) fn read(
         &mut self,
         is_ready: impl Fn(&OwnedFd) -> bool,
@@ -98,7 +100,8 @@ impl Process {
                         bytes += read;
                     }
                     Err(Errno::AGAIN | Errno::INTR) => break,
-                    // A terminal reports its end as a read error.
+                    // Treat a read error like the end of the stream, because that is how a terminal reports that it was
+                    // closed.
                     Ok(0) | Err(_) => *output = None,
                 }
             }
@@ -125,7 +128,8 @@ impl Process {
         self.streams.outputs.iter_mut().filter_map(Option::take).collect()
     }
 
-    /// Writes what fits, and leaves the rest.
+    /// Writes as much of `rest` to the process's standard input as possible without blocking, and removes the written
+    /// bytes from `rest`.
     pub(super) fn feed(&mut self, rest: &mut Vec<u8>) -> Result<(), Failure> {
         let closed = || Cause::Invalid.because(format!("the standard input of process {} is not open", self.pid));
         let input = self.streams.input.as_ref().ok_or_else(closed)?;

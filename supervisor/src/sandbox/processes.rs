@@ -20,8 +20,8 @@ const RUNNING_MAX: usize = 512;
 const ENDED_MAX: usize = 256;
 const ENDED_BYTES_MAX: usize = 8 << 20;
 
-/// How many idempotency keys are remembered. A start is retried within seconds, and a sandbox starts fewer processes
-/// than this in that time.
+/// How many idempotency keys are remembered. This is enough because a start request is retried within seconds, and a
+/// sandbox cannot start this many processes in that time.
 const KEYS_MAX: usize = 16_384;
 
 /// A process blocks on its pipes while a caller that streams its output is this many bytes behind.
@@ -31,14 +31,15 @@ const BEHIND_BYTES_MAX: u64 = 256 * 1024;
 pub(super) struct Processes {
     /// Running processes are ordered by their start, and ended processes by their end.
     all: Vec<Process>,
-    /// The keys of the processes that have left the table.
+    /// The idempotency keys of the processes that have been removed from the table.
     forgotten: VecDeque<u64>,
-    /// Pipes that the children of ended processes still have. Closing them would kill a child that prints.
+    /// The output pipes of ended processes whose children may still write to them. The pipes stay open, because a child
+    /// that writes to a closed pipe would be killed.
     unread: Vec<OwnedFd>,
 }
 
 impl Processes {
-    /// Starts a process, unless one was started for its key.
+    /// Starts a process, unless a process with the same idempotency key has already been started.
     pub(super) fn start(
         &mut self,
         start: Start,

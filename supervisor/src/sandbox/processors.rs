@@ -1,7 +1,9 @@
-//! Shows a sandbox's commands only as many CPUs as its limit allows, so that `make -j$(nproc)` fits its memory.
+//! Makes a sandbox's commands see only as many CPUs as the sandbox's CPU limit, so that `make -j$(nproc)` does not run
+//! out of memory.
 //!
-//! Programs count the CPUs in their affinity mask. A fixed mask would make busy sandboxes share a CPU while
-//! others are idle, so the mask follows the host's load. The limit itself is the quota of the container's cgroup.
+//! Programs count the CPUs in their affinity mask. A fixed mask would make busy sandboxes share a CPU while others are
+//! idle, so the mask is moved to idle CPUs as the host's load changes. The CPU limit itself is enforced by the
+//! container's cgroup quota.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,11 +17,12 @@ use crate::sys;
 /// measure noise.
 const INTERVAL_MS: u64 = 500;
 
-/// A CPU that was idle for less than this share of an interval is exchanged for a free one.
+/// A CPU counts as busy if it was idle for less than this percentage of an interval. The sandbox then moves from that
+/// CPU to a free one.
 const BUSY_IDLE_PERCENT: u64 = 10;
 
-/// A CPU counts as free if it was idle for at least this share of an interval. The share is above 50 %, because a
-/// sandbox that shares its CPU with one other already gets half.
+/// A CPU counts as free if it was idle for at least this share of an interval. The threshold is above 50 % so that
+/// moving pays off: a sandbox that shares its CPU with one other sandbox already gets half of it.
 const FREE_IDLE_PERCENT: u64 = 60;
 
 #[derive(Default)]
@@ -43,8 +46,8 @@ impl Processors {
         let Some(count) = self.count else { return start() };
         let all = sys::affinity(0);
         if self.chosen.is_empty() || !sys::signal_all(0) {
-            // Start with the supervisor's current CPU. The kernel has just woken the supervisor, and prefers an idle
-            // CPU for a waking process.
+            // Choose CPUs starting with the one that the supervisor is running on. That CPU is probably free, because
+            // the kernel has just woken the supervisor and prefers idle CPUs for that.
             let current = sys::current_processor();
             self.chosen = all.range(current..).chain(all.range(..current)).copied().take(count).collect();
             self.idle_ms.clear();
@@ -66,8 +69,8 @@ impl Processors {
         let idle_percent = |processor: &usize| {
             Some(self.idle_ms.get(processor)?.saturating_sub(*before.get(processor)?) * 100 / elapsed_ms)
         };
-        // Choose among the free CPUs at random. Sandboxes that share a CPU see the same figures. Randomness keeps them
-        // from moving together.
+        // Choose among the free CPUs at random. Sandboxes that share a CPU see the same load figures, and would
+        // otherwise all move to the same new CPU.
         let random = RandomState::new();
         let mut free: Vec<usize> = sys::affinity(0).difference(&self.chosen).copied().collect();
         free.retain(|processor| idle_percent(processor).is_some_and(|idle| idle >= FREE_IDLE_PERCENT));
@@ -79,7 +82,7 @@ impl Processors {
         };
         let next: BTreeSet<usize> = self.chosen.iter().map(exchange).collect();
         if next != self.chosen {
-            // The second pass finds the children that were forked during the first.
+            // Move the threads twice. The second pass catches the children that were forked during the first pass.
             move_threads(&self.chosen, &next);
             move_threads(&self.chosen, &next);
             self.chosen = next;

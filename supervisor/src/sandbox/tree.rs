@@ -61,7 +61,7 @@ fn parse(pid: u32, line: &str) -> Option<Stat> {
     Some(Stat { began: number(19)?, pid, parent: id(1)?, session: id(3)?, state, ticks })
 }
 
-/// A process, its session, and the descendants of both.
+/// Returns the ids of the process `first`, of the processes in its session, and of all their descendants.
 fn family(first: u32, all: &[Stat]) -> BTreeSet<u32> {
     let mut found: BTreeSet<u32> =
         all.iter().filter(|it| it.session == first).map(|it| it.pid).chain([first]).collect();

@@ -41,7 +41,7 @@ pub(super) struct Watcher {
     /// The watched directories, relative to the watch's root and keyed by inotify watch descriptor.
     directories: BTreeMap<i32, PathBuf>,
     changes: Vec<(PathBuf, ChangeKind)>,
-    /// Why changes are missing.
+    /// Set if some changes were lost, with the reason.
     failure: Option<Failure>,
     _counted: Rc<()>,
 }
@@ -63,8 +63,8 @@ impl Watcher {
         watcher.add(PathBuf::new(), false).map(|()| watcher)
     }
 
-    /// Starts watching a directory. With `is_new`, its contents were created before it could be watched, and are
-    /// reported now.
+    /// Starts watching a directory. If `is_new` is set, the directory has just been created, and its existing contents
+    /// are reported as changes, because they appeared before the watch began.
     fn add(&mut self, first: PathBuf, is_new: bool) -> Result<(), Failure> {
         let wanted =
             KINDS.iter().fold(WatchFlags::ONLYDIR, |all, (flag, _)| all | WatchFlags::from_bits_retain(flag.bits()));

@@ -1,4 +1,4 @@
-//! The CPUs on which a thread may run. Thread 0 is the calling thread.
+//! Reads and sets CPU affinity masks. The thread id 0 means the calling thread.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ pub(crate) fn affinity(thread: u32) -> BTreeSet<usize> {
     (0..bits).filter(|processor| (mask[processor / WORD_BITS] >> (processor % WORD_BITS)) & 1 == 1).collect()
 }
 
-/// Restricts a thread and its future children to the given CPUs. After a failure the thread keeps its CPUs.
+/// Restricts a thread and its future children to the given CPUs. If the call fails, the affinity stays unchanged.
 ///
 /// A container's root lacks `CAP_SYS_NICE`, so the caller's effective user must be the thread's user.
 pub(crate) fn set_affinity(thread: u32, processors: &BTreeSet<usize>) {

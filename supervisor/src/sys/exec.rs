@@ -25,9 +25,10 @@ pub(crate) struct ExecPlan {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     pub(crate) groups: Vec<u32>,
-    /// Whether the program's standard input is a terminal, which then controls its session.
+    /// Whether the program's standard input is a terminal, which then becomes its controlling terminal.
     pub(crate) has_terminal: bool,
-    /// Whether orphans among the program's descendants become its children, so that its whole tree can be found.
+    /// Whether the program becomes a subreaper, which adopts its orphaned descendants. That keeps its whole process
+    /// tree traceable.
     pub(crate) keeps_orphans: bool,
 }
 
@@ -44,7 +45,8 @@ pub(crate) enum SpawnError {
     Exec(io::Error),
 }
 
-/// Where the child failed. It writes this to the pipe, followed by the error's number.
+/// The codes for the stage at which the forked child failed. The child writes the code to the error pipe, followed by
+/// `errno`.
 const AT_SETUP: i32 = 1;
 const AT_WORKDIR: i32 = 2;
 const AT_EXEC: i32 = 3;
@@ -52,7 +54,7 @@ const AT_EXEC: i32 = 3;
 /// The highest signal of Linux, the real-time ones included.
 const SIGNAL_MAX: libc::c_int = 64;
 
-/// What the child reads: all of it prepared before the fork.
+/// The data that the forked child needs. All of it is prepared before the fork.
 struct Child<'a> {
     plan: &'a ExecPlan,
     argv: Vec<*const libc::c_char>,
@@ -99,8 +101,9 @@ pub(crate) fn spawn(plan: &ExecPlan, stdio: [BorrowedFd<'_>; 3]) -> Result<u32, 
     })
 }
 
-/// Waits until the pipe for errors can be read. Another process of a sandbox may stop the child before its exec. That
-/// child is killed, or the supervisor would wait forever and enforce no limit.
+/// Waits until the child has called `exec` or has failed, either of which makes the error pipe readable. If another
+/// process in the sandbox suspends the child before that, this function kills the child. Otherwise the supervisor would
+/// block forever and enforce no limits.
 fn await_exec(errors: &OwnedFd, pid: u32) {
     let look_after = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
     while matches!(poll(&mut [PollFd::new(errors, PollFlags::IN)], Some(&look_after)), Ok(0) | Err(Errno::INTR)) {
@@ -120,7 +123,7 @@ fn pointers(strings: &[CString]) -> Vec<*const libc::c_char> {
     strings.iter().map(|string| string.as_ptr()).chain([ptr::null()]).collect()
 }
 
-/// Executes the program, or writes why not and exits. Does not return.
+/// Executes the program. On failure, writes the reason to the error pipe and exits. Never returns.
 ///
 /// # Safety
 /// Only in the child of a fork. The pointers in `child` must be alive.
@@ -152,8 +155,8 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
         libc::setsid();
         reset_signals();
         // Make the process dumpable, so that it can write its OOM score. In a user namespace, the `/proc` files of a
-        // process that is not dumpable belong to the host's root. Until the program is executed, this process shows
-        // only a copy of the supervisor.
+        // process that is not dumpable belong to the host's root. Being dumpable exposes only this forked copy of the
+        // supervisor, and only until the `exec`.
         libc::prctl(libc::PR_SET_DUMPABLE, 1, 0, 0, 0);
         if raise_oom_score() < 0 {
             return AT_SETUP;
@@ -206,8 +209,8 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
 /// # Safety
 /// The requirements of [`become_program`] apply.
 unsafe fn reset_signals() {
-    // SAFETY: pointers to memory of the sizes that the kernel expects. This makes the system call directly, because the
-    // C library's `sigaction` leaves out two signals.
+    // SAFETY: the pointers refer to memory of the sizes that the kernel expects. The system call is made directly,
+    // because the C library's `sigaction` refuses to change two of the signals.
     unsafe {
         let default = [0_usize; 4]; // handler (SIG_DFL), flags, restorer, mask
         for signal in 1..=SIGNAL_MAX {
@@ -225,7 +228,7 @@ unsafe fn reset_signals() {
 /// # Safety
 /// The requirements of [`become_program`] apply.
 unsafe fn raise_oom_score() -> libc::c_int {
-    // SAFETY: strings that end in a zero, and a buffer of the length that is given.
+    // SAFETY: the strings are NUL-terminated, and the buffer has the length that is passed.
     unsafe {
         let fd = libc::open(c"/proc/self/oom_score_adj".as_ptr(), libc::O_WRONLY | libc::O_CLOEXEC);
         if fd < 0 {

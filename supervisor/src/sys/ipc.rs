@@ -4,7 +4,7 @@ use std::io;
 
 use super::process::hide;
 
-/// The three kinds of objects.
+/// The three kinds of System V IPC objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IpcKind {
     SharedMemory,
@@ -12,8 +12,8 @@ pub(crate) enum IpcKind {
     Semaphores,
 }
 
-/// Removes one object. Without `CAP_SYS_ADMIN` the kernel allows that only to its owner and its creator, by the
-/// effective user id: so this process becomes the owner for a moment.
+/// Removes one IPC object. Without `CAP_SYS_ADMIN`, only the object's owner or creator may remove it. So this function
+/// temporarily switches the effective user id to `owner`.
 pub(crate) fn remove_ipc(kind: IpcKind, id: i32, owner: u32) -> io::Result<()> {
     const UNCHANGED: libc::uid_t = libc::uid_t::MAX;
     // SAFETY: the arguments are plain integers. The saved user id stays root's, so the process can switch back.

@@ -1,4 +1,4 @@
-//! System calls that have no safe form. `unsafe` is allowed only here, in all of Longshore.
+//! Wraps the system calls that have no safe Rust API. This is the only module in Longshore that may use `unsafe`.
 
 #![allow(unsafe_code)]
 

@@ -12,10 +12,10 @@ use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 pub(crate) struct Signals(OwnedFd);
 
 impl Signals {
-    /// Blocks the signal, and opens the descriptor. The child of a fork unblocks it.
+    /// Blocks `SIGCHLD`, and opens a `signalfd` for it. Forked children unblock the signal again.
     pub(crate) fn new() -> io::Result<Self> {
         let mut set = MaybeUninit::<libc::sigset_t>::uninit();
-        // SAFETY: sigemptyset initialises the set that the two others then use; the mask is a valid set.
+        // SAFETY: `sigemptyset` initializes the signal set before the other calls use it.
         let fd = unsafe {
             libc::sigemptyset(set.as_mut_ptr());
             libc::sigaddset(set.as_mut_ptr(), libc::SIGCHLD);
@@ -29,7 +29,7 @@ impl Signals {
         Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) }))
     }
 
-    /// Reads the signals that have come, so that the descriptor is quiet until the next one.
+    /// Discards the pending signals, so that the descriptor is not readable again until a new signal arrives.
     pub(crate) fn drain(&self) {
         let mut info = [0_u8; size_of::<libc::signalfd_siginfo>() * 4];
         while rustix::io::read(&self.0, &mut info).is_ok_and(|read| read > 0) {}
@@ -71,7 +71,7 @@ fn wait4(which: libc::pid_t, options: libc::c_int) -> Reaped {
         }
     };
     let Ok(pid @ 1..) = u32::try_from(pid) else { return Reaped::None };
-    // SAFETY: zeroed is a valid value of plain numbers, whether or not the kernel wrote over it.
+    // SAFETY: the struct contains only integers and was zeroed, so it is valid whether or not the kernel wrote to it.
     let usage = unsafe { usage.assume_init() };
     // Without WUNTRACED and WCONTINUED a child has either exited or been killed by a signal.
     let status = if libc::WIFSIGNALED(status) {
@@ -93,8 +93,8 @@ fn millis(time: libc::timeval) -> u64 {
     part(time.tv_sec) * 1000 + part(time.tv_usec) / 1000
 }
 
-/// Sends a signal to every process of the container but this one. Returns whether there was any, zombies included. The
-/// kernel signals all of them in one call: no fork escapes.
+/// Sends a signal to every process of the container but this one. Returns whether any process existed, including
+/// zombies. The kernel signals all processes in one call, so none can escape by forking.
 pub(crate) fn signal_all(signal: libc::c_int) -> bool {
     // SAFETY: `kill` takes only integers. The pid -1 reaches only the container's PID namespace, because `main` has
     // checked that this is process 1.
@@ -108,7 +108,7 @@ pub(crate) fn hide() {
     let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
 }
 
-/// Closes inherited descriptors in every program that this process starts.
+/// Marks the descriptors that this process has inherited as close-on-exec, so that they do not leak to commands.
 pub(crate) fn close_on_exec_all() -> io::Result<()> {
     for fd in descriptors()? {
         // SAFETY: the arguments are plain integers. For a descriptor that is not open, the kernel returns EBADF.
@@ -124,17 +124,18 @@ fn descriptors() -> io::Result<Vec<libc::c_int>> {
     Ok(names.iter().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(|fd| *fd > 2).collect())
 }
 
-/// Does some work in a copy of this process, and does not wait for it. The copy has no descriptor but `kept`, so `work`
-/// must use no other one that exists now.
+/// Runs `work` in a forked child, without waiting for it. The child closes its inherited descriptors except `kept`, so
+/// `work` must not use any other existing descriptor.
 pub(crate) fn in_child(kept: BorrowedFd<'_>, work: impl FnOnce()) -> io::Result<()> {
     // SAFETY: this process has one thread, so the child's memory is consistent, and it may allocate.
     match unsafe { libc::fork() } {
         ..0 => Err(io::Error::last_os_error()),
         0 => {
-            // Close the inherited descriptors. Otherwise a process would not see the end of its input while this child
-            // runs.
+            // Close the inherited descriptors. Otherwise this child would keep other processes' stdin pipes open, and
+            // they would not see the end of their input.
             for fd in descriptors().unwrap_or_default().into_iter().filter(|fd| *fd != kept.as_raw_fd()) {
-                // SAFETY: the descriptors' owners are in stack frames to which the child never returns.
+                // SAFETY: the values that own these descriptors are never used or dropped again, because the child
+                // exits without returning.
                 unsafe { libc::close(fd) };
             }
             work();
@@ -145,8 +146,8 @@ pub(crate) fn in_child(kept: BorrowedFd<'_>, work: impl FnOnce()) -> io::Result<
     }
 }
 
-/// Does something with the rights of another user. It does not use `setfsuid`, which gVisor ignores. The real and the
-/// saved ids stay root's, so that user can neither signal nor trace this process meanwhile.
+/// Runs `act` with the effective user and group ids set to `uid` and `gid`. It does not use `setfsuid`, which gVisor
+/// ignores. The real and the saved ids stay root's, so that user can neither signal nor trace this process meanwhile.
 pub(crate) fn acting_as<T>(uid: u32, gid: u32, act: impl FnOnce() -> T) -> T {
     // SAFETY: the arguments are plain integers. A call that is not permitted changes nothing, and switching back is
     // always permitted.

@@ -10,7 +10,7 @@ pub(crate) fn open_terminal() -> io::Result<(OwnedFd, OwnedFd)> {
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let own = open("/dev/ptmx", flags | OFlags::NONBLOCK, Mode::empty())?;
     let mut number: libc::c_uint = 0;
-    // SAFETY: an open descriptor, and a pointer to the number that the request writes.
+    // SAFETY: the descriptor is open, and the pointer refers to an integer that the `ioctl` may write to.
     if unsafe {
         libc::unlockpt(own.as_raw_fd()) < 0 || libc::ioctl(own.as_raw_fd(), libc::TIOCGPTN, &raw mut number) < 0
     } {

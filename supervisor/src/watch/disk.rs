@@ -1,7 +1,8 @@
 //! Decides when to measure what a command has written, and whether that is too much.
 //!
-//! Measuring calls `stat` on every file. But a command cannot have written more than the free space that its disks have
-//! lost, which is cheap to query. So the files are measured only when that loss could exceed the limit.
+//! Measuring is expensive, because it calls `stat` on every file. The drop in the disks' free space is cheap to query,
+//! and is an upper bound on what the command has written. So the files are measured only when that bound exceeds the
+//! limit.
 
 use std::time::SystemTime;
 
@@ -23,8 +24,8 @@ const FILLER_BYTES_MIN: u64 = 256 << 20;
 const RESERVE_INODES_MAX: u64 = RESERVE_BYTES_MAX >> 14;
 const FILLER_FILES_MIN: u64 = FILLER_BYTES_MIN >> 14;
 
-/// How often the files of a command with a disk limit are measured regardless of the free space. Deletions by other
-/// processes can hide the command's writes.
+/// If a command has a disk limit, its files are measured at this interval even if the free space has not dropped. Other
+/// processes may free space, which would hide the command's writes.
 const MEASURE_EVERY_MS: u64 = 30_000;
 
 /// The time limit for the final measurement, during which the supervisor does nothing else.
@@ -33,22 +34,23 @@ const LAST_MEASURING_MS_MAX: u64 = 5_000;
 pub(super) struct Disk {
     limit: Option<u64>,
     began: SystemTime,
-    /// The root, the caches and the volumes, each with the bytes that were free at the last check.
+    /// The paths that the command can write to (`/`, caches and volumes), each with its free space at the last check.
     places: Vec<(String, Option<u64>)>,
     is_nearly_full: bool,
     lacks_inodes: bool,
     /// Whether any check has found a disk on which writes fail.
     was_exhausted: bool,
-    /// The free inodes of all places at the last check.
+    /// The total number of free inodes on the monitored disks at the last check.
     free_inodes: u64,
-    /// The most files that the command can have made.
+    /// An upper bound on the number of files that the command has created.
     files_bound: u64,
-    /// The most that the command can have written.
+    /// An upper bound on the number of bytes that the command has written.
     bound: u64,
     /// The measurement in progress, its start time, and the value of `bound` at that time.
     measuring: Option<(Measuring, u64, u64)>,
-    /// The earliest time for the next measurement. Measuring may take at most half of the time, and routine measuring a
-    /// fiftieth.
+    /// The earliest time for the next measurement. The pause is as long as the last measurement took, so at most half
+    /// of the time is spent measuring. Routine measurements, due at `not_after_ms`, take at most a fiftieth of the
+    /// time.
     not_before_ms: u64,
     not_after_ms: u64,
 }
@@ -73,7 +75,8 @@ impl Disk {
             not_before_ms: 0,
             not_after_ms,
         };
-        // Without a limit, the first periodic check is early enough, and a short command then costs nothing.
+        // Read the initial free space now only if the command has a disk limit. Otherwise it can wait for the first
+        // periodic check, which saves the work for short commands.
         if limit.is_some() {
             disk.ask_disks();
         }
@@ -84,7 +87,7 @@ impl Disk {
         self.measuring.is_some()
     }
 
-    /// Begins to measure if that is due.
+    /// Checks the free disk space, and starts measuring the command's files if a measurement is due.
     pub(super) fn look(&mut self, now_ms: u64) {
         self.ask_disks();
         let may_be_over = self.is_over(self.bound) || self.fills_host(self.bound, self.files_bound);
@@ -115,8 +118,8 @@ impl Disk {
         }
     }
 
-    /// Checks the limit for a command that ended before a periodic check caught it. The result only adds a note, so the
-    /// measurement may give up.
+    /// Checks once more, after the command has ended, whether it exceeded its disk limit. The result is only
+    /// informational, so the measurement gives up if it takes too long.
     pub(super) fn is_over_at_the_end(&mut self) -> bool {
         self.measuring = None;
         if self.limit.is_none() {

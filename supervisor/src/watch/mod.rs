@@ -13,8 +13,8 @@ use crate::cgroup::{Counts, Groups};
 /// The time between two checks. Each costs a `statfs`.
 const LOOK_MS: u64 = 100;
 
-/// How many throttled periods of 100 ms count as hitting the CPU limit. Any command with a CPU limit is throttled
-/// occasionally.
+/// How many throttled periods of 100 ms count as hitting the CPU limit. The threshold is above 1 because every command
+/// with a CPU limit is throttled occasionally.
 const THROTTLED_MIN: u64 = 10;
 
 pub(crate) struct Watch {
@@ -34,7 +34,7 @@ impl Watch {
         Self { before, disk, processes_max, look_at_ms: now_ms + LOOK_MS, hit: Hit::default() }
     }
 
-    /// When [`must_kill`](Self::must_kill) has work.
+    /// The time at which [`must_kill`](Self::must_kill) should be called next.
     pub(crate) fn deadline_ms(&self) -> u64 {
         if self.disk.is_measuring() { 0 } else { self.look_at_ms }
     }

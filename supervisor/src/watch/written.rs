@@ -1,5 +1,5 @@
-//! Adds up the files that were made or changed since a moment, a few at a time. A changed file counts with its full
-//! size: the container's layer has a copy of it.
+//! Adds up the sizes of the files that were created or changed since a given time. The scan runs in small batches. A
+//! changed file counts with its full size, because overlayfs copies the whole file into the container's layer.
 
 use std::collections::BTreeSet;
 use std::ffi::CString;
@@ -24,10 +24,11 @@ const FILE_BYTES_MIN: u64 = 256;
 const NO_DISK: [u64; 7] = [0x0102_1994, 0x9fa0, 0x6265_6572, 0x1cd1, 0x1980_0202, 0x0027_e0eb, 0x6367_7270];
 
 pub(super) struct Measuring {
-    /// Files count if they changed after this time, measured from the Unix epoch. No process here can set a file's
-    /// change time, or the clock.
+    /// Only files with a later ctime are counted. The value is measured from the Unix epoch. A command cannot cheat,
+    /// because it can set neither a file's ctime nor the clock.
     since: Duration,
-    /// The directories that are being read, by descriptor, because the length of a path is limited.
+    /// The stack of directories that are being read. It holds open descriptors instead of paths, because a deep path
+    /// could exceed the kernel's length limit.
     open: Vec<Dir>,
     /// The bytes counted so far.
     pub(super) bytes: u64,
@@ -45,7 +46,7 @@ impl Measuring {
         Self { since, is_partial: root.is_err(), open: root.into_iter().flatten().collect(), bytes, files: 0 }
     }
 
-    /// Returns whether all files are counted.
+    /// Counts the next batch of files. Returns true once all files have been counted.
     pub(super) fn advance(&mut self) -> bool {
         for _ in 0..FILES_AT_ONCE {
             let Some(dir) = self.open.last_mut() else { break };

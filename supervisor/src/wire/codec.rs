@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 
 use super::{FromSupervisor, Output, Stream, ToSupervisor};
 
-/// The longest frame. The kernel takes at most 2 MiB of arguments and environment for one program. Quoted as JSON they
-/// fit, unless most of them are control characters.
+/// The maximum size of a frame. It must fit a command's arguments and environment, which the kernel limits to 2 MiB.
+/// Twice that size leaves room for JSON escaping, unless most characters are control characters.
 pub const FRAME_BYTES_MAX: usize = 4 << 20;
 
 /// The most bytes of output in one frame: one read of a pipe.
@@ -20,17 +20,17 @@ const HEAD_BYTES: usize = 5;
 /// Why a message cannot be sent or understood. The connection is then closed.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// The frame is longer than [`FRAME_BYTES_MAX`]. This is garbage, or a `Start` whose command the kernel would not
-    /// take either.
+    /// The frame is longer than [`FRAME_BYTES_MAX`]. Either the data is corrupt, or it is a `Start` message whose
+    /// command is also too long for the kernel.
     #[error("a frame of {bytes} bytes; at most {FRAME_BYTES_MAX} are allowed")]
     TooLong {
-        /// The frame's length, its kind included.
+        /// The frame's length, including the byte for its kind.
         bytes: usize,
     },
     /// The frame is shorter than its kind requires.
     #[error("a frame of kind {kind} is cut")]
     Cut {
-        /// The frame's kind; 0 if that is missing too.
+        /// The frame's kind, or 0 if the frame is too short to have one.
         kind: u8,
     },
     /// The payload is not the JSON that the frame's kind requires.
@@ -43,7 +43,7 @@ pub enum WireError {
     },
 }
 
-/// The messages of one direction.
+/// A message type that can be encoded in frames. There is one such type for each direction of the connection.
 pub trait Message: Sized + sealed::Sealed {
     /// Appends the payload, and returns the kind.
     #[doc(hidden)]
@@ -59,7 +59,8 @@ mod sealed {
     impl Sealed for super::FromSupervisor {}
 }
 
-/// The kinds' numbers on the wire. INVARIANT: a number is never used for another message.
+/// The number that identifies each kind of message on the wire. INVARIANT: a number is never reused for a different
+/// message.
 mod kind {
     pub(super) const WORKER_HELLO: u8 = 1;
     pub(super) const START: u8 = 2;
@@ -89,8 +90,8 @@ pub fn encode<M: Message>(message: &M, out: &mut Vec<u8>) -> Result<(), WireErro
     framed(out, start, |out| message.write(out)).inspect_err(|_| out.truncate(start))
 }
 
-/// Appends [`ToSupervisor::InjectData`] without owning the bytes. One frame takes at most [`FRAME_BYTES_MAX`] minus one
-/// bytes.
+/// Appends a [`ToSupervisor::InjectData`] frame to `out`, directly from borrowed bytes. One frame takes at most
+/// [`FRAME_BYTES_MAX`] minus one bytes.
 pub fn encode_inject_data(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), WireError> {
     let start = out.len();
     let write = |out: &mut Vec<u8>| {
@@ -100,8 +101,9 @@ pub fn encode_inject_data(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), WireErr
     framed(out, start, write).inspect_err(|_| out.truncate(start))
 }
 
-/// Appends [`FromSupervisor::Output`] without owning the bytes, which may lie in two parts (a ring buffer's). An id
-/// beyond 255 bytes is cut: a `Start` with such an id is refused.
+/// Appends a [`FromSupervisor::Output`] frame to `out`, directly from borrowed bytes. The bytes are given as two
+/// slices, because they come from a ring buffer. An id is truncated to 255 bytes, but a command with a longer id is
+/// never started.
 pub fn encode_output(
     id: &str,
     stream: Stream,
@@ -166,8 +168,9 @@ impl<M: Message> Decoder<M> {
         Self::default()
     }
 
-    /// Takes the bytes that were read, and returns the complete messages. Those that the caller does not take come with
-    /// the next push, or from [`Self::pop`]. After an error there is only that error.
+    /// Adds received bytes, and returns an iterator over the complete messages. Messages that the caller does not
+    /// consume remain available to the next `push` or [`Self::pop`]. After a decoding error, every call returns that
+    /// same error.
     pub fn push(&mut self, bytes: &[u8]) -> Decoded<'_, M> {
         if self.taken > 0 {
             self.buffer.drain(..self.taken);
@@ -272,7 +275,8 @@ impl Message for FromSupervisor {
             Self::Started(started) => json(kind::STARTED, started, out),
             Self::CannotStart(cannot) => json(kind::CANNOT_START, cannot, out),
             Self::Output(output) => {
-                // The same bytes as `encode_output`, without the frame header that the caller writes.
+                // Reuse `encode_output`, and strip the frame header from its result, because the caller writes the
+                // header.
                 let mut framed = Vec::with_capacity(HEAD_BYTES + 32 + output.id.len() + output.bytes.len());
                 let parts = [output.bytes.as_slice(), &[]];
                 encode_output(&output.id, output.stream, output.at_ms, output.offset, parts, &mut framed)?;

@@ -1,5 +1,6 @@
-//! The facts about a container's files that can make a commit fail. The worker collects them if it can see the
-//! container's layer on disk. Otherwise the supervisor does.
+//! Describes the properties of a container's files that can make `docker commit` fail: reserved names, sparse files and
+//! the total size. The worker collects this data if it can read the container's layer on disk. Otherwise the supervisor
+//! collects it.
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -10,22 +11,23 @@ use serde::{Deserialize, Serialize};
 /// of such a name.
 const RESERVED: &[u8] = b".wh.";
 
-/// The most files that are reported. This is enough to help find the others, and few enough for one frame and one log
-/// line.
+/// The maximum number of problematic files that are reported. A few examples help the user find the rest, and still fit
+/// into one frame and one log line.
 const FILES_MAX: usize = 5;
 
-/// A sparse file is reported only if its holes add up to this size, because every database and core dump has some
-/// holes. Writing 64 MiB of zeros takes 0.4 s of a commit.
+/// A sparse file is reported only if its holes add up to at least this size, because every database and core dump has
+/// some holes. A commit writes holes as zeros, which takes 0.4 s for 64 MiB.
 const HOLES_BYTES_MIN: u64 = 64 << 20;
 
-/// The files of a container's own layer, as a commit sees them.
+/// A summary of the files in a container's writable layer, used to predict problems with committing it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contents {
-    /// Files that no image can hold because of their names: the first few, by their paths in the container.
+    /// The paths of the first few files whose names begin with `.wh.`, which an image cannot contain.
     pub reserved: Vec<String>,
     /// Sparse files, those with the largest holes first.
     pub sparse: Vec<SparseFile>,
-    /// The total size of all files. A commit writes as much, because it writes holes as zeros.
+    /// The total apparent size of all files. A commit writes this many bytes, because it fills the holes of sparse
+    /// files with zeros.
     pub bytes: u64,
     /// How many bytes are free for the commit.
     pub free: Option<u64>,
@@ -43,12 +45,12 @@ pub struct SparseFile {
 }
 
 impl Contents {
-    /// Whether no layer can hold a file of this name.
+    /// Whether a file name is reserved for whiteouts, so that an image layer cannot contain the file.
     pub fn is_reserved(name: &[u8]) -> bool {
         name.starts_with(RESERVED)
     }
 
-    /// Adds an entry of any type, by its path below the container's root.
+    /// Records an entry of any type if its name is reserved. `path` is relative to the container's root.
     pub fn add_name(&mut self, path: &Path) {
         let reserved = path.file_name().is_some_and(|name| Self::is_reserved(name.as_bytes()));
         if reserved && self.reserved.len() < FILES_MAX {

@@ -6,19 +6,21 @@ use serde::{Deserialize, Serialize};
 /// and no common server uses it.
 pub const PROXY_PORT: u16 = 31280;
 
-/// The socket, next to the main socket, at which the worker accepts each connection to [`PROXY_PORT`].
+/// The name of the worker's Unix socket to which the supervisor forwards each connection to [`PROXY_PORT`]. It is in
+/// the same directory as the main socket.
 pub const PROXY_SOCKET: &str = "net";
 
-/// The file with the supervisor's key. It exists next to the socket until the supervisor has connected for the first
-/// time. If there is a key, the supervisor sends it at the start of each connection. Under a runtime such as gVisor,
-/// the kernel cannot tell the worker who is connecting.
+/// The name of the file with the supervisor's authentication key. A key is needed under a runtime such as gVisor, where
+/// the kernel cannot tell the worker which process is connecting. The supervisor then sends the key at the start of
+/// each connection. The file is next to the socket, and is deleted after the first connection.
 pub const KEY_FILE: &str = "key";
 
 /// The size of [`KEY_FILE`].
 pub const KEY_BYTES: usize = 32;
 
-/// A supervisor that has a key creates these files, and removes them before anything is unpacked or started. The worker
-/// looks for them through the Engine: a runtime may hide a container's writes from the Engine.
+/// Test files that the supervisor creates under a runtime such as gVisor. The worker looks for them through the Docker
+/// Engine, to check that the runtime does not hide the container's writes from the Engine. The files are removed before
+/// anything is unpacked or started.
 pub const PROBE_FILES: [&str; 2] = ["/.longshore-probe", "/tmp/.longshore-probe"];
 
 /// The restrictions that the supervisor enforces on a command. See
@@ -33,13 +35,13 @@ pub struct Guards {
     pub processes: Option<u32>,
     /// Whether the command gets a proxy at [`PROXY_PORT`].
     pub proxy: bool,
-    /// Whether the command is a sandbox: no program is started, and the supervisor takes [calls](crate::calls) until
-    /// its time is over. This may be sent only to a supervisor that announces `sandboxes` in its hello.
+    /// Whether the command is a sandbox. If so, the supervisor starts no program, and serves [calls](crate::calls)
+    /// until the sandbox expires. This may be sent only to a supervisor that announces `sandboxes` in its hello.
     pub sandbox: bool,
 }
 
 impl Guards {
-    /// Whether no guard is set.
+    /// Whether none of the restrictions is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -52,14 +54,14 @@ impl Guards {
 pub struct Hit {
     /// The kernel killed a process for lack of memory.
     pub memory: bool,
-    /// The kernel throttled the command in ten periods or more.
+    /// The command hit its CPU limit: the kernel throttled it in at least ten scheduler periods.
     pub cpus: bool,
     /// The command could not create a process, or had more than [`Guards::processes`].
     pub pids: bool,
     /// The command wrote more than [`Guards::disk_bytes`].
     pub disk: bool,
-    /// With `killed`: the command had written a lot when its host's disk was nearly full. Without `killed`: the disk
-    /// had no bytes or no inodes left at some time while the command ran.
+    /// The host's disk ran low. If `killed` is set, the command was killed for having written a lot to a nearly full
+    /// disk. Otherwise, the disk ran out of space or inodes at some point while the command ran.
     pub host_disk: bool,
     /// The supervisor killed the command because of `pids`, `disk` or `host_disk`.
     pub killed: bool,

@@ -1,9 +1,9 @@
 //! The messages between a worker and a supervisor, and their frames.
 //!
-//! The worker listens on a unix socket, the supervisor connects, and both begin with a hello. A frame is `length u32 LE
-//! | kind u8 | payload`; `length` counts the kind and the payload. Payloads are JSON, except for bytes of output and of
-//! tars. Unknown fields and frames of unknown kinds are ignored: a change that the other side must know of raises
-//! [`VERSION`].
+//! The worker listens on a unix socket, the supervisor connects, and both begin with a hello. A frame is
+//! `length u32 LE | kind u8 | payload`; `length` counts the kind and the payload. Payloads are JSON, except for bytes
+//! of output and of tars. Unknown fields and frames of unknown kinds are ignored. So increase [`VERSION`] for any
+//! change that the other side must not ignore.
 //!
 //! ```text
 //! worker                          supervisor
@@ -50,7 +50,8 @@ use crate::extraction::Extract;
 /// another version; a worker gives up a container whose supervisor has another version.
 pub const VERSION: u32 = 2;
 
-/// P17: how long a supervisor lives without a worker, if neither its arguments nor a hello say otherwise.
+/// P17: the default for how long a supervisor keeps running without a worker. A command-line argument or the worker's
+/// hello message can override it.
 pub const ORPHAN_MS_DEFAULT: u64 = 600_000;
 
 /// The socket next to the main socket, at which the worker receives the response to [`ToSupervisor::Extract`].
@@ -69,22 +70,26 @@ pub enum ToSupervisor {
     /// P18: extends the command's lease. There is no response. The message is ignored if the command has ended or is
     /// being ended, or if it would shorten the lease.
     Extend(Extend),
-    /// Sends TERM to every process now, and KILL after the grace. The only answer is `Exited`. It is ignored if that
-    /// command does not run any more. A second stop may shorten the grace, and never lengthens it.
+    /// Stops the command: sends TERM to every process now, and KILL after the grace period. The only response is
+    /// `Exited`. The request is ignored if the command is no longer running. A second `Stop` can shorten the grace
+    /// period, but cannot extend it.
     Stop(Stop),
-    /// Announces a tar. The response is `Injected` after its end, or `InjectFailed` as soon as it fails.
+    /// Starts the upload of a tar to unpack in the container. The response is `Injected` once the whole tar is
+    /// unpacked, or `InjectFailed` as soon as an error occurs.
     Inject(Inject),
-    /// A piece of the tar, cut anywhere. After a failure the rest is ignored.
+    /// The next chunk of the tar, of any length. After a failure, the remaining chunks are ignored.
     InjectData(Vec<u8>),
-    /// The tar has ended. If the worker could not read all of it, the tar lacks its end mark, and fails.
+    /// The worker has finished sending the tar. If the worker could send only a part, the end-of-archive marker is
+    /// missing, and unpacking fails.
     InjectEnd,
     /// Packs files while no command runs. The supervisor connects to [`EXTRACT_SOCKET`], and sends the tar in chunks
     /// (`length u32 LE | bytes`), an empty chunk, and an [`Extracted`](crate::extraction::Extracted) as JSON.
     Extract(Extract),
     /// Removes all that a command left behind, except its files. The response is `Cleaned`.
     Clean(Clean),
-    /// Kills everything and exits at once. The answer is the end of the connection. It is also accepted before a hello:
-    /// a worker uses it to give up a container whose supervisor has another version.
+    /// Tells the supervisor to kill all processes and exit at once. There is no response, except that the connection
+    /// closes. This message is accepted even before the hello, so that a worker can shut down a supervisor with a
+    /// different protocol version.
     End,
 }
 
@@ -93,7 +98,8 @@ pub enum ToSupervisor {
 pub enum FromSupervisor {
     /// The first frame of every connection.
     Hello(SupervisorHello),
-    /// The command's program is running. A supervisor with a key repeats this every second.
+    /// The command's program is running. Under a runtime such as gVisor, the supervisor repeats this message every
+    /// second as a heartbeat.
     Started(Started),
     /// The command did not start, and nothing of it runs.
     CannotStart(CannotStart),
@@ -103,9 +109,9 @@ pub enum FromSupervisor {
     Exited(Exited),
     /// The tar is unpacked.
     Injected,
-    /// The tar is not unpacked, or only a part of it.
+    /// Unpacking the tar failed. Some files may have been written.
     InjectFailed(InjectFailed),
-    /// Nothing runs any more, and what could be removed is removed.
+    /// The response to `Clean`. No process is running any more, and the container has been cleaned as far as possible.
     Cleaned(Cleaned),
 }
 
@@ -138,8 +144,8 @@ pub struct StartCommand {
     /// P17: the time after which the supervisor kills the command. It is the step's timeout, plus its grace period and
     /// a margin.
     pub limit_ms: u64,
-    /// P18: until when the command may run, unless the lease is [extended](ToSupervisor::Extend). After that time the
-    /// command does not start.
+    /// P18: the deadline by which the command must end, unless the worker [extends](ToSupervisor::Extend) it. A command
+    /// whose deadline has already passed is not started.
     #[serde(default)]
     pub lease: Option<Lease>,
     /// The VOLUMEs that the image declares (see [`Clean`]). The supervisor records their state before the first command
@@ -155,26 +161,26 @@ pub struct StartCommand {
     /// Whether the command gets an empty file at [`SUMMARY_PATH`]. A supervisor of 0.1.0 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub summary: bool,
-    /// The data row to write to [`ROW_PATH`]. An older supervisor would ignore this field, but is never sent a row. A
-    /// parked container serves only its own run, and all steps of a run with rows go to workers that support rows
-    /// (P28).
+    /// The data row to write to [`ROW_PATH`]. An older supervisor would ignore this field, but never receives it.
+    /// Containers are reused only within one run, and a run with rows uses only workers that support rows (P28).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row: Option<String>,
     /// The caches, which are locked while the command runs. If one is in use, the answer is [`Fault::Busy`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub caches: Vec<CacheMount>,
-    /// The mount points of the container from which this container's files come.
+    /// The paths that were mount points in the parent step's container. The supervisor gives each one to the owner of
+    /// its parent directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmounted: Vec<String>,
-    /// What the supervisor enforces and offers. Guards may be sent only to a supervisor that announces `guards` in its
-    /// hello.
+    /// The extra limits that the supervisor enforces, and whether it runs a proxy or a sandbox. These settings may be
+    /// sent only to a supervisor that announces `guards` in its hello.
     #[serde(default, skip_serializing_if = "Guards::is_empty")]
     pub guards: Guards,
 }
 
 impl StartCommand {
-    /// Whether this command needs a supervisor that announces `provides` in its hello. An older supervisor would ignore
-    /// part of the command.
+    /// Whether this command uses features, such as secrets or caches, that require a supervisor with the `provides`
+    /// flag in its hello message. An older supervisor would silently ignore those features.
     pub fn needs_provision(&self) -> bool {
         self.values || !self.secrets.is_empty() || !self.caches.is_empty()
     }
@@ -234,13 +240,13 @@ pub struct Stop {
     pub grace_ms: u64,
 }
 
-/// [`ToSupervisor::Inject`]: an uncompressed tar, whose entries are unpacked by the rules of
-/// [`injection`](crate::injection).
+/// The payload of [`ToSupervisor::Inject`]. It announces an uncompressed tar, whose entries are unpacked by the rules
+/// of [`injection`](crate::injection).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inject {
     /// The absolute path to unpack into. Missing directories are created.
     pub target: String,
-    /// The owner of the files, and of directories that are made for them; as [`StartCommand::user`].
+    /// The user who owns the unpacked files and any newly created directories, in the format of [`StartCommand::user`].
     #[serde(default)]
     pub user: Option<String>,
 }
@@ -279,7 +285,7 @@ pub struct SupervisorHello {
     /// Whether the supervisor supports a command's [`Guards`].
     #[serde(default)]
     pub guards: bool,
-    /// Whether the supervisor has a table of processes, and so can be a [sandbox](Guards::sandbox).
+    /// Whether the supervisor supports running as a [sandbox](Guards::sandbox).
     #[serde(default)]
     pub sandboxes: bool,
 }
@@ -301,13 +307,14 @@ pub enum CommandState {
 /// The progress of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// The command's id, which is its attempt's fence.
+    /// The command's id, as given in [`StartCommand::id`].
     pub id: String,
     /// The id of the command's first process, inside the container.
     pub pid: u32,
     /// How long the command has run. The time that the host slept counts (`CLOCK_BOOTTIME`).
     pub ran_ms: u64,
-    /// The offsets of the first bytes that the supervisor still holds. Sending starts there.
+    /// For each stream, the offset of the oldest output that the supervisor still has in its buffer. The supervisor
+    /// resends the output from there.
     pub from: Offsets,
     /// How much output was read so far.
     pub have: Offsets,
@@ -325,7 +332,7 @@ pub struct Ended {
 /// The payload of [`FromSupervisor::Started`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Started {
-    /// The command's id, which is its attempt's fence.
+    /// The command's id, as given in [`StartCommand::id`].
     pub id: String,
     /// The id of the command's first process, inside the container.
     pub pid: u32,
@@ -334,14 +341,15 @@ pub struct Started {
 /// The payload of [`FromSupervisor::CannotStart`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CannotStart {
-    /// The command's id, which is its attempt's fence.
+    /// The command's id, as given in [`StartCommand::id`].
     pub id: String,
-    /// The exit code that a shell would give: 127 for a missing program, 126 for one that cannot be executed. `None`
-    /// where a shell has none (an unknown user, a bad working directory), and where it is not the command's fault.
+    /// The exit code that a shell would give: 127 for a missing program, 126 for one that cannot be executed. It is
+    /// `None` for failures that have no such code, such as an unknown user or a bad working directory. It is also
+    /// `None` if the command is not at fault.
     pub exit: Option<u8>,
     /// The human-readable reason.
     pub reason: String,
-    /// Whose fault it is.
+    /// What caused the failure, for example the request or the container.
     #[serde(rename = "whose")]
     pub fault: Fault,
 }
@@ -349,7 +357,7 @@ pub struct CannotStart {
 /// The payload of [`FromSupervisor::Output`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Output {
-    /// The command's id, which is its attempt's fence.
+    /// The command's id, as given in [`StartCommand::id`].
     pub id: String,
     /// The stream that the output comes from.
     pub stream: Stream,
@@ -374,7 +382,7 @@ pub enum Stream {
 /// that the worker has saved the exit to disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exited {
-    /// The command's id, which is its attempt's fence.
+    /// The command's id, as given in [`StartCommand::id`].
     pub id: String,
     /// How the command ended.
     pub exit: Exit,
@@ -385,8 +393,7 @@ pub struct Exited {
 pub struct Exit {
     /// The status of the command's first process, as the kernel reported it.
     pub status: Status,
-    /// Whether the kernel killed a process here for lack of memory while the command ran, and the command did not exit
-    /// with 0.
+    /// Whether the command failed and the kernel OOM-killed a process in the container while the command was running.
     pub oom_killed: bool,
     /// The time from the command's start to the end of its first process, however late its output is read. It is
     /// measured like [`Progress::ran_ms`].
@@ -397,8 +404,8 @@ pub struct Exit {
     pub offsets: Offsets,
     /// What ended the command.
     pub by: EndedBy,
-    /// Whether the file at [`SUMMARY_PATH`] has content. Most steps write no summary, and this flag saves them a
-    /// [`ToSupervisor::Extract`].
+    /// Whether the file at [`SUMMARY_PATH`] has content. Most steps write no summary, and the worker can then skip the
+    /// [`ToSupervisor::Extract`] request for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wrote_summary: bool,
     /// The limits that the command hit.
@@ -460,7 +467,7 @@ pub enum EndedBy {
 pub struct InjectFailed {
     /// The human-readable reason.
     pub reason: String,
-    /// Whose fault it is.
+    /// What caused the failure: the tar, the request or the container.
     #[serde(rename = "whose")]
     pub fault: Fault,
 }
@@ -471,13 +478,15 @@ pub struct InjectFailed {
 pub enum Fault {
     /// The input is at fault: it is not a complete tar.
     Input,
-    /// The request is at fault: it has an entry that leads out of the target, or a program that does not exist.
+    /// The request is at fault. For example, a tar entry escapes the target directory, or the program to start does not
+    /// exist.
     #[serde(rename = "refused")]
     Request,
     /// The container is at fault: its disk or process table is full, or something else runs there.
     #[serde(rename = "io")]
     Container,
-    /// Nothing is at fault: another command has locked one of this command's caches. The reason is that cache's path.
+    /// Nothing is at fault: another command has locked one of this command's caches. The `reason` field then holds that
+    /// cache's path.
     Busy,
 }
 
@@ -486,11 +495,12 @@ pub enum Fault {
 pub struct Cleaned {
     /// The reason why this container must not run another command, or `None` if it can be reused.
     pub unfit: Option<String>,
-    /// The facts about the files that matter for a commit, if the root file system was searched ([`Clean::sockets`]).
+    /// A summary of the files that could make a commit fail. It is present only if the supervisor scanned the whole
+    /// root file system (see [`Clean::sockets`]).
     #[serde(default)]
     pub contents: Option<Contents>,
-    /// The change time of `/`, by which the worker recognises the container's upper directory. `None` from supervisors
-    /// that ignore [`Clean::undo`].
+    /// The ctime of `/` inside the container. The worker uses it to verify that it has found the container's overlay
+    /// upper directory. Older supervisors, which ignore [`Clean::undo`], send `None`.
     #[serde(default)]
     pub root_changed: Option<FileTime>,
 }

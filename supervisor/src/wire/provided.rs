@@ -16,7 +16,8 @@ pub const SUMMARY_PATH: &str = "/dev/longshore-step/summary";
 /// The file with the data row that a command processes.
 pub const ROW_PATH: &str = "/dev/longshore-step/row";
 
-/// The operator's CA certificates in PEM, beside the supervisor's socket. The file exists only if there are any.
+/// The name of the PEM file with the operator's CA certificates, in the directory of the supervisor's socket. The file
+/// exists only if the operator has configured certificates.
 pub const OPERATOR_CA_FILE: &str = "operator-ca.pem";
 
 /// The CA certificates of the worker's host, beside [`OPERATOR_CA_FILE`].

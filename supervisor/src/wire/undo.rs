@@ -3,18 +3,19 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The file beside the worker's socket with the contents of the files in [`Undo::restored`], one after the other. They
-/// would not fit into a frame, and in the supervisor's memory they would count towards the container's limit.
+/// The name of the file that holds the concatenated contents of all files in [`Undo::restored`]. It is in the directory
+/// of the worker's socket. The contents are passed in a file because they would not fit into a frame, and would count
+/// towards the container's memory limit if the supervisor buffered them.
 pub const ORIGINALS_FILE: &str = "originals";
 
 /// The file operations of [`Clean::undo`](super::Clean::undo), which are applied in the order of the fields. Paths are
-/// relative to the root, whose own path is empty. They are bytes, because names need not be UTF-8. No link is followed.
-/// Applying an undo is idempotent.
+/// relative to `/`, so the empty path means `/` itself. Paths are stored as bytes, because names need not be UTF-8. No
+/// link is followed. Applying an undo is idempotent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undo {
-    /// What to remove, with everything below it.
+    /// The paths that the step added, which are removed recursively.
     pub added: Vec<Vec<u8>>,
-    /// What to put back, each directory before its entries. Supervisors up to 0.2.0 ignore this.
+    /// The files and directories to restore. Each directory precedes its entries. Supervisors up to 0.2.0 ignore this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restored: Vec<(Vec<u8>, Original)>,
     /// Directories, and the modification times that they get.
@@ -27,14 +28,14 @@ impl Undo {
         self.added.is_empty() && self.restored.is_empty() && self.times.is_empty()
     }
 
-    /// The length of this undo's [`ORIGINALS_FILE`].
+    /// The total size of the file contents to restore, which is the size of [`ORIGINALS_FILE`].
     pub fn content_bytes(&self) -> u64 {
         self.restored.iter().map(|(_, original)| original.bytes).sum()
     }
 }
 
-/// A file or directory as the parent step left it. A directory that exists keeps its entries; anything else is
-/// recreated.
+/// The state to which a file or directory is restored, which is how the parent step left it. Restoring an existing
+/// directory keeps its entries. Anything else is deleted and recreated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Original {
     /// The file's type and permissions, as in `st_mode`: a directory, a regular file, a symbolic link or a named pipe.

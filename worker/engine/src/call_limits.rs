@@ -1,5 +1,5 @@
-//! Limits how many calls of one kind the Engine handles at once, independent of the slots: beyond some number, more
-//! calls only slow each other down (`docs/internals/decisions/engine.md`).
+//! Limits how many calls of each kind the worker makes to the Docker Engine at once, regardless of how many steps are
+//! running. Too many concurrent calls only slow each other down (`docs/internals/decisions/engine.md`).
 
 use longshore_protocol::metric::{MetricDoc, MetricKind};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -18,9 +18,9 @@ pub struct CallLimits {
 }
 
 impl CallLimits {
-    /// The limits for an Engine with this many CPUs. The reference machine has two: there, four starts and two commits
-    /// at once have the highest throughput. The limits are capped, because above the caps the daemon's locks and the
-    /// disk are the bottleneck.
+    /// The limits for an Engine with this many CPUs. On the two-CPU reference machine, throughput is highest with four
+    /// concurrent starts and two concurrent commits. The limits are capped, because above the caps the daemon's locks
+    /// and the disk are the bottleneck.
     pub fn new(cpus: Option<u32>) -> Self {
         let cpus = cpus.unwrap_or(2) as usize;
         Self {
@@ -80,7 +80,8 @@ pub const WAIT_METRIC: MetricDoc = MetricDoc {
     labels: &[KINDS],
 };
 
-/// The buckets range from no wait at all to the time that a pull waits for other pulls.
+/// The histogram buckets for the waiting time, in seconds. The largest buckets are for pulls that queue behind other
+/// pulls.
 pub const WAIT_BUCKETS: (&str, &[f64]) =
     (WAIT_SECONDS, &[0.001, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0]);
 

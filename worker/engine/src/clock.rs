@@ -13,8 +13,8 @@ pub use longshore_protocol::process::wall_ms as now_ms;
 /// reflects roughly the last ten calls.
 const AVERAGE_SHARE: u32 = 8;
 
-/// A moment of the host's `CLOCK_BOOTTIME`, ms. This clock also counts while the host sleeps, and the supervisors use
-/// it too (P17, P18).
+/// A point in time on the host's `CLOCK_BOOTTIME`, in milliseconds. This clock also counts while the host sleeps, and
+/// the supervisors use it too (P17, P18).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BootTime(
     /// Milliseconds since the host booted.
@@ -28,9 +28,9 @@ impl BootTime {
         if let Some(ms) = longshore_protocol::process::simulated_boot_ms() {
             return Self(ms);
         }
-        // Tokio uses the monotonic clock unless a test has paused time. The monotonic clock differs from the boot clock
-        // only by the time that the host was suspended. P18: a delay between two readings may only make the result
-        // earlier, so that a lease ends early rather than late.
+        // Compute the boot time as tokio's time plus the time that the host was suspended. Tokio follows the monotonic
+        // clock, unless a test has paused it. P18: the clocks are read in an order such that a delay between two
+        // readings can only make the result earlier, so that a lease ends early rather than late.
         let (at, first) = FIRST.get_or_init(|| (read(ClockId::Monotonic), Clock::now()));
         let now = Instant::now().into_std();
         let awake = match now.checked_duration_since(*first) {

@@ -7,13 +7,13 @@ use tokio::net::UnixListener;
 
 use crate::{BootTime, CommandSpec, ContainerName, EngineError, Extract, Extracted, Running, StepFile};
 
-/// Copies files into a container, runs a command in it, and reads the files that the command leaves behind. Docker has
-/// two implementations, with and without a supervisor.
+/// Copies files into a container, runs a command in it, and reads the files that the command leaves behind. There are
+/// two implementations for Docker: for containers with and without a supervisor.
 pub trait Commands {
-    /// Unpacks a tar (uncompressed) in a container in which no command runs, in constant memory. `target` is absolute.
-    /// Missing directories are created. They and the files belong to `user`, or to the image's user if that is `None`.
-    /// The files stay below the target, except that existing symbolic links to directories are followed. After an error
-    /// some files may have been written.
+    /// Unpacks an uncompressed tar into a container, using constant memory. No command may be running in the container.
+    /// `target` is absolute. Missing directories are created. They and the files belong to `user`, or to the image's
+    /// user if that is `None`. The files stay below the target, except that existing symbolic links to directories are
+    /// followed. After an error some files may have been written.
     fn inject(
         &self,
         container: &ContainerName,
@@ -22,17 +22,17 @@ pub trait Commands {
         tar: impl AsyncRead + Send + Unpin + 'static,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Starts a command without losing any of its output. Without a supervisor, this is the command that the container
-    /// was created with. The call may be retried after [`EngineError::Busy`].
+    /// Starts a command without losing any of its output. Without a supervisor, the command must be the one that the
+    /// container was created with. The call may be retried after [`EngineError::Busy`].
     fn start(
         &self,
         container: &ContainerName,
         command: &CommandSpec,
     ) -> impl Future<Output = Result<Running, EngineError>> + Send;
 
-    /// Needs a supervisor. Listens for the connections of a command to its [proxy](crate::Provided::proxy), replacing
-    /// any earlier listener. Any process of the container can connect. While there is no listener, connections are
-    /// closed immediately.
+    /// Needs a supervisor. Listens for the connections that a command makes to its [proxy](crate::Provided::proxy),
+    /// replacing any earlier listener. Any process of the container can connect. While there is no listener,
+    /// connections are closed immediately.
     fn connections(&self, container: &ContainerName) -> impl Future<Output = Result<UnixListener, EngineError>> + Send;
 
     /// Needs a supervisor. P18: extends the [`CommandLease`] of the running command. `Ok` means that the supervisor
@@ -48,10 +48,10 @@ pub trait Commands {
     /// does not exist.
     fn stop(&self, container: &ContainerName, grace: Duration) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Writes files of a container to `tar`, in constant memory, after a command has ended and before the container is
-    /// cleaned. Without a `workdir`, relative patterns start at the image's working directory. The tar is complete only
-    /// if the result is [`Extracted::Packed`]. This may be called repeatedly, even after adoption, and also before a
-    /// command has started.
+    /// Packs the selected files of a container into `tar`, using constant memory. Call this after a command has ended
+    /// and before the container is cleaned. Without a `workdir`, relative patterns start at the image's working
+    /// directory. The tar is complete only if the result is [`Extracted::Packed`]. The call can be repeated, even by a
+    /// restarted worker that has adopted the container. It also works before any command has started.
     fn extract(
         &self,
         container: &ContainerName,

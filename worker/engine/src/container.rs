@@ -21,9 +21,9 @@ pub trait Containers {
     /// has lost a layer, the error is [`EngineError::NoImage`].
     fn create(&self, spec: &ContainerSpec) -> impl Future<Output = Result<Created, EngineError>> + Send;
 
-    /// Needs a supervisor. P10: takes over a container of an earlier incarnation of the worker. `have` is how much of
-    /// the output is on the worker's disk; the rest is sent (again). After an error the container is unusable.
-    /// [`EngineError::Gone`] means that the container does not exist or is no longer running.
+    /// Needs a supervisor. P10: takes over a container that this worker created before it restarted. `have` is how much
+    /// output the worker already has on disk, and the supervisor sends the rest. After an error the container is
+    /// unusable. [`EngineError::Gone`] means that the container does not exist or is no longer running.
     fn adopt(
         &self,
         container: &ContainerName,
@@ -35,19 +35,19 @@ pub trait Containers {
     fn destroy(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// Lists all containers that any worker has created for attempts. [`ContainerName::owner`] identifies the worker.
-    /// The list omits the containers that [`begin`](crate::Host::begin) keeps for a worker. It includes a removed
-    /// container whose services still exist.
+    /// The list omits the helper containers that [`begin`](crate::Host::begin) sets up. A container that has been
+    /// removed is still listed while its service containers exist.
     fn containers(&self) -> impl Future<Output = Result<Vec<ContainerName>, EngineError>> + Send;
 }
 
-/// A container's name, derived from an attempt's fence: `longshore.<owner>.<execution>.<attempt>`. The identity is
-/// stored in the name rather than in labels, because an image that is committed from the container would inherit its
-/// labels.
+/// A container's name, which identifies the worker and the attempt: `longshore.<owner>.<execution>.<attempt>`. The
+/// identity is stored in the name rather than in labels, because an image that is committed from the container would
+/// inherit its labels.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ContainerName(String);
 
 impl ContainerName {
-    /// The container of one attempt.
+    /// The name of the container for an attempt.
     pub fn of(fence: &Fence) -> Self {
         Self(format!("longshore.{}.{}.{}", fence.owner, fence.execution.to_hex(), fence.attempt))
     }
@@ -73,7 +73,8 @@ impl ContainerName {
         format!("{self}.{service}")
     }
 
-    /// Reads the name of a service, and returns the container to which it belongs.
+    /// Parses the name of a service container, and returns the name of the step's container that the service belongs
+    /// to.
     pub fn of_service(name: &str) -> Option<Self> {
         let (end, _) = name.match_indices('.').nth(3)?;
         Self::parse(&name[..end])
@@ -112,8 +113,8 @@ pub struct ContainerSpec {
     pub network: Network,
     /// The tenant of the run: tenants never share a network namespace, not even one after the other.
     pub tenant: String,
-    /// The container's caches, which belong to the tenant, and its other settings that cannot be changed after
-    /// creation.
+    /// The settings that cannot be changed after the container is created. They include its cache mounts, which are
+    /// separate for each tenant.
     pub shape: Shape,
     /// The names of the container's services, which resolve to `127.0.0.1`. A container with services has its own
     /// network.
@@ -123,7 +124,8 @@ pub struct ContainerSpec {
 /// A command to be started.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CommandSpec {
-    /// The attempt that the command belongs to. [`Adopted::Command`] reports this value after adoption.
+    /// The attempt that the command belongs to. A restarted worker that takes over the container gets this value back
+    /// in [`Adopted::Command`].
     pub attempt: String,
     /// The program and its arguments. They replace the image's ENTRYPOINT and CMD.
     pub argv: Vec<String>,
@@ -138,11 +140,12 @@ pub struct CommandSpec {
     /// P18: the deadline of an exclusive step. A lease requires a supervisor, because nothing else could stop the
     /// command in time.
     pub lease: Option<CommandLease>,
-    /// The command's secrets, the files that it appends to, and its locks.
+    /// What the command is given while it runs, such as secrets, cache locks, and the files for its output values and
+    /// summary.
     pub provided: Provided,
 }
 
-/// What a command gets for as long as it runs.
+/// The resources that a command is given while it runs, such as secrets, caches and devices.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent parts")]
 pub struct Provided {
@@ -153,7 +156,8 @@ pub struct Provided {
     pub values: bool,
     /// Whether the command gets an empty, world-writable [`StepFile::Summary`].
     pub summary: bool,
-    /// The content of the world-readable file at [`row_path`](Self::row_path).
+    /// The data set row that the command processes. It is written to a world-readable file at
+    /// [`row_path`](Self::row_path).
     pub row: Option<String>,
     /// The container's caches, which are locked while the command runs. An exclusive cache requires a supervisor.
     pub caches: Vec<CacheMount>,
@@ -203,7 +207,7 @@ impl Provided {
         if is_supervised { ROW_PATH } else { "/.longshore-row" }
     }
 
-    /// The files that the command gets.
+    /// Lists which of the values file and the summary file are created for the command.
     pub fn files(&self) -> impl Iterator<Item = StepFile> + use<> {
         [self.values.then_some(StepFile::Values), self.summary.then_some(StepFile::Summary)].into_iter().flatten()
     }
@@ -246,7 +250,7 @@ pub struct Created {
     pub volumes: Vec<String>,
 }
 
-/// What an adopted container was doing.
+/// The state in which a restarted worker finds a container that it takes over.
 #[derive(Debug)]
 pub enum Adopted {
     /// No command has been started since the container was created or cleaned.

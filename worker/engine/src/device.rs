@@ -10,7 +10,7 @@ pub enum DeviceKind {
 }
 
 impl DeviceKind {
-    /// How the Engine finds the device of this name.
+    /// Determines the kind of a device name from its syntax.
     pub fn of(name: &str) -> Self {
         if name.contains('=') { Self::Cdi } else { Self::Driver }
     }

@@ -66,7 +66,7 @@ pub enum EngineError {
         /// The container.
         name: String,
     },
-    /// A layer was deleted behind the Engine's back.
+    /// One of the Docker Engine's layer directories was deleted from the disk without the Engine's knowledge.
     #[error("the Engine lost its layer {layer}")]
     LayerLost {
         /// The layer's directory.
@@ -105,8 +105,8 @@ pub enum EngineError {
         /// The writer's error message.
         reason: String,
     },
-    /// The container has files whose names mark deletions in an image. A commit would lose those files, and also the
-    /// files that their names mark as deleted.
+    /// The container has files whose names begin with `.wh.`, which image layers use to mark deletions. A commit would
+    /// lose both `.wh.NAME` and any file called `NAME`.
     #[error(
         "an image cannot hold files whose names begin with `.wh.`, which mark deletions there: {files}; rename, remove or \
          archive them at the end of the step"

@@ -14,25 +14,28 @@ pub trait Host {
     fn info(&self) -> impl Future<Output = Result<EngineInfo, EngineError>> + Send;
 
     /// Prepares the Engine for a worker. Call this once, before anything is created. Unpacks the supervisor, and takes
-    /// over the network namespaces of the worker's last incarnation. New namespaces are created in the background.
-    /// Fails if steps could not run under the [runtime](WorkerSetup::runtime).
+    /// over the network namespaces that the worker had before it restarted. New namespaces are created in the
+    /// background. Fails if steps could not run under the [runtime](WorkerSetup::runtime).
     fn begin(&self, duty: WorkerSetup) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// How commands run on this Engine. A test container determines the mode once, and this call waits for the result.
+    /// Whether commands on this Engine run with or without a supervisor. A test container determines that once, and
+    /// this call waits for the result.
     fn exec_mode(&self) -> impl Future<Output = Result<ExecMode, EngineError>> + Send;
 
     /// The proxy variables, such as `HTTPS_PROXY`, that the Engine's operator has configured for containers.
     fn proxies(&self) -> Vec<(String, String)>;
 
-    /// Removes what the Engine kept for the worker. This is the last call that a worker makes before it exits.
+    /// Removes the resources that were set up for the worker, such as its pooled network namespaces. This is the last
+    /// call that a worker makes before it exits.
     fn end(&self) -> impl Future<Output = ()> + Send;
 
-    /// P10: leaves a marker on the Engine, for a worker that keeps its id across restarts. [`holds`](Self::holds) finds
-    /// the mark even when the Engine has nothing else that belongs to the worker.
+    /// P10: leaves a marker on the Engine, so that the worker can recognize the Engine after a restart.
+    /// [`holds`](Self::holds) finds the marker even if the worker has no containers or snapshots there. This is for
+    /// workers that keep their id across restarts.
     fn mark(&self, worker: &WorkerId) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// P10: whether the Engine has a mark, a container or a snapshot of this worker. This is how a worker recognizes
-    /// its Engine after an upgrade, which may change the Engine's id but not its contents.
+    /// P10: whether the Engine has a [marker](Self::mark), a container or a snapshot of this worker. This is how a
+    /// worker recognizes its Engine after an upgrade, which may change the Engine's id but not its contents.
     fn holds(&self, worker: &WorkerId) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
     /// How full the disk with the Engine's images is; `None` if this process cannot see it.
@@ -47,17 +50,18 @@ pub struct WorkerSetup {
     /// A directory that only this worker uses, and that the Engine sees at the same path. It holds the supervisor's
     /// binary, and a directory with a socket for each container.
     pub dir: PathBuf,
-    /// How many network namespaces are pooled: one for each slot and each parked container.
+    /// The size of the pool of network namespaces: one for each step that can run at once, and one for each container
+    /// that is kept for reuse.
     pub namespaces: usize,
-    /// Whether to do without supervisors even where they work.
+    /// Whether to run commands without a supervisor, even if the Engine supports supervisors.
     pub direct: bool,
     /// P17: a supervisor stops its container when it has not heard from its worker for this long (10 minutes).
     pub orphan: Duration,
     /// The operator's CA certificates in DER, which every supervised command trusts.
     pub ca_certificates: Vec<Vec<u8>>,
-    /// A file in which workers that live for a single run share what they have detected about the Engine. A new worker
-    /// with these findings starts no test container, and only begins to pool namespaces when it runs one container
-    /// after another.
+    /// A file that caches what was detected about the Docker Engine, for short-lived workers that serve a single run. A
+    /// worker that finds cached results skips the test container. It also delays creating its pool of network
+    /// namespaces until it runs containers one after another.
     pub findings: Option<PathBuf>,
     /// Whether a helper container (the viewer) may read the Engine's layers for the worker, so that the worker can
     /// [reset](crate::Reuse::reset) other containers.
@@ -68,8 +72,8 @@ pub struct WorkerSetup {
 }
 
 impl WorkerSetup {
-    /// Creates a setup with supervisors, one namespace, no [`findings`](Self::findings) file and no helper container
-    /// for reading layers.
+    /// Creates the default setup. It uses supervisors and pools one network namespace. It has no
+    /// [cache file](Self::findings) for detection results, and no helper container for reading layers.
     pub fn new(worker: WorkerId, dir: PathBuf, orphan: Duration) -> Self {
         Self {
             worker,

@@ -1,4 +1,5 @@
-//! What an Engine keeps between runs beside snapshots: cache directories, and images that were built or pulled.
+//! The data other than snapshots that stays on a Docker Engine between runs: cache directories, and built or pulled
+//! images.
 
 use std::future::Future;
 
@@ -9,7 +10,8 @@ use super::EngineError;
 
 /// Lists and removes caches and built images. A cache is created with the first container that mounts it.
 pub trait HostCaches {
-    /// All caches and built images, of every worker. An Engine does not know when they were used.
+    /// Lists the caches and built images of all workers. The list has no last-use times, because the Engine does not
+    /// track them.
     fn host_caches(&self) -> impl Future<Output = Result<Vec<HostCache>, EngineError>> + Send;
 
     /// The images that this process has pulled since the last call. An Engine does not know who pulled an image, so
@@ -26,9 +28,9 @@ pub trait HostCaches {
 pub enum HostCache {
     /// A cache, by the name of its volume.
     Volume(String),
-    /// An image, by its [`Build::reference_on`].
+    /// A built image, identified by its name from [`Build::reference_on`].
     Image(String),
-    /// An image that was pulled: its hash, a space, and its reference.
+    /// A pulled image. The string is the image's content hash and its reference, separated by a space.
     Pulled(String),
 }
 
@@ -36,12 +38,12 @@ impl HostCache {
     /// The prefix of the names of cache volumes.
     pub const CACHE_PREFIX: &str = "longshore-cache-";
 
-    /// The cache of a tenant that has this key.
+    /// Returns the cache volume for `key`. Each tenant gets a separate volume for the same key.
     pub fn volume(tenant: &str, key: &str) -> Self {
         Self::Volume(format!("{}{}", Self::CACHE_PREFIX, BlobHash::of(format!("{tenant}\0{key}").as_bytes())))
     }
 
-    /// The cache key for a worker whose caches belong to a single Unix user. Root's caches keep the plain key.
+    /// Makes a cache key specific to one Unix user, by appending the uid. For root, the key is returned unchanged.
     pub fn key_of_user(key: &str, uid: u32) -> String {
         if uid == 0 { key.to_owned() } else { format!("{key}\0{uid}") }
     }
@@ -67,8 +69,8 @@ impl HostCache {
         tag.splitn(2, '-').all(|hash| is_hash(hash, 32)).then(|| Self::Image(name.to_owned()))
     }
 
-    /// The cache or image as a pipeline refers to it. An image is named by its [`Build::reference`], regardless of its
-    /// base images.
+    /// Returns the name by which a pipeline knows this cache or image. For a built image, this strips the suffix that
+    /// depends on its base images, which leaves its [`Build::reference`].
     #[must_use]
     pub fn as_planned(&self) -> Self {
         match self {
@@ -77,7 +79,7 @@ impl HostCache {
         }
     }
 
-    /// The name on the Engine. For a pulled image, the name includes the hash.
+    /// The name of the volume or image on the Engine. For a pulled image, the name is prefixed with the content hash.
     pub fn name(&self) -> &str {
         let (Self::Volume(name) | Self::Image(name) | Self::Pulled(name)) = self;
         name

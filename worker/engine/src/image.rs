@@ -3,8 +3,8 @@
 use longshore_protocol::{ImageHash, SnapshotId};
 use tokio::sync::mpsc;
 
-/// How many snapshot changes can be queued for the worker, which only records them. This is enough for a whole chain of
-/// snapshots that is removed at once.
+/// The capacity of the channel that tells the worker about created and removed snapshots. The worker only records each
+/// change, so the channel just has to absorb a burst, such as the removal of a whole chain of snapshots.
 pub const SNAPSHOT_CHANGES_MAX: usize = 128;
 
 /// An image's own id, `sha256:…`.
@@ -39,8 +39,8 @@ impl Entrypoint {
 /// A snapshot that was committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// How much larger the snapshot is than its parent, if known. This is the uncompressed size, except on the
-    /// containerd store without a supervisor.
+    /// How much larger the snapshot is than its parent, if known. The size is normally uncompressed. The exception is a
+    /// container without a supervisor on Docker's containerd image store.
     pub bytes: Option<u64>,
     /// A note for the step's log that explains why the snapshot is larger than expected.
     pub note: Option<String>,

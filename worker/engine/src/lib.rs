@@ -48,7 +48,7 @@ pub use self::services::{Probed, ServiceExit, Services};
 pub use self::shell::{Shell, Shells};
 pub use self::snapshots::Snapshots;
 
-/// The containers, images and snapshots of one Engine: all the parts together.
+/// The complete interface to a container Engine. It combines the following traits:
 ///
 /// | part | for |
 /// |---|---|

@@ -12,17 +12,17 @@ pub trait Reuse {
     /// it.
     fn clean(&self, container: &ContainerName) -> impl Future<Output = Result<Cleaned, EngineError>> + Send;
 
-    /// Needs a supervisor. Records the files of a new or clean container as its baseline, before anything is injected.
-    /// Returns a reason if [`reset`](Self::reset) will not be able to restore these files. A command may start in
-    /// either case. The baseline is lost on adoption.
+    /// Needs a supervisor. Records the current files of a new or clean container as the baseline that
+    /// [`reset`](Self::reset) restores. Call this before copying any files in. If a reset will not be possible, returns
+    /// the reason, but a command can still run in the container. The baseline is lost when the worker restarts.
     fn set_baseline(
         &self,
         container: &ContainerName,
     ) -> impl Future<Output = Result<Result<(), ContainerUse>, EngineError>> + Send;
 
-    /// Tells the Engine that a step could have reused the container of an earlier sibling. If
-    /// [`set_baseline`](Self::set_baseline) needs a helper to be started, the Engine is allowed to refuse baselines
-    /// until this is called. Short runs then avoid that cost.
+    /// Tells the Engine that resetting containers is worthwhile, because a step could have reused a sibling's
+    /// container. Until this call, [`set_baseline`](Self::set_baseline) may refuse if it would have to start a helper
+    /// container. That spares short runs the cost of the helper.
     fn expect_resets(&self);
 
     /// Needs a supervisor. [Cleans](Self::clean) a container, and undoes what was done to its files since its baseline.
@@ -33,16 +33,18 @@ pub trait Reuse {
     /// used since its reset.
     fn ping(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Needs a supervisor. Changes the limits of a clean container, if they differ. Every reuse begins with this call,
-    /// so the call also rejects a container that is found to have lost a layer.
+    /// Needs a supervisor. Changes the limits of a clean container, if they differ. Also fails if one of the
+    /// container's layers has been deleted. That check is here because every reuse of a container begins with this
+    /// call.
     fn set_limits(
         &self,
         container: &ContainerName,
         resources: &Resources,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Says which layer of a container was deleted behind the Engine's back. The container's commands keep running
-    /// without that layer's files. Also returns `None` if this process cannot see the layers. Does not call the Engine.
+    /// Returns a layer of the container that has been deleted from the disk without the Engine's knowledge. Commands
+    /// keep running in such a container, but that layer's files are missing. Returns `None` if no layer is missing, or
+    /// if this process cannot see the layers. Makes no request to the Engine.
     fn lost_layer(&self, container: &ContainerName) -> impl Future<Output = Option<String>> + Send;
 }
 
@@ -64,15 +66,16 @@ pub enum Reset {
     /// The container has exactly the baseline's files.
     Ready {
         /// Whether a snapshot of this container would be identical to a snapshot of a new container. They can differ
-        /// because a commit writes the restored files, and drops fractions of seconds and most extended attributes.
+        /// because a commit includes the files that the reset restored, and drops their sub-second timestamps and most
+        /// of their extended attributes.
         commits_exactly: bool,
-        /// Whether a directory of the image had to be recreated. Unlike in a new container, such a directory can be
-        /// renamed.
+        /// Whether a directory of the image had to be recreated. A command can notice this: overlayfs lets it rename
+        /// the recreated directory, but not the original in a new container.
         recreated_directory: bool,
     },
-    /// The container's files differ from the baseline.
+    /// The reset could not restore the container's files, so the container cannot be reused.
     Unfit {
-        /// The reason that the next sibling reports for needing a new container.
+        /// The category of the failure. The next sibling step reports it as its reason for needing a new container.
         why: ContainerUse,
         /// A human-readable reason.
         because: String,

@@ -11,8 +11,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::error::EngineError;
 
-/// How many pieces of output wait between the Engine's stream and the spool. A piece has at most 64 KiB, so one step
-/// holds 1 MiB. When the queue is full, the command blocks on its pipe.
+/// How many chunks of output can be queued before they are written to the worker's disk. A chunk has at most 64 KiB, so
+/// one step queues at most 1 MiB. When the queue is full, the command blocks on its pipe.
 pub const OUTPUT_PIECES_MAX: usize = 16;
 
 /// A started command. Dropping this does not end the command, and its output stays with the supervisor (P16).
@@ -21,15 +21,15 @@ pub const OUTPUT_PIECES_MAX: usize = 16;
 /// must therefore drop `exit` first, which is why it is the first field.
 #[derive(Debug)]
 pub struct Running {
-    /// How the command ended: exactly one answer, after the last piece of output. A supervisor keeps it until the
-    /// container's next command, so a lost answer is found again by [`Containers::adopt`](super::Containers::adopt)
-    /// (P16).
+    /// Receives the command's exit status, once, after the last chunk of output. The supervisor keeps the status until
+    /// the next command starts, so a restarted worker can recover it with
+    /// [`Containers::adopt`](super::Containers::adopt) (P16).
     pub exit: oneshot::Receiver<Result<Exit, EngineError>>,
     /// The command's output. It closes when both streams have ended, and also when the connection broke:
     /// [`exit`](Self::exit) tells the difference.
     pub output: mpsc::Receiver<Piece>,
-    /// How much of the output is on the worker's disk. The spool updates it. A supervisor keeps the rest, in a bounded
-    /// buffer. When that buffer is full, the command blocks (P16).
+    /// How much of the output is on the worker's disk. The worker updates this value as it writes. The supervisor keeps
+    /// the remaining output in a bounded buffer. When that buffer is full, the command blocks (P16).
     pub spooled: watch::Sender<Offsets>,
 }
 

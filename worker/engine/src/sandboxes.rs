@@ -10,7 +10,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use super::{Committed, ContainerName, EngineError};
 
-/// Connections of one supervisor, each ready for one [call](longshore_supervisor::calls).
+/// A stream of connections from a sandbox's supervisor. Each connection can carry one
+/// [call](longshore_supervisor::calls).
 pub type Calls = BoxStream<'static, io::Result<Box<dyn Socket>>>;
 
 /// Operations on containers whose command is a [sandbox](super::Provided::sandbox). They need a supervisor.

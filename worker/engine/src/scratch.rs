@@ -10,7 +10,8 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use longshore_protocol::process::blocking;
 
-/// This much disk space is kept free for the records and the output of running steps, which share the disk.
+/// This much disk space is kept free for the state files and the buffered output of running steps, which share the
+/// disk.
 const RESERVE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The size of one read. It is large enough to make the cost of switching to a blocking thread negligible.

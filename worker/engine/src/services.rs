@@ -11,8 +11,8 @@ use super::{ContainerName, EngineError};
 /// that started them has died.
 pub trait Services {
     /// Starts a service from `service.image`, which the Engine must already have. Also returns `Ok` if the service was
-    /// started before. The caller decides whether it may be privileged. [`EngineError::CannotStart`] means that the
-    /// service's command or its settings are wrong.
+    /// started before. The caller must check whether a privileged service is allowed. [`EngineError::CannotStart`]
+    /// means that the service's command or its settings are wrong.
     fn start_service(
         &self,
         step: &ContainerName,
@@ -36,8 +36,8 @@ pub trait Services {
         service: &str,
     ) -> impl Future<Output = Result<Option<ServiceExit>, EngineError>> + Send;
 
-    /// Kills a service, and returns the last `bytes_max` bytes of all that it has written to both streams. Nothing is
-    /// masked.
+    /// Kills a service, and returns the last `bytes_max` bytes of all that it has written to both streams. Secrets in
+    /// the log are not masked.
     fn service_log(
         &self,
         step: &ContainerName,

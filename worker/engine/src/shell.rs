@@ -17,9 +17,9 @@ pub trait Shells {
     /// be committed or destroyed. After an error it may only be destroyed.
     fn retire(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Starts one more process beside the running command of a container that has `/bin/sh` and no supervisor. Only the
-    /// `argv`, `env`, `workdir` and `user` of `command` are used. The process ends no later than the container's own
-    /// command.
+    /// Starts an interactive process alongside a container's running command. This is for containers without a
+    /// supervisor, and requires `/bin/sh`. Only the `argv`, `env`, `workdir` and `user` of `command` are used. The
+    /// process ends no later than the container's own command.
     fn open_shell(
         &self,
         container: &ContainerName,

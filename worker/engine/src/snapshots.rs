@@ -9,10 +9,12 @@ use crate::{Committed, ContainerName, EngineError, SnapshotWatch};
 pub trait Snapshots {
     /// Commits a container in which no command runs. The snapshot has the CMD, ENTRYPOINT, User, `WorkingDir` and
     /// environment of the container's image, and is flattened before it has too many layers. This tries once; the
-    /// caller retries according to [`EngineError::class`]. After an error there is no new snapshot; an older one of
-    /// this name may be there. Files that no image can hold ([`EngineError::ReservedNames`]), and a disk that clearly
-    /// has too little space ([`EngineError::DiskFull`]), are found before anything is written. The snapshot gets its
-    /// name only once its files are on the disk.
+    /// caller retries according to [`EngineError::class`]. After an error there is no new snapshot, but an older
+    /// snapshot with this name may still exist.
+    ///
+    /// Two problems are detected before anything is written: file names that an image cannot contain
+    /// ([`EngineError::ReservedNames`]), and a clear lack of disk space ([`EngineError::DiskFull`]). The snapshot gets
+    /// its name only once its files are on the disk.
     fn commit(
         &self,
         container: &ContainerName,
@@ -25,8 +27,8 @@ pub trait Snapshots {
     /// Lists the snapshots of all workers on this Engine, newest first.
     fn snapshots(&self) -> impl Future<Output = Result<Vec<SnapshotId>, EngineError>> + Send;
 
-    /// Lists the snapshots and follows their changes, whoever makes them. A change during this call may be reported
-    /// although [`SnapshotWatch::here`] already has it.
+    /// Lists the snapshots and follows their changes, whoever makes them. A change that happens during this call may
+    /// appear twice: in the initial list [`SnapshotWatch::here`], and as a change.
     fn watch_snapshots(&self) -> impl Future<Output = Result<SnapshotWatch, EngineError>> + Send;
 
     /// Records on the Engine that a snapshot was just used. Also returns `Ok` if the snapshot does not exist. This has

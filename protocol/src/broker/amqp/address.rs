@@ -1,4 +1,4 @@
-//! The broker's address, and the limits of AMQP names.
+//! Parses and formats the broker's URI, and checks the length of AMQP names.
 
 use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
@@ -9,10 +9,13 @@ use crate::broker::BrokerError;
 /// process's unacked messages must return to their queue in less than 10 s (P21).
 const HEARTBEAT_SECS: u16 = 3;
 
-/// The largest AMQP frame: RabbitMQ's default, set in advance. If lapin negotiates the size, it first allocates four
-/// small ring buffers of 32 frames, and then grows them. Growing writes to every page, which costs 16 MiB in an idle
-/// worker. The size must not be smaller than RabbitMQ's: the headers of a message must fit into one frame, and a
-/// foreign message with larger ones would close the consumer's connection (P1).
+/// The maximum size of an AMQP frame, fixed at RabbitMQ's default.
+///
+/// We do not let lapin negotiate the size, because lapin would then allocate four small ring buffers of 32 frames and
+/// grow them later. Growing touches every memory page, which costs 16 MiB in an idle worker.
+///
+/// The size must not be below RabbitMQ's. A message's headers must fit into one frame, so a message with larger headers
+/// from another program would close our consumer's connection (P1).
 const FRAME_BYTES_MAX: u32 = 128 * 1024;
 
 /// Formats a URI for display, without user and password, and without the vhost `/`. `None` if the URI is invalid.

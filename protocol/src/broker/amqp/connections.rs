@@ -25,7 +25,7 @@ pub(super) struct Connections {
     pub(super) consumers: TaskTracker,
     links_stop: CancellationToken,
     links: TaskTracker,
-    /// Stops the tasks of a broker that is dropped without `close`.
+    /// These guards stop the background tasks if the broker client is dropped without a call to `close`.
     _guards: [DropGuard; 2],
 }
 

@@ -18,7 +18,7 @@ use crate::topology::Queue;
 /// A consumer of one queue, and the task that fills its inbox.
 pub(super) struct AmqpConsumer {
     inbox: Arc<Inbox>,
-    /// Stops the task, also when the consumer is dropped.
+    /// Stops the background task when the consumer is cancelled or dropped.
     stop: DropGuard,
     task: JoinHandle<()>,
     /// Keeps the connections open for as long as there is a consumer.
@@ -76,7 +76,8 @@ async fn run(
 ) {
     match subscriber.unless_stopped(&stop, subscriber.subscribe()).await {
         Some(Ok(first)) => {
-            // If the receiver was dropped, `stop` is cancelled, and the consumer ends.
+            // Ignore a failed send. It means that the caller has stopped waiting, which also cancels `stop` and so ends
+            // the consumer.
             let _ = started.send(Ok(()));
             keep_consuming(&subscriber, first, &inbox, &stop).await;
         }

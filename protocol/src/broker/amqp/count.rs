@@ -11,13 +11,13 @@ use super::session::{NOT_FOUND, Session, reply_code};
 use crate::broker::BrokerError;
 use crate::topology::Queue;
 
-/// The response time below which a message count of zero is trusted. RabbitMQ waits 250 ms for a quorum queue's
-/// numbers, and then reports zeros (`rabbit_quorum_queue:stat`). A zero that arrives sooner than this limit is a real
-/// count. The limit is a little below 250 ms, because the two clocks differ.
+/// A message count of zero is trusted only if the broker responds within this time. If a quorum queue does not supply
+/// its counts within 250 ms, RabbitMQ reports zeros instead (`rabbit_quorum_queue:stat`). The limit is a little below
+/// 250 ms, because our clock and the broker's differ.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(200);
-/// How long to keep asking while the broker responds late with a count of zero. After this time the zero is accepted,
-/// because the broker might be far away, or the queue might have no leader. This is much longer than a leader election,
-/// which takes a second.
+/// How long to retry while the broker keeps responding slowly with a count of zero, which may be a timeout rather than
+/// the real count. After this time the zero is accepted, because the broker might be far away, or the queue might have
+/// no leader. This is much longer than a leader election, which takes a second.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The number of messages waiting in a queue, or 0 if the queue does not exist.
@@ -57,7 +57,7 @@ impl Answer {
 
 async fn ask(session: &Session, queue: ShortString) -> lapin::Result<Answer> {
     let request = session.on_own_channel(async |channel| {
-        // A request that involves no queue measures the round trip.
+        // Measure the network round trip by timing a request that involves no queue.
         let began = Instant::now();
         channel.basic_qos(1, BasicQosOptions::default()).await?;
         let asked = Instant::now();

@@ -13,9 +13,11 @@ use crate::broker::BrokerError;
 use crate::broker::error::declared_otherwise;
 use crate::topology::{Queue, QueueKind};
 
-/// The major version of RabbitMQ from which a quorum queue has a delivery limit of 20 unless it is declared with -1
-/// (none). Older versions have no limit by default, and 3.10 treats -1 as a limit: it loses a message at its first
-/// return (tried with 3.10.8). So we decide by the server's version and never by trying.
+/// The first major version of RabbitMQ in which quorum queues have a default delivery limit, of 20. From this version
+/// on, we turn the limit off by declaring it as -1.
+///
+/// We must check the server's version instead of simply trying -1. Older versions have no default limit, and 3.10
+/// accepts -1 but then drops a message the first time that it is requeued (tested with 3.10.8).
 const LIMITED_BY_DEFAULT_SINCE: u32 = 4;
 
 /// The queues that this process has declared. Every new connection declares them again, in case the broker has lost its
@@ -27,8 +29,8 @@ pub(super) struct Declared {
 }
 
 impl Declared {
-    /// Declares these queues. Declares all of them even if some exist with other settings, and returns one error that
-    /// names those.
+    /// Declares the queues. If some already exist with different settings, the rest are still declared, and a single
+    /// error lists the conflicting queues.
     pub(super) async fn declare(&self, session: &Session, queues: &[Queue]) -> Result<(), BrokerError> {
         let mut channel = session.channel().await.map_err(|error| lost(&error))?;
         let mut differ = Vec::new();
@@ -72,15 +74,16 @@ impl Declared {
     }
 }
 
-/// Declares a queue with the first of its possible types that the broker accepts. If it accepts none, returns the
-/// broker's error message about how the existing queue differs. The channel is open afterwards.
+/// Declares a queue, trying each suitable queue type (classic or quorum) until the broker accepts one. If the broker
+/// refuses every type, returns its message about how the existing queue differs. `channel` is open afterwards in both
+/// cases.
 async fn declare_one(session: &Session, channel: &mut Channel, queue: &Queue) -> Result<Option<String>, BrokerError> {
     let name = address::name(&queue.name)?;
     let exchange = address::name(&queue.exchange)?;
     let key = address::name(&queue.routing_key)?;
-    // The type is always explicit. Without it, RabbitMQ uses the virtual host's default, which may have changed since
-    // the queue was created. Where that was `quorum`, earlier versions of Longshore created a quorum queue for the
-    // heartbeats.
+    // Always specify the queue type. Otherwise RabbitMQ uses the virtual host's default type, which may have changed
+    // since the queue was created. The expiring heartbeat queue may have either type, because earlier versions of
+    // Longshore created it with that default, which can be `quorum`.
     let types: &[&str] = match queue.kind {
         QueueKind::Quorum { .. } => &["quorum"],
         QueueKind::Expiring { .. } => &["classic", "quorum"],
@@ -119,7 +122,8 @@ fn refusal(session: &Session, differ: &[&Queue], difference: &str) -> BrokerErro
     } else {
         (String::new(), "it")
     };
-    // Suggest checking the lease, which is the only queue setting that comes from the command line.
+    // If an expiring queue differs, suggest checking the workers' lease duration. The lease sets that queue's TTL, and
+    // is the only queue setting that comes from the command line.
     let is_lease = differ.iter().any(|queue| matches!(queue.kind, QueueKind::Expiring { .. }));
     let lease = if is_lease { "start the whole fleet with the same lease, or " } else { "" };
     let delete = session.account.delete(&names);
@@ -148,7 +152,8 @@ fn arguments(queue: &Queue, queue_type: &str, server_major: u32) -> FieldTable {
         }
     }
     if let Some(letters) = &queue.dead_letters {
-        // The default exchange routes to every queue by its name.
+        // Send dead letters through the default exchange (the empty name), which routes to any queue by the queue's
+        // name.
         arguments.insert("x-dead-letter-exchange".into(), text(""));
         arguments.insert("x-dead-letter-routing-key".into(), text(letters));
     }

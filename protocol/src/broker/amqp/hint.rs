@@ -18,8 +18,8 @@ impl Account {
     }
 
     /// Returns the command that grants the user all permissions that a fleet needs. `exchange` is any exchange of the
-    /// fleet. A queue with dead letters needs write access to the dead-letter exchange. That is the default exchange,
-    /// which permissions call `amq.default`.
+    /// fleet. The permissions include write access to the default exchange, `amq.default`, because the queues send
+    /// their dead letters through it.
     pub(super) fn permit(&self, exchange: &str) -> String {
         let prefix = exchange.rsplit_once('.').map_or(exchange, |(prefix, _)| prefix);
         // Use `[.]` rather than `\.`, because a JSON log would show two backslashes.

@@ -35,9 +35,9 @@ pub(super) struct Keeper {
 
 #[derive(Clone)]
 enum LinkState {
-    /// Not connected. That includes refused credentials, because a user, a vhost or an authentication service may be
-    /// added later. [`AmqpBroker::probe`](super::AmqpBroker::probe) tells an unreachable broker from refused
-    /// credentials.
+    /// The link is not connected, and keeps retrying. This state also covers refused credentials, because the missing
+    /// user, vhost or authentication service may be added later. [`AmqpBroker::probe`](super::AmqpBroker::probe) tells
+    /// an unreachable broker from refused credentials.
     Down,
     Up(Arc<Session>),
     Closed,
@@ -117,8 +117,8 @@ impl Keeper {
         let session = Arc::new(Session::open(&self.uri, &self.name, number).await?);
         let restored = tokio::select! {
             restored = self.declared.restore(&session) => restored,
-            // `keep_connected` does not watch this session yet. Without this branch, a missing response would block us
-            // for ever.
+            // Also stop waiting if the connection is lost. `keep_connected` is not monitoring this connection yet, so
+            // we could otherwise wait for a response forever.
             reason = session.until_lost() => Err(BrokerError::Lost { reason }),
         };
         match restored {

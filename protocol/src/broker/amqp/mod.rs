@@ -51,10 +51,12 @@ pub struct AmqpBroker {
 }
 
 impl AmqpBroker {
-    /// Returns at once and connects in the background. Retries for ever, also if the broker refuses the credentials.
+    /// Creates a client, which connects in the background. Retries for ever, also if the broker refuses the
+    /// credentials.
     ///
-    /// `uri` is `amqp://user:password@host:port/vhost` (`%2f` is the vhost `/`), or `amqps://`. An invalid one is
-    /// `Refused`. The broker shows `connection_name` in its list of connections. Must be called within a tokio runtime.
+    /// `uri` is `amqp://user:password@host:port/vhost` (`%2f` is the vhost `/`), or `amqps://`. An invalid URI fails
+    /// with `Refused`. The broker shows `connection_name` in its list of connections. Must be called within a tokio
+    /// runtime.
     pub fn new(uri: &str, connection_name: &str) -> Result<Self, BrokerError> {
         let uri = address::parse(uri)?;
         Ok(Self { connections: Arc::new(Connections::open(&uri, connection_name)) })
@@ -115,7 +117,8 @@ impl Broker for AmqpBroker {
     fn delete<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<(), BrokerError>> {
         async move {
             let name = address::name(&queue.name)?;
-            // Forget the queue first, so that our own consumers of the queue end and do not declare it again.
+            // Remove the queue from the set of declared queues before deleting it. Our own consumers of the queue then
+            // end instead of declaring it again.
             self.connections.declared.forget(&queue.name);
             loop {
                 let session = self.connections.consuming.session().await?;

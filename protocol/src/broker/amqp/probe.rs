@@ -1,8 +1,8 @@
 //! Reads the server's name and version from the first AMQP frame, before any credentials are sent.
 //!
-//! Lapin does not expose the server's name and version, and `declare` needs the version. Lapin also starts a thread per
-//! attempt, which lives as long as a server accepts the connection and does not answer. So lapin connects only after
-//! this probe has received a response.
+//! The probe has two purposes. First, `declare` needs the server's version, which lapin does not expose. Second, lapin
+//! starts a thread for each connection attempt, and that thread hangs if the server accepts the connection but never
+//! responds. So we let lapin connect only after the probe has received a response.
 
 use std::io;
 

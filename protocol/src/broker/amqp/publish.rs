@@ -1,4 +1,5 @@
-//! Publishes batches of messages and waits until they are confirmed and not returned (P2).
+//! Publishes batches of messages. A batch succeeds once the broker has confirmed every message and has returned none as
+//! unroutable (P2).
 
 use futures_util::future::{join_all, maybe_done};
 use futures_util::poll;
@@ -27,8 +28,9 @@ const TOGETHER: usize = 32;
 pub(super) struct Publisher {
     link: Link,
     permits: Semaphore,
-    /// Unused channels in confirm mode, with the number of their session. Each batch has a channel of its own: lapin
-    /// attaches a returned message to the channel's next confirm, which could belong to another batch.
+    /// A pool of idle channels in confirm mode, each with the sequence number of its connection. Concurrent batches
+    /// never share a channel, because lapin reports an unroutable message with the channel's next confirm, which could
+    /// belong to another batch.
     idle: Mutex<Vec<(u64, Channel)>>,
 }
 
@@ -99,7 +101,8 @@ impl<'a> Ready<'a> {
         let properties = BasicProperties::default()
             .with_delivery_mode(PERSISTENT)
             .with_content_type("application/json".into())
-            // Identifies the message if it is returned.
+            // Use the index in the batch as the message id, to identify the message if the broker returns it as
+            // unroutable.
             .with_message_id(address::name(&index.to_string())?)
             .with_headers(headers);
         Ok(Self {
@@ -132,8 +135,8 @@ async fn send(session: &Session, channel: &Channel, batch: &[Ready<'_>]) -> Resu
     for (index, confirm) in join_all(confirms).await.into_iter().enumerate() {
         let first = |so_far: Option<usize>, index: usize| Some(so_far.map_or(index, |so_far| so_far.min(index)));
         match confirm {
-            // When one confirm covers several messages, lapin attaches the returned ones in any order. So the message's
-            // own id identifies it.
+            // Identify an unroutable message by its message id, not by its position. When one confirm covers several
+            // messages, lapin reports the unroutable messages in any order.
             Ok(Confirmation::Ack(Some(message)) | Confirmation::Nack(Some(message))) => {
                 let which = message.properties.message_id().as_ref().and_then(|id| id.as_str().parse().ok());
                 returned = first(returned, which.unwrap_or(index));

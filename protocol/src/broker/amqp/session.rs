@@ -14,8 +14,8 @@ use crate::broker::BrokerError;
 
 /// The timeout for one attempt to connect, the handshake included. RabbitMQ's own handshake timeout is 10 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for closing a connection, a channel or a consumer. After the timeout, the broker finds out when the
-/// socket closes.
+/// The timeout for closing a connection, a channel or a consumer. If it expires, we stop waiting, and the broker
+/// notices the close only when the socket closes.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the connection's state is checked: lapin sends an event for most ways in which a connection can end, but
 /// not for all.
@@ -126,7 +126,7 @@ impl Session {
     }
 
     /// Handles the error of a request that can be retried. Returns the error if a retry is pointless, and pauses
-    /// otherwise. `exchange` is the one that the request was about.
+    /// otherwise. `exchange` is the exchange that the failed request used.
     pub(super) async fn pause_or_fail(&self, error: &lapin::Error, exchange: &str) -> Result<(), BrokerError> {
         match self.explain(error, exchange) {
             BrokerError::Lost { .. } => {
@@ -137,13 +137,14 @@ impl Session {
         }
     }
 
-    /// Waits briefly for the end of the connection. Only a channel may have been lost, so this also keeps a retry loop
-    /// from spinning.
+    /// Pauses before a retry, until the connection ends or a short time has passed. The pause keeps a retry loop from
+    /// spinning if only a channel was lost and the connection stays open.
     pub(super) async fn pause(&self) {
         let _ = tokio::time::timeout(PAUSE, self.ended.cancelled()).await;
     }
 
-    /// Converts lapin's error: `Refused`, with a hint, if a retry is pointless.
+    /// Converts lapin's error to a `BrokerError`. An error that a retry cannot fix becomes `Refused`, with a hint for
+    /// the operator.
     pub(super) fn explain(&self, error: &lapin::Error, exchange: &str) -> BrokerError {
         match reply_code(error) {
             Some(ACCESS_REFUSED) => BrokerError::Refused {

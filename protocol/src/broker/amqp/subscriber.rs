@@ -18,8 +18,8 @@ use super::subscription::Subscription;
 use crate::broker::BrokerError;
 use crate::topology::{Queue, QueueKind};
 
-/// How long one check for a queue's leader takes. An election takes a second. RabbitMQ itself gives up after 30 s and
-/// closes the connection, so a longer check would never end.
+/// How long one check waits for a quorum queue to have a leader. An election takes about a second. The time must be
+/// below 30 s, after which RabbitMQ itself gives up and closes the connection.
 const LEADER_CHECK_SECS: u32 = 16;
 /// How many checks in a row must find a queue without a leader before the queue is deleted. Together the checks take
 /// longer than RabbitMQ's own timeout.
@@ -31,8 +31,8 @@ pub(super) struct Subscriber {
     declared: Arc<Declared>,
     queue: Queue,
     prefetch: u16,
-    /// The channel of an unfinished request to consume. If the request is abandoned, this channel must be closed: else
-    /// lapin and the broker keep the new consumer, and everything that is delivered to it.
+    /// The channel of a `basic.consume` request that is still in flight. If we abandon the request, we must close this
+    /// channel. Otherwise the new consumer would stay registered, and would hold every message that is delivered to it.
     unfinished: Mutex<Option<Channel>>,
 }
 
@@ -59,14 +59,16 @@ impl Subscriber {
                 self.recreate_queue(&session).await;
                 continue;
             };
-            // The request has finished: the channel belongs to the subscription, or is closed.
+            // Stop tracking the channel, because the request has finished. The channel now belongs to the subscription,
+            // or is closed.
             *self.unfinished() = None;
             match consuming {
                 Ok((channel, deliveries)) => {
                     let queue = self.queue.name.as_str().into();
                     return Ok(Subscription { session, channel, deliveries, queue });
                 }
-                // RabbitMQ may have given up waiting for the queue's leader, so `checks` is not reset.
+                // Retry without resetting `checks`, the count of failed leader checks. The error may mean that RabbitMQ
+                // itself gave up waiting for the queue's leader.
                 Err(error) => session.pause_or_fail(&error, &self.queue.exchange).await?,
             }
         }
@@ -94,8 +96,9 @@ impl Subscriber {
         }
     }
 
-    /// Awaits `subscribing`. After `stop`, waits a little longer and then abandons it (`None`). Does not drop it at
-    /// once, because lapin would keep the consumer with its channel and its deliveries.
+    /// Awaits the `subscribing` future. If `stop` is cancelled, gives the future a little more time, and returns `None`
+    /// if it still has not finished. Dropping the future immediately would leak the consumer, its channel and its
+    /// deliveries inside lapin.
     pub(super) async fn unless_stopped<T>(
         &self,
         stop: &CancellationToken,
@@ -152,8 +155,9 @@ impl Subscriber {
         });
         if let Err(error) = deleting.await {
             tracing::warn!(queue = self.queue.name, %error, "cannot delete a queue without a leader");
-            // Another process may have deleted the queue, which ends the connections of its waiting consumers. If not,
-            // the next attempt notices.
+            // Pause and let the caller retry. Another process may have deleted the queue first, which closes the
+            // connections of the consumers waiting on it. If the queue still has no leader, the next attempt detects
+            // that.
             session.pause().await;
         }
         self.close_unfinished().await;

@@ -55,8 +55,8 @@ impl Subscription {
         }
     }
 
-    /// Waits for `cancel-ok` (P4), then requeues the deliveries that the caller has not taken, because `basic.cancel`
-    /// does not do that.
+    /// Cancels the consumer and waits for the broker's `cancel-ok` (P4). Then requeues the deliveries that the caller
+    /// has not taken, because `basic.cancel` does not requeue them.
     async fn cancel(&mut self, inbox: &Inbox) {
         let tag = self.deliveries.tag();
         if self.session.answer(self.channel.basic_cancel(tag, BasicCancelOptions::default())).await.is_err() {

@@ -18,8 +18,8 @@ use crate::topology::Queue;
 pub use queue::QUEUE_BYTES_MAX;
 use server::{ConsumerId, ROOM_TIMEOUT, Routing, Server, Taken};
 
-/// All queues of one process. A clone uses the same connection. [`another`](MemoryBroker::another) reaches the same
-/// queues over a connection of its own.
+/// A connection to the in-memory broker, which holds all queues of one process. Clones share the connection.
+/// [`another`](MemoryBroker::another) opens a separate connection to the same queues.
 #[derive(Clone, Debug)]
 pub struct MemoryBroker {
     connection: Arc<Connection>,
@@ -78,8 +78,8 @@ impl Broker for MemoryBroker {
             for (index, message) in messages.into_iter().enumerate() {
                 match server.publish(*number, message).await? {
                     Routing::Routed => {}
-                    // Keep publishing the rest of the batch. With RabbitMQ, it would already be in flight when this
-                    // message is returned.
+                    // This message is unroutable, but keep publishing the rest of the batch. That matches RabbitMQ,
+                    // where the later messages are already in flight when the broker returns an unroutable message.
                     Routing::Returned(address) => {
                         returned = returned.or(Some(PublishError::Returned { index, address }));
                     }

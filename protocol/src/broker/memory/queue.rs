@@ -70,7 +70,8 @@ impl QueueState {
         self.returned.pop_front().or_else(|| self.ready.pop_front())
     }
 
-    /// Returns a message to the queue. `Some` if it was returned too often and must be dead-lettered.
+    /// Puts a delivered message back into the queue. If the message has exceeded the delivery limit, returns it
+    /// instead, so that the caller can dead-letter it.
     pub(super) fn take_back(&mut self, mut entry: Entry) -> Option<Arc<Message>> {
         entry.returns += 1;
         if let QueueKind::Quorum { delivery_limit: Some(limit) } = self.declared.kind

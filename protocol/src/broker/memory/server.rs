@@ -45,7 +45,8 @@ struct ConsumerState {
     connection: u64,
     queue: String,
     prefetch: usize,
-    /// The number of the consumer's last delivery: the consumer that has waited longest is next.
+    /// The sequence number of the last delivery to this consumer. The next message goes to the consumer with the lowest
+    /// number, which has waited longest.
     served: u64,
     /// Unacked deliveries, in order. INVARIANT: at most `prefetch`.
     unacked: BTreeMap<u64, Entry>,
@@ -247,7 +248,8 @@ impl Server {
             .filter(|(_, consumer)| consumer.connection == connection)
             .map(|(id, _)| *id)
             .collect();
-        // Removes all consumers before it returns their messages, so that none is delivered to another of them.
+        // Remove all of the connection's consumers before requeueing their messages. Otherwise a requeued message could
+        // be delivered to a consumer that is about to be removed.
         let removed: Vec<ConsumerState> = ids.iter().filter_map(|id| state.consumers.remove(id)).collect();
         for consumer in removed {
             consumer.changed.notify_one();

@@ -1,4 +1,5 @@
-//! The layers of images, so that snapshots can move between Engines (P23), and the disk that they fill (P27).
+//! Exports and imports image layers, so that snapshots can move between Docker Engines (P23). Also measures how full an
+//! Engine's disk is (P27).
 
 mod digest;
 
@@ -14,10 +15,10 @@ pub use self::digest::Digest;
 use super::{EngineError, Image};
 
 /// Reads and loads images layer by layer, in constant memory. Every method's future is safe to cancel. `scratch` is a
-/// directory for temporary files, of which none stays behind.
+/// directory for temporary files, which are always deleted afterwards.
 pub trait Layers {
-    /// One reader for each layer of an image, lowest first. The caller compares what it reads with the diff id: the
-    /// files may have been damaged or removed.
+    /// Returns a reader for each layer of an image, lowest layer first. The caller must verify the data against the
+    /// layer's digest (diff id), because the layer's files may have been damaged or removed.
     fn read_layers(
         &self,
         image: &Layered,
@@ -25,9 +26,9 @@ pub trait Layers {
         scratch: &Path,
     ) -> impl Future<Output = Result<Vec<LayerReader>, EngineError>> + Send;
 
-    /// How many of these layers the Engine has, counted from the lowest. An Engine that cannot look up a layer by
-    /// itself looks only at the images that `hints` name. Fails with [`EngineError::LayerLost`] if the Engine knows a
-    /// layer but its files are missing.
+    /// How many of these layers the Engine has, counted from the lowest. If the Engine cannot look up individual
+    /// layers, only the layers of the images in `hints` are considered. Fails with [`EngineError::LayerLost`] if the
+    /// Engine knows a layer but its files are missing.
     fn layers_present(
         &self,
         layers: &[Digest],
@@ -35,8 +36,9 @@ pub trait Layers {
         route: Route,
     ) -> impl Future<Output = Result<Present, EngineError>> + Send;
 
-    /// Makes a snapshot of the layers that are present and those in `pieces`. It replaces one of the same name. If
-    /// `pieces` closes before [`LayerPiece::End`], this fails and makes no snapshot.
+    /// Creates a snapshot from the layers that the Engine already has, plus the missing layers that arrive through
+    /// `pieces`. An existing snapshot with the same name is replaced. If `pieces` closes before [`LayerPiece::End`],
+    /// this fails and makes no snapshot.
     fn load(
         &self,
         load: Load<'_>,
@@ -51,9 +53,9 @@ pub trait Layers {
 /// An image with its layers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layered {
-    /// The digest under which the Engine knows the image in the repository that was asked for.
+    /// The image's registry digest in the repository that the requested reference names, if the Engine knows one.
     pub digest: Option<String>,
-    /// The image's id and hash.
+    /// The image's id on this Engine, and its content hash, which is the same on every Engine.
     pub image: Image,
     /// The diff ids (digests of the uncompressed layers), lowest first.
     pub layers: Vec<Digest>,
@@ -61,24 +63,26 @@ pub struct Layered {
     pub config: Bytes,
 }
 
-/// A layer's uncompressed tar. Reading blocks on the disk, never on another task.
+/// A reader for a layer's uncompressed tar. A read may block on disk I/O, but never waits for another task.
 pub type LayerReader = Box<dyn Read + Send>;
 
 /// How layers are exported from an Engine and imported into it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// Use every shortcut that seems to work on this Engine.
+    /// Use the faster methods that this Engine appears to support, such as reading layers directly from its data
+    /// directory.
     Quick,
     /// Use only whole image archives, as the Engine's API documents them. This is the fallback for a retry.
     Slow,
 }
 
-/// The lowest layers of an image that an Engine has already.
+/// Describes which of an image's layers an Engine already has. They are always the lowest layers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Present {
     /// The number of layers.
     pub count: usize,
-    /// The image from which [`Layers::load`] copies these layers, if the Engine needs a whole archive.
+    /// A local image that contains these layers. If the Engine can load only complete image archives, [`Layers::load`]
+    /// copies the layers from that image.
     pub copy_from: Option<String>,
     /// Whether loading layers can damage a later pull on this Engine. Such a pull skips the loaded layers, and the
     /// pulled image then cannot be saved or pushed.
@@ -94,13 +98,13 @@ pub struct Load<'a> {
     pub config: &'a Bytes,
     /// The diff ids of all the snapshot's layers, as in [`Layered::layers`].
     pub layers: &'a [Digest],
-    /// What [`Layers::layers_present`] answered.
+    /// The layers that the Engine already has, as returned by [`Layers::layers_present`].
     pub present: &'a Present,
     /// A directory for temporary files.
     pub scratch: &'a Path,
 }
 
-/// A piece of the layers that an Engine lacks. They come lowest first.
+/// One message in the stream that delivers missing layers to an Engine. The lowest layer is sent first.
 #[derive(Clone, Debug)]
 pub enum LayerPiece {
     /// The next layer begins. Its uncompressed tar has this many bytes.
@@ -111,7 +115,7 @@ pub enum LayerPiece {
     End,
 }
 
-/// A snapshot's last use.
+/// A snapshot's name, and when it was last used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotInfo {
     /// The snapshot's name.
