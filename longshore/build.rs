@@ -1,14 +1,16 @@
-//! Finds the commit that is checked out, for `--version`. No other crate knows it, so a commit rebuilds only this one.
+//! Finds the current Git commit, which `--version` prints. Only this crate embeds the commit id, so a new commit does
+//! not rebuild the other crates.
 //!
-//! It reads git's files: the image's builder has no git, and git refuses a checkout of another user.
+//! This script reads the files in `.git` directly. Git is not installed where the Docker image is built, and git also
+//! refuses to read a checkout that another user owns.
 
 use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
-/// For sources without `.git`: the packager names the commit.
+/// The environment variable in which a packager can supply the commit id when building from sources without `.git`.
 const GIVEN: &str = "LONGSHORE_COMMIT";
 
-/// As many digits as `git log --oneline` begins with.
+/// The length of the abbreviated commit id, which is the default minimum of `git log --oneline`.
 const DIGITS: usize = 7;
 
 fn main() {
@@ -36,7 +38,8 @@ fn checked_out() -> Option<String> {
     let head = line(&watched(git.join("HEAD")))?;
     let Some(branch) = head.strip_prefix("ref: ") else { return Some(head) };
     let common = git.join(line(&git.join("commondir")).unwrap_or_default());
-    // Watch the whole directory, because a packed branch has no file until its next commit.
+    // Watch the whole `refs/heads` directory, because a branch that is stored in `packed-refs` has no file of its own
+    // until its next commit.
     watched(common.join("refs/heads"));
     line(&common.join(branch)).or_else(|| {
         let packed = read_to_string(watched(common.join("packed-refs"))).ok()?;

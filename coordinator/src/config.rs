@@ -25,10 +25,10 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use crate::error::CoordinatorError;
 use crate::shared_dir;
 
-/// The largest packed source directory or layer. Larger ones belong in a registry.
+/// The size limit for a packed source directory or a snapshot layer. Larger data belongs in a container registry.
 pub const BLOB_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
-/// With a tick a second, a lease is exact to the second (P8).
+/// The interval of the clock that expires the workers' leases. Leases are therefore accurate to one second (P8).
 const TICK: Duration = Duration::from_secs(1);
 
 /// How a coordinator is set up.
@@ -36,51 +36,54 @@ const TICK: Duration = Duration::from_secs(1);
 pub struct Config {
     /// Prefix of the fleet's queue names.
     pub prefix: String,
-    /// Where the journal is.
+    /// The database that holds the journal.
     pub state: StateLocation,
     /// Directory of blobs and log chunks.
     pub blob_dir: PathBuf,
     /// The S3 bucket that holds blobs and log chunks instead of `blob_dir`.
     pub bucket: Option<Bucket>,
-    /// What is deleted, and when. With `None`, nothing is deleted.
+    /// The rules for deleting old data. With `None`, nothing is deleted.
     pub retention: Option<Retention>,
-    /// Disk space that is set aside for the cleanup of a full disk. It needs a `retention`.
+    /// Disk space that is reserved so that the cleanup can still work when the disk is full. It requires `retention` to
+    /// be set.
     pub reserve: Option<Reserve>,
-    /// The machine's run history, if this store is part of it. All its runs then share blobs, cache records and pins,
-    /// and the API shows them all.
+    /// The history of all runs on this machine, if this coordinator's store is part of it. All runs in the history
+    /// share blobs, cache records and pins, and the API shows all of them.
     pub history: Option<History>,
-    /// The machine's cleanup, which replaces the fleet's cleanup if there is a `history`.
+    /// The cleanup that covers all runs on this machine. If `history` is set, it is used instead of the cleanup for a
+    /// fleet's coordinator.
     pub shared_cleanup: Option<SharedCleanup>,
     /// Largest blob that the API accepts.
     pub blob_bytes_max: u64,
     /// Address of the HTTP API. With `None`, the API is only called in process.
     pub listen: Option<SocketAddr>,
-    /// URL of this API for the fleet's other coordinators, with `http://` or `https://`. Standbys forward requests to
-    /// it that only the leader can serve. With `None`, nothing is forwarded.
+    /// The URL at which the fleet's other coordinators reach this API, including `http://` or `https://`. While this
+    /// coordinator is the leader, standbys forward requests to this URL. With `None`, nothing is forwarded.
     pub advertise: Option<String>,
     /// The TLS certificate. Without one, the API uses plain HTTP.
     pub tls: Option<Arc<Certificate>>,
-    /// P33: whether only workers with a pass get secrets and blobs, and only those of their own attempts.
+    /// Whether workers must prove their identity to get secrets and blobs. Each worker then gets only what its own
+    /// attempts need (P33).
     pub strict_workers: bool,
     /// Who may use the API.
     pub tokens: Tokens,
-    /// The limits on each tenant's open work.
+    /// The quotas on each tenant's unfinished runs.
     pub limits: TenantLimits,
     /// Whether the deliveries of webhooks are sent. If not, they stay in their queues.
     pub deliver_webhooks: bool,
-    /// Where the secrets of steps are.
+    /// The source from which steps get their secrets.
     pub secrets: SecretSource,
     /// The settings for sandboxes. With `None`, this coordinator serves no sandboxes.
     pub sandboxes: Option<SandboxConfig>,
     /// The settings for repositories. With `None`, this coordinator serves no repositories.
     pub repositories: Option<RepositoryConfig>,
-    /// Replaces Git and the Git host for every repository. Only the simulator has one.
+    /// A fake that replaces git and the Git host for every repository. Only the simulator sets this.
     pub upstream: Option<Arc<dyn Upstream>>,
-    /// Limits of the core.
+    /// The limits for the scheduling logic in the `core` crate.
     pub core: CoreConfig,
-    /// How often the lease clock ticks (P8).
+    /// The interval of the clock that expires the workers' leases (P8).
     pub tick: Duration,
-    /// What `/metrics` shows.
+    /// The Prometheus handle that renders the response for `/metrics`.
     pub metrics: Option<PrometheusHandle>,
 }
 
@@ -120,26 +123,26 @@ impl Config {
         Self { history: Some(history.clone()), ..Self::new(prefix, StateLocation::Sqlite(store), history.blobs()) }
     }
 
-    /// How long a silent worker keeps its lease. The workers' topology must have the same value.
+    /// How long a worker may be silent before it counts as lost. Workers must be configured with the same duration.
     pub fn lease(&self) -> Duration {
         self.tick * self.core.lease_ticks
     }
 }
 
-/// Where the journal is.
+/// The database in which a coordinator stores its journal.
 #[derive(Clone, Debug)]
 pub enum StateLocation {
     /// A SQLite file, which is created if it is missing.
     Sqlite(PathBuf),
-    /// A Postgres database. Its coordinators also share a directory for blobs and sealed logs.
+    /// A Postgres database. All coordinators that use it also share a directory for blobs and finished logs.
     Postgres(PostgresAddress),
     /// A store that is already open.
     Open(Arc<dyn Store>),
 }
 
 impl StateLocation {
-    /// Opens the store and migrates its tables. `blob_dir` or `bucket` is where blobs and sealed logs are. Returns the
-    /// id of its database too.
+    /// Opens the store and migrates its tables. Returns the store and the id of its database. Blobs and finished logs
+    /// are kept in `bucket` if it is given, and otherwise in `blob_dir`.
     pub(crate) async fn open(
         &self,
         blob_dir: &Path,

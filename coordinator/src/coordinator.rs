@@ -1,7 +1,7 @@
-//! The process: the API and the driver, started and stopped in one place.
+//! Starts and stops the parts of a coordinator process: the HTTP API and the driver.
 //!
-//! A coordinator is the leader or a standby. Both serve the API. The one that holds the epoch (P21) also runs the
-//! [driver](longshore_driver) for one term, until it loses the epoch or the process ends.
+//! A coordinator is the leader or a standby. Both serve the API. Only the leader (P21) also runs the
+//! [driver](longshore_driver), until it loses the leadership or the process ends.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -39,19 +39,22 @@ use tokio_util::sync::CancellationToken;
 use crate::config::Config;
 use crate::error::CoordinatorError;
 
-/// How often a standby tries to take the epoch: six times within the epoch's expiry time.
+/// How often a standby tries to become the leader. This gives six attempts in the time that a silent leader takes to
+/// lose its leadership.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How often the recorder's histograms are drained: without a scrape they keep every sample.
+/// How often the metrics recorder's buffered histogram samples are drained. If nobody scraped the metrics, the buffers
+/// would otherwise grow forever.
 const METRICS_UPKEEP: Duration = Duration::from_secs(5);
 
-/// A coordinator whose store is open. Its API answers; once it [runs](Self::run), it is the leader or a standby.
+/// A coordinator whose store is open, and whose API can already be called. It becomes the leader or a standby when
+/// [`run`](Self::run) is called.
 pub struct Coordinator {
     driver: Shared,
     service: Arc<Service>,
     repositories: Arc<Repositories>,
     forwarder: Option<Forwarder>,
-    /// Built once, because the router holds the open debug sessions.
+    /// The HTTP router. It is built only once, because it holds the state of the open debug sessions.
     router: OnceLock<Router>,
     metrics: Option<PrometheusHandle>,
     collector: Option<Arc<Collector>>,
@@ -62,16 +65,16 @@ pub struct Coordinator {
     leading: watch::Sender<bool>,
     listener: Option<TcpListener>,
     tls: Option<Arc<Certificate>>,
-    /// How the store names this process to others while it leads.
+    /// The name under which this process registers as the leader in the store, where other coordinators read it.
     holder: String,
     closing: CancellationToken,
 }
 
 impl Coordinator {
-    /// Binds the port and opens the store. The broker may still be away.
+    /// Binds the port and opens the store. The message broker does not have to be reachable yet.
     ///
-    /// This future and that of [`run`](Self::run) are boxed, so that this crate compiles their code, and not each
-    /// program.
+    /// This function and [`run`](Self::run) return boxed futures, so that their code is compiled once in this crate
+    /// instead of in every binary that calls them.
     pub fn open(config: Config, broker: Arc<dyn Broker>) -> BoxFuture<'static, Result<Self, CoordinatorError>> {
         Self::bind_and_open(config, broker).boxed()
     }
@@ -201,7 +204,8 @@ impl Coordinator {
         self.leading.subscribe()
     }
 
-    /// Serves the API as leader or standby until `shutdown`. Releases the epoch at the end.
+    /// Serves the API as the leader or a standby until `shutdown` is cancelled. Gives up the leadership before it
+    /// returns.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), CoordinatorError>> {
         self.serve_and_lead(shutdown).boxed()
     }
@@ -243,7 +247,8 @@ impl Coordinator {
         let mut failing = false;
         while !shutdown.is_cancelled() {
             let taken = self.driver.store.take_epoch(&self.holder).await;
-            // Only the first failure is an error in the log: on a full disk, repeating it would make things worse.
+            // Log only the first of consecutive failures as an error. If the cause is a full disk, repeated log
+            // messages would make it worse.
             let failed_before = std::mem::replace(&mut failing, taken.is_err());
             if failing {
                 self.disk.after_store_failed().await;
@@ -259,7 +264,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Leads for one term. `Ok` also if the epoch was lost: then this coordinator is a standby again.
+    /// Acts as the leader for one term. Losing the leadership is not an error: the function returns `Ok`, and this
+    /// coordinator becomes a standby again.
     async fn lead(&mut self, epoch: Epoch, shutdown: &CancellationToken) -> Result<(), CoordinatorError> {
         tracing::info!(%epoch, "leading");
         self.leading.send_replace(true);
@@ -279,7 +285,8 @@ impl Coordinator {
                 Ok(())
             }
             Err(TermError::Store(error)) => {
-                // Memory may be ahead of the store, so the next term starts from what the store has.
+                // After a store error, the state in memory may contain unsaved changes. Stop leading, so that the next
+                // leader reloads the state from the store.
                 tracing::error!(%error, %epoch, "no longer leading");
                 self.disk.after_store_failed().await;
                 shutdown.run_until_cancelled(tokio::time::sleep(RENEW)).await;
@@ -296,7 +303,7 @@ fn log_failure<T>(joined: Result<T, tokio::task::JoinError>) {
     }
 }
 
-/// Binds the configured port, if there is one. Only loopback may be open to requests without a token.
+/// Binds the configured port, if there is one. If no token is configured, only a loopback address is allowed.
 async fn bind(config: &Config) -> Result<Option<TcpListener>, CoordinatorError> {
     let Some(address) = config.listen else { return Ok(None) };
     if !address.ip().is_loopback() && config.tokens.is_empty() {

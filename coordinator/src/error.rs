@@ -9,7 +9,8 @@ use longshore_storage::store::StoreError;
 /// Why a coordinator cannot start or continue.
 #[derive(Debug, thiserror::Error)]
 pub enum CoordinatorError {
-    /// Anybody who reaches the port could run commands on the fleet.
+    /// The listen address is not loopback and no token is configured, so anybody who reaches the port could run
+    /// commands on the fleet.
     #[error(
         "refusing to listen on {address} without a token: anybody who reaches it could run commands on the fleet; \
          set a bearer token, or listen on a loopback address such as 127.0.0.1"
@@ -32,7 +33,7 @@ pub enum CoordinatorError {
     /// The blob directory cannot be used.
     #[error(transparent)]
     Blobs(#[from] BlobError),
-    /// The directory that belongs to a database cannot be used.
+    /// The directory for the database's blobs and logs cannot be used.
     #[error("cannot use the directory {dir}: {error}")]
     Directory {
         /// The directory.
@@ -40,7 +41,8 @@ pub enum CoordinatorError {
         /// The system's error.
         error: std::io::Error,
     },
-    /// Blobs and logs that other coordinators stored would be missing here.
+    /// The directory is not the one that this database's other coordinators share, so their blobs and logs would be
+    /// missing.
     #[error(
         "{dir} is not the directory that the coordinators of this database share, so blobs and sealed logs would be \
          missing after a takeover; mount the shared directory here and name it with --state (if it is lost for good, \

@@ -23,9 +23,10 @@ use longshore_storage::store::{Store, StoreError};
 pub struct PastRun {
     /// The pipeline as it was submitted.
     pub pipeline: Pipeline,
-    /// The highest start number that the run's worker used (P10).
+    /// The highest recorded value of the counter that the run's worker increments each time it starts (P10).
     pub last_start: u64,
-    /// The executions whose snapshots outlive the run (`snapshot: always`), with computed instances and rebuilds.
+    /// The step executions whose snapshots are kept after the run (`snapshot: always`). The set includes rebuilds, and
+    /// matrix instances that were created at run time.
     pub lasting: BTreeSet<ExecutionId>,
 }
 
@@ -40,7 +41,8 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
         Entry::Submitted { pipeline, .. } => Some(*pipeline),
         _ => None,
     });
-    // Starts after the run's last entry count too: a worker may have started without executing anything.
+    // Count every start of the worker, even after the run's last journal entry, because the worker may have started
+    // without executing anything.
     let starts = of_workers.into_iter().filter_map(|row| match row.entry {
         Entry::Joined { worker: joined, incarnation, .. } if joined == *worker => Some(incarnation.start),
         _ => None,
@@ -109,7 +111,8 @@ fn lasting_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
     lasting
 }
 
-/// The read-only API over the store that has a run: `show` and `logs` without a driver.
+/// Builds a read-only API for the store that contains `run`. It lets `longshore show` and `longshore logs` work without
+/// a running coordinator.
 pub fn reader(history: &History, run: RunId) -> Result<longshore_http::Router, StoreError> {
     let file = history.store_file(run);
     let blobs = history.blobs_of(run);

@@ -1,5 +1,5 @@
-//! Coordinators of one database also share a directory, for blobs and sealed logs. If each had its own, these files
-//! would be missing after a takeover.
+//! Checks that all coordinators of one database share the same directory for blobs and finished logs. With separate
+//! directories, those files would be missing after a failover.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -26,7 +26,8 @@ pub(crate) async fn check(store: &PostgresStore, dir: &Path, bucket: Option<&Buc
     Err(CoordinatorError::OtherDirectory { dir: dir.to_owned() })
 }
 
-/// Reads the directory's marker, or creates it: a random text, which the database stores as well.
+/// Reads the directory's marker file, and creates it if it is missing. The file contains a random id, which the
+/// database also stores in order to recognise the directory.
 async fn marker(dir: &Path) -> std::io::Result<String> {
     tokio::fs::create_dir_all(dir).await?;
     let file = dir.join(SHARED_BY);
@@ -34,8 +35,8 @@ async fn marker(dir: &Path) -> std::io::Result<String> {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         found => return found,
     }
-    // Write the marker under a temporary name, then link it: a crash leaves no half-written marker, and of two
-    // processes one wins.
+    // Write the marker file under a temporary name, and then hard-link it into place. A crash then cannot leave a
+    // half-written marker, and if two processes race, only one creates the marker.
     let new = Uuid::from_u64_pair(random(), random()).to_string();
     let draft = dir.join(format!("{SHARED_BY}.{new}"));
     let mut open = OpenOptions::new().write(true).create_new(true).open(&draft).await?;

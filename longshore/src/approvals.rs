@@ -1,4 +1,4 @@
-//! What a command does when steps of the run that it follows wait for an approval.
+//! Handles steps that are waiting for approval while the CLI is following their run.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ use crate::render::screen;
 pub(crate) struct Asking(BTreeMap<StepName, String>);
 
 impl Asking {
-    /// Finds the waiting steps. Each appears in only one event, since nothing else changes about a step while it waits.
+    /// Finds the steps that are waiting for approval according to `events`. No step is reported twice, because a step
+    /// causes no further events while it is waiting.
     pub(crate) fn among<'a>(events: impl IntoIterator<Item = &'a RunEvent>) -> Self {
         let steps = events.into_iter().flat_map(|event| match event {
             RunEvent::View { view } => &view.steps[..],
@@ -34,15 +35,16 @@ impl Asking {
         }
     }
 
-    /// Approves the steps that `--approve` names, and cancels the other waiting steps. Nobody could approve them later,
-    /// because no other process can reach a run inside this process.
+    /// Approves the steps that `--approve` names, and cancels the other waiting steps. The run executes inside this
+    /// process, so no other command could approve those steps later.
     pub(crate) async fn answer(mut self, here: &Embedded, run: RunId) -> Result<(), Failure> {
         for typed in here.approved() {
             let before = self.0.len();
             self.0.retain(|step, _| !select_names(typed, [step.as_str()].into_iter())[0]);
             if self.0.len() < before {
                 match here.client().approve_steps(run, typed).await {
-                    // An earlier request has already decided these steps, or they were cancelled.
+                    // Ignore a conflict. It means that an earlier request has already approved or cancelled these
+                    // steps.
                     Ok(_) | Err(ClientError::Refused { status: StatusCode::CONFLICT, .. }) => {}
                     Err(error) => return Err(error.into()),
                 }

@@ -9,11 +9,11 @@ use longshore_pipeline::{Checkout, Git, has_triggers};
 use longshore_protocol::BlobHash;
 use longshore_wire::repositories::PIPELINES_DIR;
 
-/// A directory of this machine.
+/// The local directory to which a pipeline's paths are relative.
 #[derive(Debug)]
 pub(crate) struct Local {
     directory: Directory,
-    /// Whether the pipeline has the key `on`, which makes it a repository's pipeline.
+    /// Whether the pipeline file has an `on` section, which means that it is meant to be started by repository events.
     is_of_repository: bool,
 }
 
@@ -26,7 +26,8 @@ impl Checkout for Local {
                 said => format!("git says `{said}`"),
             });
         }
-        // Not `--short`, which writes `heads/main` if a tag has the same name.
+        // Do not use `--short`, because it prints `heads/main` instead of `main` if a tag has the same name as the
+        // branch.
         let branch = first_line(&self.run_git(&["symbolic-ref", "--quiet", "HEAD"])?.stdout);
         let tags = self.run_git(&[
             "for-each-ref",
@@ -89,8 +90,8 @@ impl Local {
 
     fn run_git(&self, args: &[&str]) -> Result<Output, String> {
         let mut git = Command::new("git");
-        // Git sets these variables in a hook, where they would select the hook's repository regardless of the
-        // directory.
+        // Remove `GIT_DIR` and `GIT_WORK_TREE`. If Longshore is called from a Git hook, these variables would select
+        // the hook's repository regardless of the directory.
         git.arg("-C").arg(self.directory.path()).args(args).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE");
         git.stdin(Stdio::null()).output().map_err(|error| format!("`git` cannot be started: {error}"))
     }

@@ -1,4 +1,4 @@
-//! Why a command fails, what to do about it, and the exit code.
+//! The errors of CLI commands, each with a message, an optional hint and an exit code.
 
 use std::io::{self, Write};
 
@@ -77,7 +77,7 @@ impl Failure {
         }
     }
 
-    /// Prints the failure on stderr; with `json` also as an object on stdout.
+    /// Prints the failure on stderr. If `json` is set, also prints it as a JSON object on stdout.
     pub(crate) fn print(self, json: bool) {
         if let Some(object) = self.to_json().filter(|_| json) {
             // Ignore write errors: if the reader of stdout is gone, nobody needs the message.
@@ -98,7 +98,7 @@ impl Failure {
 
     fn to_json(&self) -> Option<serde_json::Value> {
         let exit_code = self.exit_code();
-        // The hint's key has been `mend` since the first release.
+        // The hint goes into the JSON field `mend`. That name is kept for compatibility with the first release.
         let object = |kind: &str, message: &Message| {
             let Message { text, hint } = message;
             json!({ "type": "error", "kind": kind, "message": text, "mend": hint, "exit_code": exit_code })

@@ -25,11 +25,11 @@ use crate::signals::Interrupts;
 /// How often the live display is redrawn. It shows times in tenths of a second.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Where a run runs.
+/// Where the run that is being followed is executed.
 pub(crate) enum Host<'a> {
-    /// In this process: Ctrl-C cancels the run.
+    /// The run executes in this process, and Ctrl-C cancels it.
     Here(&'a mut Embedded),
-    /// On a fleet: Ctrl-C leaves the run alone.
+    /// The run executes on a fleet, and continues after Ctrl-C.
     Fleet(&'a Client),
 }
 
@@ -73,7 +73,8 @@ pub(crate) async fn follow(
             }
             _ = ticks.tick(), if printer.needs_ticks() => printer.print(Vec::new()),
         };
-        // The reader of stdout is gone, or a disk is full. A fleet's run goes on; an embedded run is cancelled.
+        // Printing fails if stdout was closed or its disk is full. A run on a fleet then continues, but a run in this
+        // process is cancelled.
         if let Err(failure) = printed {
             match host {
                 Host::Fleet(_) => return Err(failure),
@@ -144,7 +145,7 @@ impl Host<'_> {
             }
             (Self::Here(embedded), 2) => {
                 screen::note("longshore: killing the steps that still run");
-                // A second cancel ends the clean-up steps too.
+                // Cancel the run a second time, which also cancels its cleanup steps.
                 embedded.client().cancel(run).await?;
                 embedded.kill_cancelled_steps();
                 Ok(None)

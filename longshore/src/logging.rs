@@ -1,4 +1,4 @@
-//! The log on stderr.
+//! Sets up Longshore's own diagnostic logging to stderr.
 
 use std::io::{IsTerminal, stderr};
 
@@ -8,12 +8,13 @@ use crate::cli::{Command, LogFormat};
 use crate::failure::Failure;
 use crate::render::screen::LogWriter;
 
-/// Logs what `LONGSHORE_LOG` selects: `debug`, `longshore_worker=debug,info`, …. Daemons log more by default.
+/// Sets up logging with the filter in `LONGSHORE_LOG`, such as `debug` or `longshore_worker=debug,info`. By default,
+/// daemons log more than other commands.
 pub(crate) fn init(command: &Command) -> Result<(), Failure> {
     let (default, format) = match command {
         Command::Coordinator(args) => ("info", args.fleet.log_format),
         Command::Worker(args) => ("info", args.fleet.log_format),
-        // sqlx warns about slow statements, which do not concern a user who is running a pipeline.
+        // Silence sqlx's warnings about slow statements, which are irrelevant to a user who is running a pipeline.
         _ => ("warn,sqlx=error", LogFormat::Text),
     };
     let directives = std::env::var("LONGSHORE_LOG").unwrap_or_default();

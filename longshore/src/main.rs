@@ -60,7 +60,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::infra(format!("cannot start threads: {error}")))?;
     let done = runtime.block_on(commands::run(cli));
-    // Does not wait for what cannot be cancelled, such as a read of stdin.
+    // Shut down without waiting for blocking tasks, because some of them cannot be cancelled, such as a read of stdin.
     runtime.shutdown_background();
     done
 }

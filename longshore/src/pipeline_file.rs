@@ -23,7 +23,8 @@ use crate::state_dir::StateDir;
 /// as many bytes. A file that reaches this size is too large in any encoding.
 const READ_BYTES_MAX: u64 = 2 * FILE_BYTES_MAX as u64 + 4;
 
-/// Packs of this size are reported, because they take about a second and users want to know why.
+/// The user is told about source archives of at least this size. Packing one takes about a second, and users want to
+/// know the reason for the delay.
 const LARGE_PACK_BYTES: u64 = 100_000_000;
 
 /// How many file names are listed in a message about files that were not packed.
@@ -100,8 +101,9 @@ pub(crate) fn text_of(path: &Path) -> Result<String, Failure> {
     Ok(text)
 }
 
-/// Packs the sources, build contexts and rows of a pipeline, which are relative to `dir`. Submits nothing.
-/// `destination` names the blob store that gets them: what was packed for it before is not packed again.
+/// Packs a pipeline's sources, build contexts and data rows, without submitting the pipeline. Their paths are relative
+/// to `dir`. `destination` identifies the blob store to which they will be uploaded. Files that were already packed for
+/// that store are not packed again.
 pub(crate) async fn prepare(mut pipeline: Pipeline, dir: &Path, destination: &str) -> Result<Prepared, Failure> {
     let base = Directory::own(dir.to_owned());
     let indexes = StateDir::source_indexes().map(|dir| Indexes::new(dir, destination));
@@ -138,7 +140,8 @@ impl Prepared {
         Ok(self.pipeline)
     }
 
-    /// Whether the coordinator still has the earlier packs, and its workers can apply the changes to them.
+    /// Whether the sources can be uploaded incrementally. The coordinator must still have the previously uploaded
+    /// archives, and its workers must support applying deltas to them.
     async fn can_reuse_packs(&self, client: &Client) -> Result<bool, Failure> {
         for blob in self.sources.reused() {
             if !client.has_blob(&blob).await? {
@@ -149,7 +152,8 @@ impl Prepared {
     }
 }
 
-/// Says on stderr if a pack is large (perhaps somebody forgot to exclude a build directory), and what was left out.
+/// Reports on stderr which files were left out of a source archive. Also warns if the archive is large, because the
+/// user may have forgotten to exclude a build directory.
 fn report(path: &Path, packed: &Packed) {
     let Packed { hash, entries, special, vanished, .. } = packed;
     tracing::info!(path = %path.display(), %hash, bytes = packed.bytes, entries, "packed a source");

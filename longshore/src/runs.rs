@@ -16,14 +16,15 @@ use crate::state_dir::{StateDir, unusable};
 /// On a fleet, a prefix of an id is compared with this many of the newest runs.
 const SEARCHED_MAX: u32 = 1_000;
 
-/// Where runs are.
+/// Where a command looks for runs: on a coordinator, or in this machine's state directory.
 pub(crate) enum Runs {
     /// On a running coordinator, which may belong to `longshore up`.
     OnFleet(Client),
     OnThisMachine(StateDir),
 }
 
-/// The coordinator that the command line or the environment names, else that of `longshore up`.
+/// Returns a client for the coordinator that the command line or the environment names. If they name none, uses the
+/// coordinator of a running `longshore up`.
 pub(crate) fn fleet(remote: &Remote) -> Result<Client, Failure> {
     fleet_if_any(remote)?.ok_or_else(|| {
         Failure::input("no coordinator is named")
@@ -69,7 +70,8 @@ pub(crate) async fn find(remote: &Remote, name: &str) -> Result<(Runs, RunId), F
     Ok((runs, run))
 }
 
-/// Like [`find`], for a command that needs a running coordinator. `last` must be the run that `show last` shows.
+/// Like [`find`], but fails unless the run belongs to a running coordinator. Local runs are still searched, so that
+/// `last` means the same run as in `longshore show last`.
 pub(crate) async fn find_on_fleet(remote: &Remote, name: &str) -> Result<(Client, RunId), Failure> {
     let client = fleet(remote)?;
     match find(remote, name).await? {
@@ -80,7 +82,7 @@ pub(crate) async fn find_on_fleet(remote: &Remote, name: &str) -> Result<(Client
 }
 
 impl Runs {
-    /// The fleet's runs if a coordinator is named, else those of this machine.
+    /// Uses a fleet's runs if the user has named a coordinator, and otherwise the runs on this machine.
     pub(crate) fn open(remote: &Remote) -> Result<Self, Failure> {
         match named(remote) {
             Some(address) => connect(address, remote).map(Self::OnFleet),
@@ -104,7 +106,7 @@ impl Runs {
         };
         let Listing { mut runs, unreadable, .. } = listing(state, u32::MAX).await?;
         if let Some(address) = state.history().up_address() {
-            // The coordinator lists only the runs of the token's tenant.
+            // Ask `longshore up` which of its runs this token may see, and leave out the runs of other tenants.
             let seen = connect(&address, remote)?.runs(SEARCHED_MAX).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "the runs of `longshore up` are left out");
                 Vec::new()

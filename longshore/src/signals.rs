@@ -4,7 +4,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
 
-/// SIGINT, SIGTERM and SIGHUP: all ask the process to end.
+/// Listens for SIGINT, SIGTERM and SIGHUP, and treats each of them as a request to stop.
 #[derive(Debug)]
 pub(crate) struct Interrupts {
     interrupt: Signal,
@@ -34,7 +34,7 @@ impl Interrupts {
         self.received += 1;
     }
 
-    /// How many signals [`next`](Self::next) has returned for.
+    /// The number of signals that [`next`](Self::next) has received so far.
     pub(crate) fn received(&self) -> u32 {
         self.received
     }

@@ -47,8 +47,8 @@ pub(crate) async fn get(
     hash: Named,
     options: Result<Query<Options>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    // Check the worker's credential (its pass) before the hash: workers request an invalid hash to test whether they
-    // are authorized.
+    // Authenticate the worker before validating the hash. A worker tests its credentials by requesting an invalid hash,
+    // so an authentication error must take precedence.
     let pass = service.require_pass(worker_pass(&headers)).await?;
     let Path(hash) = hash?;
     if let Some(pass) = pass {
@@ -66,7 +66,8 @@ pub(crate) async fn download(service: &Service, blob: &BlobHash, media_type: &st
     Ok(answer(media_type, bytes, Body::from_stream(pieces)))
 }
 
-/// Checks whether a blob exists. The client will then skip its upload, so the blob's retention is renewed (P27).
+/// Checks whether a blob exists. If it does, its deletion is postponed, because the client will rely on the stored copy
+/// and skip the upload (P27).
 pub(crate) async fn head(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,
@@ -126,8 +127,8 @@ pub(crate) async fn post_layer(
     let pass = service.require_pass(worker_pass(&headers)).await?;
     let hash = service.receive(None, None, BlobKind::Layer, body_limit::incoming(body)).await?;
     if pass.is_none() {
-        // Give the layer to the caller's tenant. Older workers verify their upload with a plain HEAD request, which
-        // finds only the tenant's blobs.
+        // Grant the caller's tenant access to the layer. Older workers verify their upload with a plain HEAD request,
+        // which finds only the tenant's blobs.
         service.give_blob(&caller.grant.tenant, &hash).await?;
     }
     Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/blobs/{hash}"))]).into_response())

@@ -21,7 +21,8 @@ pub(crate) async fn snapshots(
     Ok(Json(service.snapshots(&caller).await?))
 }
 
-/// Unknown parameters are rejected, so that a misspelt `dry_run` deletes nothing.
+/// The query parameters of a garbage collection. Unknown parameters are rejected, so that a request with a misspelt
+/// `dry_run` deletes nothing.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Options {
@@ -33,7 +34,8 @@ pub(crate) struct Options {
     _tenant: Option<String>,
 }
 
-/// Runs the cleanup now. This needs no admin, because the coordinator would do the same by itself within minutes.
+/// Runs the garbage collection now. The caller need not be an admin, because the coordinator would collect the same
+/// garbage by itself within minutes.
 pub(crate) async fn gc(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

@@ -1,5 +1,5 @@
-//! Changes of a run as server-sent events. An event's id is the number of its change, so that a client continues
-//! exactly after it with `Last-Event-ID`.
+//! Streams the changes of a run as server-sent events. Each event's id is the sequence number of its change, so a
+//! client can resume exactly where it stopped by sending `Last-Event-ID`.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -21,7 +21,7 @@ use longshore_storage::store::runs::Changed;
 use longshore_storage::store::{Store, StoreError};
 use longshore_wire::runs::RunEvent;
 
-/// The id of the last event that the client has, if it has one.
+/// Parses the optional `Last-Event-ID` header, which names the last event that the client received.
 pub(crate) fn last_event_id<T: std::str::FromStr>(headers: &HeaderMap) -> Result<Option<T>, ApiError> {
     let Some(value) = headers.get("last-event-id") else { return Ok(None) };
     let parsed = value.to_str().ok().and_then(|text| text.parse().ok());
@@ -41,7 +41,8 @@ pub(crate) async fn follow(
     let Path(run) = run?;
     let found = service.run_of(&caller, run).await?;
     if found.summary.interrupted && !found.is_own {
-        // The run will never change again. Fail now, because a client reconnects when a stream closes without `end`.
+        // The process that executed this run has died, so the run will not change again. Return an error instead of a
+        // stream, because a client keeps reconnecting to a stream that closes without an `end` event.
         return Err(ServiceError::OtherProcess(run).into());
     }
     let detached = found.summary.detached;
@@ -74,9 +75,10 @@ struct Follower {
     store: Arc<dyn Store>,
     run: RunId,
     wake: Option<Wake>,
-    /// Whether the run is detached, according to its latest summary.
+    /// Whether the run has ended while one of its commands is still running for other runs that will reuse the result.
+    /// The value comes from the run's latest summary.
     detached: bool,
-    /// The last change that was read.
+    /// The sequence number of the last change that was read.
     seen: u64,
     next: VecDeque<(u64, RunEvent)>,
     over: bool,

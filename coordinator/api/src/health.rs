@@ -36,7 +36,8 @@ pub(crate) async fn metrics(
     State(metrics): State<Option<PrometheusHandle>>,
 ) -> Result<Response, ApiError> {
     let metrics = metrics.ok_or(ServiceError::NotFound("page: this process records no metrics"))?;
-    // This gauge is set here and not by the driver's writer, because a standby has no writer.
+    // Update this gauge when the metrics are scraped. The driver's writer task cannot update it, because that task does
+    // not run on a standby coordinator.
     let connected = service.live.as_ref().is_some_and(|live| (live.broker_connected)());
     metrics::gauge!("longshore_broker_connected").set(u8::from(connected));
     // Put the format's version into the content type, where Prometheus looks for it.

@@ -1,4 +1,4 @@
-//! Issues the passes with which workers prove their identity (P33).
+//! Issues passes, which are the credentials with which workers prove their identity (P33).
 
 use std::sync::Arc;
 

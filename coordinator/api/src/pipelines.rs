@@ -19,8 +19,8 @@ use longshore_wire::runs::SubmittedRun;
 
 use crate::submit::{answer, idempotency_key};
 
-/// The body limit. It is twice the limit for a pipeline file plus two bytes, because a file in UTF-16 is twice as large
-/// and starts with a byte order mark.
+/// The size limit for the request body. A pipeline file in UTF-16 is twice as large as in UTF-8, and starts with a
+/// two-byte byte order mark.
 pub(crate) const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
 
 /// Plans and submits a pipeline file. Responds with the same statuses as [`submit`](crate::submit::submit).
@@ -39,8 +39,8 @@ pub(crate) async fn submit(
     let lists = Lists { parameter: all("parameter"), label: all("label") };
     let unreadable = |error| ServiceError::BadRequest(format!("the file cannot be read: {error}; {SAVE_AS_UTF8}"));
     let text = decode(body?.into()).map_err(unreadable)?;
-    // The run id is taken out of the hashed options, because a retry with the same `Idempotency-Key` may use another
-    // id.
+    // Remove the run id from the options, which are later hashed to recognise a repeated request. A retry with the same
+    // `Idempotency-Key` is allowed to have a different run id.
     let ticket = Ticket::of(caller, options.run.take(), idempotency_key(&headers))?;
     let (is_new, summary) = service.submit_file(ticket, PipelineFile { text, options, lists }, &warnings).await?;
     Ok(answer(is_new, summary, &warnings))

@@ -90,7 +90,8 @@ fn of_runs() -> Vec<Route> {
             .query::<Lists>()
             .takes_at_most(BYTES, pipelines::BODY_BYTES_MAX),
         submit("/v1/runs", "submitRun", "Submit a resolved pipeline, as `longshore plan --format json` prints it"),
-        // Each version of this route accepts newer pipeline features, which older coordinators must not ignore (P28).
+        // The submit route has several versions, each for newer pipeline features. An older coordinator lacks the newer
+        // routes, so it rejects such a pipeline instead of ignoring the features (P28).
         submit(
             "/v2/runs",
             "submitRunV2",

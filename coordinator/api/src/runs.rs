@@ -24,7 +24,7 @@ pub(crate) async fn list(
     Ok(Json(RunList { warnings: warnings.all(), ..service.runs(&caller, wanted?.0).await? }))
 }
 
-/// A run with its steps.
+/// Responds with a run and its steps.
 pub(crate) async fn show(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

@@ -1,5 +1,5 @@
-//! Rewrites the JSON schemas of our types into simple forms that client generators understand. The results accept the
-//! same values, except that they do not require a log line to have exactly one of `text` and `base64`.
+//! Simplifies the JSON schemas of our types, so that client generators understand them. The simplified schemas accept
+//! the same values, with one exception: they do not require a log line to have exactly one of `text` and `base64`.
 
 use serde_json::{Map, Value, json};
 
@@ -76,7 +76,7 @@ fn variant_name(choice: &Value) -> String {
     capitalized(tag.or_else(|| Some(fields.next()?.0)).unwrap_or_default())
 }
 
-/// Moves an object, and those in its fields, to the named schemas.
+/// Moves an inline object schema into `all`, the map of named schemas. Objects nested in its fields are moved too.
 fn name_object(schema: &mut Value, name: &str, all: &mut Schemas) {
     let Some(Value::Object(fields)) = schema.get_mut("properties") else { return };
     for field in fields.values_mut() {

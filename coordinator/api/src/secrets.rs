@@ -28,8 +28,8 @@ pub(crate) struct Limits {
     repository: Option<String>,
 }
 
-/// Sets a secret to the request's body. With `LIMITED`, the query replaces the secret's limits; otherwise they are
-/// kept.
+/// Stores the request's body as the value of a secret. If `LIMITED` is set, the query parameters replace the rules for
+/// which runs get the secret. Otherwise the secret keeps its current rules.
 pub(crate) async fn set<const LIMITED: bool>(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

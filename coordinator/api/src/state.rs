@@ -1,4 +1,4 @@
-//! What the handlers of the API can extract.
+//! The shared state from which the API's axum handlers extract their dependencies.
 
 use std::sync::Arc;
 

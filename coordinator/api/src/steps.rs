@@ -1,4 +1,5 @@
-//! Single steps of a run: get, cancel and approve them, explain why one is in its state, download its summary.
+//! The routes for individual steps of a run. They get, cancel and approve a step, explain its state, and download its
+//! summary.
 
 use std::sync::Arc;
 
@@ -17,8 +18,8 @@ use longshore_service::runs::steps::{step_definition, step_of};
 use longshore_service::{Service, ServiceError};
 use longshore_wire::runs::{StepDefinition, StepList};
 
-/// Starts cancelling steps and responds with 202. A claimed attempt ends when its worker confirms (P11). Settled steps
-/// are unchanged.
+/// Starts cancelling steps and responds with 202. If a worker has already taken a step, the step ends only when that
+/// worker confirms the cancellation (P11). Finished steps are not changed.
 pub(crate) async fn cancel(
     State(service): State<Arc<Service>>,
     Extension(caller): Extension<Caller>,

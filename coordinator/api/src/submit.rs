@@ -1,4 +1,4 @@
-//! Submits a pipeline that the client has planned.
+//! Submits a pipeline that the client has already parsed and expanded into steps.
 
 use std::sync::Arc;
 

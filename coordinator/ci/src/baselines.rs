@@ -13,18 +13,19 @@ use crate::problem::Problem;
 use crate::rules::evidence::passed_steps;
 use crate::watcher::Watcher;
 
-/// The number of runs that one search reads. It is larger than `KEPT`, because reruns of older commits can be listed
-/// before the run of the newest event.
+/// How many runs are read in one search for earlier runs to compare with. This is more than the `KEPT` runs that are
+/// used, because reruns of older commits can be listed before the run of the newest commit.
 const LISTED: u32 = 10;
 
-/// The number of runs that one search keeps. Each run costs a diff. Keeping too few is safe: at worst, a step runs that
-/// could have been skipped.
+/// How many earlier runs from one search are compared with the new commit. Each comparison costs a `git diff`.
+/// Comparing too few is safe: at worst, a step runs that could have been skipped.
 const KEPT: usize = 2;
 
 impl Watcher<'_> {
-    /// Collects the earlier runs to compare a commit with. The latest runs of the trigger's own ref come first, then
-    /// those of its merge base and of its base branch. Runs of other pull requests come last, for a file that runs on
-    /// no branch. The run of an untrusted pull request never counts for other refs.
+    /// Collects the earlier runs with which a `paths` filter compares a commit. The latest runs of the event's own ref
+    /// come first, followed by runs of the merge base and of the base branch. Runs of other pull requests come last.
+    /// They help when the pipeline file does not run on any branch. The run of an untrusted pull request is never used
+    /// for other refs.
     pub(crate) async fn baselines(&self, trigger: &Trigger, file: &str) -> Result<Vec<Baseline>, Problem> {
         let mut runs = self.runs_of_ref(trigger, file).await?;
         let base = trigger.pull.as_ref().map_or(&self.overview.default_branch, |pull| &pull.base);
@@ -89,8 +90,8 @@ impl Watcher<'_> {
     /// Returns which steps passed in `run`, and which paths differ between its commit and the commit `new`. Returns
     /// `None` if the run or its commit is gone.
     async fn baseline(&self, run: &RunSummary, new: &str) -> Result<Option<Baseline>, Problem> {
-        // Ignore runs from before storage format 12, whose order is 0. Their steps could pass with the sources of
-        // another commit.
+        // Ignore a run whose order number is 0, which means that it predates storage format 12. Such a run is
+        // unreliable, because its steps could have passed with the sources of another commit.
         let Some(commit) = run.labels.get(COMMIT).filter(|_| labels::order_of(run) > 0) else { return Ok(None) };
         let Some(changed) = self.upstream.changed(&format!("{commit}..{new}")).await? else { return Ok(None) };
         let Some(Entry::Submitted { pipeline, .. }) = self.service.store.first_entry(run.run).await? else {

@@ -1,5 +1,5 @@
-//! Loads and saves the [claims](crate::rules::claims) to a commit's status. A claim is the result of one branch or pull
-//! request at that commit.
+//! Loads and saves the results that different branches and pull requests have reported for the same commit status. The
+//! code calls these results [claims](crate::rules::claims).
 
 use std::collections::BTreeMap;
 
@@ -14,17 +14,19 @@ use crate::problem::Problem;
 use crate::reporter::Reporter;
 use crate::rules::claims::Claims;
 
-/// How long a commit's claims are kept after its last status.
+/// How long the results of the individual refs at a commit are stored after the commit's status was last reported.
 const KEEP_MS: Millis = 90 * 24 * 60 * 60 * 1000;
 
-/// The maximum number of runs that are read to reconstruct the claims to a commit's statuses.
+/// The maximum number of a commit's runs that are read to find out what each branch or pull request has reported. This
+/// is needed for runs from before storage format 12, which did not store that information separately.
 const RUNS_MAX: u32 = 100;
 
 impl Reporter<'_> {
-    /// Combines a status with those of other refs at the same commit, and returns the status to show. Save `changes`
-    /// once the Git host has accepted the result.
+    /// Combines `status` with the statuses that other refs have reported for the same commit, and returns the status to
+    /// show. The caller must save `changes` once the Git host has accepted the returned status.
     pub(crate) async fn combine(&self, status: &Status, changes: &mut DocumentChanges) -> Result<Status, Problem> {
-        // Send a status without an origin unchanged. Such a status was queued before storage format 12.
+        // A status that was queued before storage format 12 does not name its ref. It cannot be combined with the
+        // statuses of other refs, so send it unchanged.
         if status.origin.reference.is_empty() {
             return Ok(status.clone());
         }
@@ -46,7 +48,8 @@ impl Reporter<'_> {
         Ok(shown)
     }
 
-    /// If `status` is for a whole pipeline file, returns the statuses that its steps [inherit](Claims::inherit).
+    /// If `status` is for a whole pipeline file, returns replacements for the outdated commit statuses of that file's
+    /// steps. See [`Claims::inherit`].
     pub(crate) async fn inherited_by_steps(&self, status: &Status) -> Result<Vec<Status>, Problem> {
         if status.step.is_some() {
             return Ok(Vec::new());
@@ -58,7 +61,8 @@ impl Reporter<'_> {
         Ok(all.values().filter_map(|claims| claims.inherit(status)).collect())
     }
 
-    /// Reconstructs the claims of runs from before storage format 12, which stored none. The keys are status names.
+    /// Reads a commit's runs from before storage format 12 to work out which statuses each ref has reported. Those runs
+    /// did not store this information separately. The map's keys are status names.
     async fn claims_of_earlier_release(&self, commit: &str) -> Result<BTreeMap<String, Claims>, Problem> {
         let filter = RunFilter::labelled([(COMMIT, commit), (REPOSITORY, self.repository.label())]);
         let runs = self.service.store.list_runs(&filter, RUNS_MAX).await?;

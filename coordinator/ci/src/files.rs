@@ -23,7 +23,8 @@ impl File {
         format!("{PIPELINES_DIR}/{}", self.name)
     }
 
-    /// The `paths` of the file's `on`, if the event changes none of them.
+    /// Returns the `paths` filter in the file's `on` section if none of the event's changed files match it. Otherwise
+    /// returns `None`.
     pub(crate) fn untouched_paths(&self, event: &Event) -> Option<&Patterns> {
         self.triggers.as_ref().ok()?.as_ref()?.untouched_paths(event)
     }

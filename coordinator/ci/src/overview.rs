@@ -1,6 +1,6 @@
-//! Maintains the overview of the default branch's pipeline files, and fires their schedules. A schedule's next time is
-//! saved together with its trigger, so it fires exactly once. All times that were missed while there was no leader
-//! result in a single trigger.
+//! Maintains an overview of the pipeline files on the default branch, and fires their schedules. A schedule's next due
+//! time is saved in the same transaction as the event that it fires, so each due time fires exactly once. If several
+//! due times pass while no coordinator is the leader, they cause a single event.
 
 use longshore_core::journal::Millis;
 use longshore_documents::repositories::Overviews;

@@ -1,5 +1,5 @@
-//! Plans a trigger's pipeline files in a checkout of its commit, and submits their runs. A run's permissions come from
-//! its trigger, never from its pipeline file.
+//! Turns an event's pipeline files into steps, using a checkout of the event's commit, and submits their runs. A run's
+//! permissions come from the event, never from the pipeline file.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ use crate::watcher::Watcher;
 /// The maximum number of steps with their own commit status. Each such status is sent to the Git host twice.
 const STEP_STATUSES_MAX: usize = 100;
 
-/// The checkout for an event's previous pipeline file. The next file reuses it if its `checkout` settings are equal.
+/// A checkout that was made for one of an event's pipeline files. The next file reuses the checkout if it has the same
+/// `checkout` settings.
 struct Checkout {
     submodules: bool,
     history: bool,
@@ -97,8 +98,9 @@ impl Watcher<'_> {
                 Ok(planned)
             })
             .await?;
-        // Only a pull request can skip the whole file here. A push that the file's `paths` exclude gets this far only
-        // if the file's last run did not pass, or tested different content under those paths.
+        // Apply the pipeline file's `paths` filter only to pull requests. Pushes were filtered earlier. A push that
+        // reaches this point must run even if it misses the filter, because the file's last run did not pass or tested
+        // different content.
         let excluded_by = on.untouched_paths(event).filter(|_| trigger.pull.is_some()).cloned();
         let changed = event.changed.clone().filter(|_| excluded_by.is_some() || !planned.paths.is_empty());
         let baselines = if changed.is_some() { self.baselines(trigger, &file.name).await? } else { Vec::new() };
@@ -127,7 +129,8 @@ impl Watcher<'_> {
         Ok(FileResult::Submitted { warnings: planned.warnings })
     }
 
-    /// Runs `work` on a blocking thread, within the coordinator's limit of concurrent plans.
+    /// Runs `work` on a blocking thread, after waiting for the semaphore that limits how many pipeline files are
+    /// planned at once.
     async fn while_planning<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let permit = Arc::clone(&self.service.planning).acquire_owned().await;
         blocking(move || {
@@ -148,8 +151,8 @@ impl Watcher<'_> {
         Ok(archive.map_err(GitError::from)?.refusing(unfetched.clone()))
     }
 
-    /// Scopes concurrency groups and caches. Two repositories with the same file then cannot cancel each other's runs,
-    /// and a pull request from a fork can delay only its own runs.
+    /// Puts the pipeline's concurrency groups and caches into a separate namespace. Two repositories with the same file
+    /// then cannot cancel each other's runs, and a pull request from a fork can delay only its own runs.
     async fn keep_apart(&self, pipeline: &mut Pipeline, trigger: &Trigger) -> Result<(), ServiceError> {
         check_unscoped(pipeline).map_err(ServiceError::InvalidPipeline)?;
         let repository = &self.repository.id;
@@ -181,7 +184,8 @@ impl Watcher<'_> {
     }
 }
 
-/// Turns a failure that the commit caused into a result for its author. Other failures stay errors, and are retried.
+/// If the commit's content caused the failure, converts the failure into a result that is shown to the commit's author.
+/// Any other failure is returned as an error, and will be retried.
 fn for_author(problem: Problem, file: &File) -> Result<FileResult, Problem> {
     match problem {
         Problem::Own(ServiceError::InvalidFile(lines)) => Ok(FileResult::Broken(lines)),

@@ -1,4 +1,5 @@
-//! Decides when a repository is polled next. A webhook makes polls rare only while its deliveries arrive.
+//! Decides when a repository is polled next. A repository with a webhook is polled less often, but only as long as the
+//! webhook is known to work.
 //!
 //! ```text
 //!   untested ── a delivery ──▶ working ◀── a delivery ── silent
@@ -18,11 +19,12 @@ use tokio::time::Instant;
 
 use crate::upstream::Upstream;
 
-/// How long after a push its webhook delivery counts as missing. A poll can see a push before the delivery arrives,
-/// which takes a few seconds.
+/// How long to wait for a webhook delivery after a poll has found a push, before the delivery counts as missing. A
+/// delivery takes a few seconds, so a poll can see the push first.
 const DELIVERY_DELAY_MAX: Duration = Duration::from_secs(14);
 
-/// How often the operator's note about a webhook that delivers nothing is renewed. A note is shown for only a day.
+/// How often the operator's warning about a broken webhook is renewed. Without renewal, the warning would disappear
+/// after a day.
 const NOTE_AGAIN: Duration = Duration::from_hours(1);
 
 pub(crate) struct Polling<'a> {
@@ -49,8 +51,8 @@ impl<'a> Polling<'a> {
         })
     }
 
-    /// Records whether a fetch found a push. Tags are ignored, because GitHub sends no delivery for a push of many
-    /// tags.
+    /// Compares the fetched refs with the previous fetch, to detect a push for which a webhook delivery is expected.
+    /// Tags are ignored, because GitHub sends no delivery for a push of many tags.
     pub(crate) fn fetched(&self, now: &Refs) {
         let Some(before) = self.last_fetched.lock().replace(now.clone()) else { return };
         if now.iter().any(|(name, object)| name.starts_with("refs/heads/") && before.get(name) != Some(object)) {
@@ -58,7 +60,7 @@ impl<'a> Polling<'a> {
         }
     }
 
-    /// Records that the webhook works. Call this after the fetch that deliveries have caused.
+    /// Records that the webhook works. Call this after fetching the repository in response to webhook deliveries.
     pub(crate) async fn webhook_delivered(&mut self) -> Result<(), ServiceError> {
         *self.undelivered_since.get_mut() = None;
         let mut changes = HookStates::put(&self.repository.id, &HookState::Working, None);
@@ -73,7 +75,7 @@ impl<'a> Polling<'a> {
         Ok(())
     }
 
-    /// Returns the time of the next poll, and leaves a note for the operator if the webhook has missed a push. Call
+    /// Returns the time of the next poll, and stores a warning for the operator if the webhook has missed a push. Call
     /// this after each poll.
     pub(crate) async fn next_poll(&mut self, upstream: &dyn Upstream) -> Result<Instant, ServiceError> {
         let mut poll_ms = self.repository.poll_ms;
@@ -84,8 +86,9 @@ impl<'a> Polling<'a> {
             if is_silent && self.noted_at.is_none_or(|at| at.elapsed() > NOTE_AGAIN) {
                 self.note_silence(url).await?;
             }
-            // An untested webhook shortens only the default interval. An interval that the operator chose applies until
-            // the webhook appears to have missed a push.
+            // Poll more often until the webhook has made its first delivery, but only if the repository uses the
+            // default interval. An interval that the operator chose is shortened only when the webhook appears to have
+            // missed a push.
             let is_untested = self.hook == HookState::Untested && poll_ms == POLL_BESIDE_WEBHOOK_MS;
             if is_silent || is_untested || undelivered.is_some() {
                 poll_ms = poll_ms.min(POLL_MS);

@@ -48,10 +48,11 @@ impl From<StoreError> for Problem {
     }
 }
 
-/// Tracks the backoff for one kind of work, and keeps a note for the operator while that work is failing.
+/// Tracks the backoff for one kind of work, and shows a warning to the operator while that work is failing.
 pub(crate) struct Retries {
     topic: Topic,
-    /// The message of the stored note, which is empty if there is no note. `None` if the stored state is unknown.
+    /// The text of the warning that is currently stored for the operator. It is empty if there is no warning, and
+    /// `None` if we do not know what is stored.
     noted: Option<String>,
     wait: Duration,
     /// When to retry. `None` unless the last attempt failed.
@@ -68,7 +69,8 @@ impl Retries {
         self.next.is_some_and(|next| Instant::now() + WAIT_MAX < next)
     }
 
-    /// Records the result of an attempt: schedules the retry, and sets or deletes the note.
+    /// Records the result of an attempt. After a failure, schedules a retry and stores a warning for the operator.
+    /// After a success, deletes the warning.
     pub(crate) async fn after(&mut self, tried: Result<(), Problem>, service: &Service, repository: &Repository) {
         let wait = match &tried {
             Ok(()) => None,

@@ -1,4 +1,4 @@
-//! Creates a trigger for each pull request that has a new commit or a new base branch.
+//! Queues a CI event (a trigger) for each pull request that has a new commit or a new base branch.
 
 use longshore_documents::repositories::{Tip, WaitingTriggers};
 use longshore_pipeline::{EventName, label_value};
@@ -71,7 +71,8 @@ impl Watcher<'_> {
     }
 
     async fn judge(&self, pull: &PullRequest) -> Result<Pull, Problem> {
-        // Fetch even for a fork, because the mirror may not have the base branch yet.
+        // Fetch the repository's branches even if the pull request comes from a fork, because the mirror may not have
+        // the base branch yet.
         let refs = self.fetch().await?;
         let is_on_own_branch = match refs.get(&format!("refs/heads/{}", pull.head.branch)) {
             Some(tip) if pull.is_within_repository() => self.upstream.leads_to(&pull.head.commit, tip).await?,
@@ -89,7 +90,7 @@ impl Watcher<'_> {
         }))
     }
 
-    /// Withdraws a pull request's events that are waiting for approval, after it was updated or closed. They never run.
+    /// Withdraws the unapproved events of a pull request that was updated or closed, so that those events never run.
     async fn withdraw_waiting(&mut self, name: &str, changes: &mut DocumentChanges) -> Result<(), Problem> {
         let Some(tip) = self.tips.get(name) else { return Ok(()) };
         let prefix = WaitingTriggers::prefix(&self.repository.id, &tip.object);

@@ -1,5 +1,5 @@
-//! Creates a trigger for each branch or tag that has moved. The ref's tip (its last known position) is updated in the
-//! same transaction, so each move creates exactly one trigger.
+//! Queues a CI event (a trigger) for each branch or tag that has moved. The ref's stored position is updated in the
+//! same transaction, so each move creates exactly one event.
 
 use longshore_documents::repositories::{Tip, note_changes};
 use longshore_pipeline::EventName;
@@ -34,8 +34,8 @@ impl Watcher<'_> {
         }
     }
 
-    /// Moves a ref's stored position to the commit that a webhook has `delivered`, or else to the ref's current
-    /// position. `changes` are saved in the same transaction.
+    /// Handles a branch or tag that may have moved. Its stored position advances to `delivered`, the commit that a
+    /// webhook reported, or otherwise to the ref's current commit. `changes` are saved in the same transaction.
     pub(crate) async fn follow_ref(
         &mut self,
         name: &str,
@@ -46,7 +46,8 @@ impl Watcher<'_> {
         let id = &self.repository.id;
         let tip = self.tips.get(name);
         let Some(newest) = refs.get(name) else { return self.set_tips(Vec::new(), changes).await };
-        // Use the delivered id only for branches. For a tag, the id can be that of the tag object or of its commit.
+        // Use the object id from the webhook only for branches. For a tag, that id is ambiguous: it can identify either
+        // the tag object or the tagged commit.
         let delivered = match delivered.filter(|commit| commit != newest && name.starts_with("refs/heads/")) {
             Some(commit) => Some(self.locate(commit, tip, newest).await?),
             None => None,

@@ -30,14 +30,14 @@ const FAILED_COMMITS_MAX: usize = 10;
 /// A GitHub check quotes the logs of at most this many failed steps. Further failures usually have the same cause.
 const FAILURES_MAX: usize = 3;
 
-/// How often, and at which interval, the reporter checks whether a failed step's log is complete.
+/// How many times, and at which interval, the reporter checks whether a failed step's log is complete.
 const LOG_LOOKS: u32 = 50;
 const LOG_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The size at which the reporter stops reading step summaries. It is more than a GitHub check can show.
 const SUMMARIES_BYTES_MAX: usize = 64 * 1024;
 
-/// An idle outbox is still checked this often.
+/// The queue of unsent statuses is checked at this interval even if nothing signals a new status.
 const LOOK_AGAIN: Duration = Duration::from_mins(5);
 
 pub(crate) struct Reporter<'a> {
@@ -85,8 +85,8 @@ impl<'a> Reporter<'a> {
                     Err(problem) => return Err(problem),
                 }
             }
-            // If everything was sent, read from the start again. An event's status may have been queued meanwhile, and
-            // must be sent before the status of its run.
+            // If no status has failed, read the queue from its start again. A status for an event may have been
+            // inserted there in the meantime, and it must be sent before the status of the run that the event started.
             after = if failed.is_empty() { String::new() } else { end };
         }
     }
@@ -109,8 +109,8 @@ impl<'a> Reporter<'a> {
                 let message = format!("the forge no longer has commit {commit}, which gets no status");
                 changes.extend(note_changes(Topic::Gone, repository, Some(&message)));
             }
-            // Leave a note and do not retry a rejected status. For example, GitHub rejects more than 1,000 statuses
-            // with the same name on one commit.
+            // If the Git host rejects a status, warn the operator and do not retry. For example, GitHub rejects more
+            // than 1,000 statuses with the same name on one commit.
             Err(UpstreamError::Forge(error @ ForgeError::Rejected(_))) => {
                 let message = format!("commit {commit} did not get its status `{}`: {error}", status.context);
                 changes.extend(note_changes(Topic::Refused, repository, Some(&message)));

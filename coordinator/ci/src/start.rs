@@ -1,4 +1,4 @@
-//! Takes triggers from their queue, and starts a run for each pipeline file whose `on` matches.
+//! Takes CI events (triggers) from their queue, and starts a run for each pipeline file whose `on` matches.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::rules::event::{self, Conclusion, Decision, Facts};
 use crate::watcher::Watcher;
 
 impl Watcher<'_> {
-    /// Adds the change that queues a new trigger (an event) behind all earlier triggers.
+    /// Gives a new event the next order number, and adds the write that queues the event to `changes`.
     pub(crate) fn enqueue(&mut self, trigger: Trigger, changes: &mut DocumentChanges) {
         save_trigger(&Trigger { order: self.next_order(changes), ..trigger }, &self.repository.id, changes);
     }
@@ -59,7 +59,8 @@ impl Watcher<'_> {
         Ok(self.service.save(changes).await?)
     }
 
-    /// Gathers the facts of an event, and does what the rules decide.
+    /// Collects information about an event's commit, asks the `rules` module what to do with the event, and carries out
+    /// the decision.
     async fn work_on(&mut self, trigger: &mut Trigger, changes: &mut DocumentChanges) -> Result<Conclusion, Problem> {
         if trigger.commit.is_empty() && !self.resolve(trigger).await? {
             return Ok(Conclusion::Dismissed("there is no such branch or tag".to_owned()));
@@ -120,8 +121,8 @@ impl Watcher<'_> {
         for (n, status) in statuses.into_iter().enumerate().filter(|_| self.repository.forge != ForgeKind::Git) {
             changes.extend(status.queue_for_event(id, order, n, wall_ms()));
         }
-        // If the pull request already has a newer commit, do not offer this trigger for approval, because nothing would
-        // ever withdraw it.
+        // An event that the policy refused can normally be approved later. Do not offer that if the pull request
+        // already has a newer commit, because nothing would ever remove the outdated event from the approval list.
         trigger.refused &= self.tips.get(&trigger.reference).is_some_and(|tip| tip.object == trigger.commit);
         save_trigger(&trigger, id, changes);
     }

@@ -1,4 +1,5 @@
-//! Keeps a watcher and a reporter running for each connected repository while this coordinator leads.
+//! Runs two tasks for each connected repository while this coordinator is the leader: a watcher, which starts runs, and
+//! a reporter, which sends commit statuses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ struct RepositoryTasks<'a> {
     served: BTreeMap<String, Served>,
 }
 
-/// A repository's task, and the record with which the task was started.
+/// The task that serves a repository, and the repository's stored settings at the time when the task started.
 struct Served {
     stored: StoredRepository,
     task: JoinHandle<Option<()>>,
@@ -110,7 +111,8 @@ async fn serve(
     let service = &*repositories.service;
     let repository = &stored.repository;
     let served = async {
-        // Writes that an earlier task requested may still be pending. An empty write waits until they are saved.
+        // The repository's previous task may have left writes in the queue. Save an empty set of changes, which returns
+        // only after those writes are saved.
         service.save([].into()).await?;
         if let Some(upstream) = upstream {
             return watch_and_report(service, repository, &*upstream).await;

@@ -104,8 +104,8 @@ impl<'a> Watcher<'a> {
                 let done = ForgeDeliveries::delete(&id);
                 match hint {
                     Hint::Ref { name, after } => self.follow_ref(&name, after, &refs, done).await?,
-                    // Drop the delivery if its pull request fails, so that it cannot delay pushes. The poll below
-                    // retries the pull request.
+                    // If the pull request cannot be processed, drop its webhook delivery, so that the delivery does not
+                    // hold up later pushes. The poll below retries the pull request.
                     Hint::Pull(number) if self.follow_pull(number, done.clone()).await.is_err() => {
                         self.compare_at = Instant::now();
                         self.service.save(done).await?;

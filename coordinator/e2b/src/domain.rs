@@ -1,5 +1,5 @@
-//! The domain under which a client finds the ports of sandboxes. An SDK that is given no domain uses E2B's own domain,
-//! and sends its requests and tokens there.
+//! Chooses the DNS domain under which a client reaches the ports of sandboxes. Responses must always name a domain,
+//! because an SDK would otherwise send its requests and tokens to E2B's own domain.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -34,7 +34,8 @@ impl FromRequestParts<Arc<Sandboxes>> for Domain {
 #[derive(Clone)]
 pub(crate) struct Prefix(pub(crate) &'static str);
 
-/// The domain for a client that reaches the coordinator through its own loopback.
+/// Returns the sandbox domain for a client that connected to `localhost` or the loopback address. Returns `None` for
+/// any other `host`.
 fn local(host: &str) -> Option<String> {
     let authority: Authority = host.parse().ok()?;
     let address = authority.host().trim_matches(['[', ']']).parse::<IpAddr>();

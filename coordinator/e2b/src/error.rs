@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 pub(crate) struct Refusal {
     status: StatusCode,
     message: String,
-    /// Whether the sandbox is unknown, paused or ended. Requests into such a sandbox get 502, as from a proxy.
+    /// Whether the sandbox is unknown, paused or ended. A request for such a sandbox's processes, files or ports gets
+    /// the status 502, as if a proxy could not reach the sandbox.
     is_absent: bool,
 }
 
@@ -38,7 +39,8 @@ impl Refusal {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("Longshore does not serve {method} {path}"))
     }
 
-    /// Adapts the status for a request to a sandbox's processes, files or ports.
+    /// Changes the status to 502 if the sandbox is unknown, paused or ended. Use this for requests to a sandbox's
+    /// processes, files or ports.
     pub(crate) fn inside(self) -> Self {
         if self.is_absent { Self { status: StatusCode::BAD_GATEWAY, ..self } } else { self }
     }

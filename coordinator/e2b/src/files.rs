@@ -42,7 +42,8 @@ struct Options {
     signature_expiration: Option<i64>,
 }
 
-/// Finds the sandbox whose token has signed a URL. Most signed URLs do not name their sandbox.
+/// Finds the sandbox for a signed URL by checking which sandbox's access token produces the signature. Most signed URLs
+/// do not contain a sandbox id.
 pub(crate) async fn signed(
     sandboxes: &Sandboxes,
     address: Option<Address>,
@@ -56,7 +57,8 @@ pub(crate) async fn signed(
     let user = username.unwrap_or_default();
     let operation = if method == Method::GET { "read" } else { "write" };
     let until = signature_expiration.map(|until| format!(":{until}")).unwrap_or_default();
-    // Hash the path and the user only once, because unauthenticated clients can send long values.
+    // Hash the path and the user once, and reuse the hasher's state for each candidate sandbox. An unauthenticated
+    // client could send very long values.
     let common = Sha256::new_with_prefix(format!("{path}:{operation}:{user}:"));
     let given = blake3::hash(signature.as_bytes());
     let has_signed = |sandbox: &Arc<Sandbox>| {

@@ -1,4 +1,4 @@
-//! The service `filesystem.Filesystem`.
+//! Implements E2B's RPC service `filesystem.Filesystem`.
 
 use std::collections::BTreeMap;
 

@@ -27,12 +27,13 @@ struct Gateway {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Target {
-    /// E2B's API, under this path prefix.
+    /// A request to E2B's API. The value is the path prefix under which the API was called.
     Api(&'static str),
-    /// A sandbox's processes, files or ports, under this path prefix. Without an address, the request identifies its
-    /// sandbox by headers or by a signature.
+    /// A request to a sandbox's processes, files or ports, with its path prefix and the sandbox's address. If the
+    /// address is `None`, the request identifies its sandbox by headers or by a signature.
     Inside(&'static str, Option<Address>),
-    /// The link (the connection that carries calls to sandboxes) of the worker with this id.
+    /// A request from the worker with this id to open the connection through which the coordinator calls that worker's
+    /// sandboxes.
     Link(String),
 }
 
@@ -71,7 +72,8 @@ fn target(host: &str, path: &str, domain: Option<&str>) -> Option<Target> {
 async fn serve(gateway: &Gateway, target: Target, request: Request) -> Result<Response, Refusal> {
     let sandboxes = &gateway.sandboxes;
     let (mut parts, body) = request.into_parts();
-    // Authenticate before forwarding. Otherwise the leader would count a wrong key against the standby's address.
+    // Authenticate before forwarding to the leader. Otherwise the leader would attribute wrong API keys to this
+    // standby's IP address, and rate-limit the standby.
     match target {
         Target::Api(prefix) if parts.uri.path()[prefix.len()..].starts_with("/uploads/") => {}
         Target::Api(prefix) => {

@@ -1,4 +1,5 @@
-//! Answers a repeated `POST` that has an `Idempotency-Key` with the stored answer of its first success.
+//! Handles the `Idempotency-Key` header. A repeated `POST` gets the stored response of the first successful request
+//! with the same key.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

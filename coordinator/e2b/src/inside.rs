@@ -6,7 +6,8 @@ use axum::http::HeaderMap;
 use longshore_sandboxes::{Sandbox, Sandboxes};
 use longshore_supervisor::calls::Place;
 
-/// The port of E2B's own daemon. Clients use this port for every request that is not for a server of their own.
+/// The port of `envd`, the daemon that E2B runs in each sandbox. Clients address all requests to this port, except
+/// requests to servers that they have started in the sandbox.
 pub(crate) const OWN_PORT: u16 = 49983;
 
 pub(crate) const TOKEN_HEADER: &str = "x-access-token";

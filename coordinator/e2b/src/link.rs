@@ -18,13 +18,13 @@ use longshore_wire::tokens::Scope;
 
 use crate::error::Refusal;
 
-/// Checks who may open a worker's link (P33), because the link receives all calls to that worker's sandboxes. With
-/// `--strict-workers`, only the worker itself may open it.
+/// Checks that the caller may open the connection through which the coordinator sends all calls to a worker's sandboxes
+/// (P33). With `--strict-workers`, only that worker itself may open the connection.
 pub(crate) async fn check(service: &Service, request: &Parts, worker: &str) -> Result<(), Refusal> {
     let caller = identify(service, request).await?;
     caller.require(Scope::Worker)?;
-    // Refuse a token with the `submit` scope, unless it is an admin's. Tokens from `--tokens` have both the `worker`
-    // and the `submit` scope, but belong to tenants.
+    // Refuse a token with the `submit` scope, unless it is an admin's. This keeps out the tenants' tokens from
+    // `--tokens`, which have the `worker` scope as well as `submit`.
     if caller.grant.allows(Scope::Submit) && !caller.grant.allows(Scope::Admin) {
         let reason = "a tenant's token serves no sandboxes; give workers one of `token add --scopes worker`";
         return Err(Refusal::new(StatusCode::FORBIDDEN, reason));

@@ -62,7 +62,8 @@ impl Network {
     }
 }
 
-/// Refuses unknown fields of a request that have a value, including fields that future SDKs add.
+/// Rejects a request if any of its unknown fields is set to a non-empty value. This includes fields that future SDKs
+/// add.
 pub(crate) fn refuse_others(prefix: &str, others: &BTreeMap<String, Value>) -> Result<(), Refusal> {
     others.iter().try_for_each(|(name, value)| refuse_if_set(&format!("{prefix}{name}"), value))
 }

@@ -1,4 +1,4 @@
-//! The service `process.Process`.
+//! Implements E2B's RPC service `process.Process`.
 
 use std::collections::BTreeMap;
 

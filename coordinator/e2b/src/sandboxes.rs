@@ -28,7 +28,8 @@ use crate::{parse, timestamp};
 /// The version of E2B's daemon `envd` that Longshore reports. Clients enable features based on this version.
 const ENVD_VERSION: &str = "0.6.4";
 
-/// The maximum number of items in a page, and of forks in one request.
+/// The maximum number of items on one page of a list. It also limits how many copies of a sandbox one fork request
+/// creates.
 const COUNT_MAX: usize = 100;
 
 /// The metadata entry that marks a sandbox whose last pause kept only its files.
@@ -37,7 +38,7 @@ const LOST_PROCESSES: (&str, &str) = ("longshore.processes", "lost");
 pub(crate) type SandboxesState = State<Arc<Sandboxes>>;
 pub(crate) type By = Extension<Caller>;
 
-/// The body of the requests for a timeout, a pause and a fork.
+/// The request body for setting a sandbox's timeout, pausing a sandbox or forking a sandbox.
 #[derive(Deserialize)]
 struct Options {
     timeout: Option<u32>,
@@ -283,7 +284,7 @@ pub(crate) async fn metrics(
     Ok(Json(pairs.filter(|(_, sample)| wanted.contains(&(sample.at_ms / 1000))).map(metric).collect()))
 }
 
-/// A sandbox of the caller that has not ended.
+/// Looks up one of the caller's sandboxes. Fails if the sandbox has ended.
 pub(crate) async fn existing(sandboxes: &Sandboxes, by: &Caller, id: &str) -> Result<Arc<Sandbox>, Refusal> {
     let sandbox = sandboxes.find_of(&by.own_tenant()?, id).await?;
     sandbox.check_exists()?;

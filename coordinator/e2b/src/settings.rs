@@ -1,4 +1,5 @@
-//! The settings in requests about a sandbox. An unsupported setting is never ignored: it gets an error that names it.
+//! Parses the sandbox settings in requests. An unsupported setting is never ignored, but causes an error that names the
+//! setting.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;

@@ -167,8 +167,8 @@ pub(crate) async fn start(
         let nonce = (start.force == Some(true) || step.force == Some(true)).then(|| build.to_string());
         recipe.instructions.push(Instruction { action: action(&sandboxes, &tenant, step).await?, nonce });
     }
-    // Ignore a ready command that only sleeps. E2B runs it once before its snapshot, but here it would delay every
-    // sandbox.
+    // Ignore a readiness command that only sleeps. E2B runs that command once, when it builds the template. Longshore
+    // runs it whenever a sandbox starts, so the sleep would delay every sandbox.
     let only_sleeps = |text: &String| text.strip_prefix("sleep ").is_some_and(|seconds| seconds.parse::<f64>().is_ok());
     let ready = start.ready_cmd.filter(|it| !only_sleeps(it));
     let background = start.start_cmd.filter(|it| !it.is_empty()).map(|start| StartCommand { start, ready });

@@ -17,7 +17,7 @@ use longshore_wire::problem::{ErrorBody, ErrorDetail, Problem};
 /// interval is cheap, and does not leave the fleet idle for long.
 const RETRY_AFTER_SECS: u16 = 5;
 
-/// Why an HTTP request failed: the service refused it, or it broke a rule that only HTTP has.
+/// Why an HTTP request failed: the service refused it, or the HTTP layer itself rejected it.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiError {
     /// The service layer refused the operation.
@@ -26,7 +26,7 @@ pub enum ApiError {
     /// A plain HTTP request arrived at a TLS port.
     #[error("this coordinator speaks TLS")]
     NeedsTls,
-    /// No token is configured, and the `Host` header names another machine.
+    /// The coordinator runs without tokens, and the request's `Host` header is neither `localhost` nor an IP address.
     #[error("without a token, this coordinator only answers requests to an IP address or to `localhost`")]
     ForeignHost,
     /// A web page of another origin sent the request.

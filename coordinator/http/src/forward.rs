@@ -42,8 +42,8 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     }
     let Some(leader) = service.other_leader().await else { return next.run(request).await };
     let (parts, body) = request.into_parts();
-    // Buffer less for requests without a token. These are reads of a public repository, which need no body, and webhook
-    // deliveries from a Git host.
+    // Use a smaller body limit for requests without a token. Such a request either reads a public repository and needs
+    // no body, or is a webhook delivery from a Git host.
     let bytes_max = match parts.extensions.get::<Caller>() {
         _ if parts.method.is_safe() => 0,
         Some(_) => BODY_BYTES_MAX,
@@ -68,8 +68,8 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
             }
             relay(answer)
         }
-        // Handle the request locally, because this coordinator might become the next leader. The handler waits for the
-        // takeover.
+        // The leader is unreachable, so handle the request locally. This coordinator might become the next leader, and
+        // the handler waits for that takeover.
         Err(SendError::NoConnection(error)) => {
             tracing::warn!(leader, %error, "cannot connect to the leader");
             next.run(Request::from_parts(parts, Body::from(body))).await
@@ -83,8 +83,8 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     }
 }
 
-/// Returns when `leader` is no longer the leader. This ends the wait for a frozen leader, without cutting off slow
-/// requests such as a cleanup.
+/// Waits until `leader` is no longer the leader. A forwarded request uses this to stop waiting for a frozen leader.
+/// Unlike a short timeout, it does not cut off requests that are merely slow, such as a cleanup.
 async fn until_replaced(service: &Service, leader: &str) {
     loop {
         tokio::time::sleep(ANSWER_MAX).await;

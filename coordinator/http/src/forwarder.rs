@@ -14,11 +14,11 @@ use longshore_wire::transport::{EVENT_HEADER, IDEMPOTENCY_KEY, SIGNATURE_HEADER,
 use crate::origin::FETCH_SITE;
 use crate::tls::{self, Certificate};
 
-/// Marks a forwarded request, which is not forwarded again: two standbys that take each other for the leader would send
-/// it back and forth.
+/// The header that marks a forwarded request. Such a request is never forwarded again, or it could loop between two
+/// standbys that each believe the other to be the leader.
 pub const FORWARDED: HeaderName = HeaderName::from_static("x-longshore-passed-on");
 
-/// The headers that are forwarded: who sends the request, and what the body is.
+/// The request headers that are forwarded to the leader. They identify the sender and describe the body.
 const FORWARDED_HEADERS: [HeaderName; 8] = [
     AUTHORIZATION,
     COOKIE,
@@ -34,7 +34,7 @@ const FORWARDED_HEADERS: [HeaderName; 8] = [
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// The timeout for a forwarded request. A leader that is silent for this long has lost the leadership (P21). The
-/// timeout allows for the 5 s that the receiver may wait to become the leader.
+/// timeout includes 5 s for a receiving coordinator that is still waiting to become the leader.
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Sends requests to the leader.

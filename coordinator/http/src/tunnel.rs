@@ -48,7 +48,8 @@ impl Forwarder {
     }
 }
 
-/// Passes bytes between a client's connection and another, once both are upgraded, until either ends.
+/// Waits until the client's connection and the upstream connection are upgraded, and then copies bytes between them
+/// until either one closes.
 pub fn join<T: AsyncRead + AsyncWrite + Send + Unpin>(
     near: OnUpgrade,
     far: impl Future<Output = Option<T>> + Send + 'static,

@@ -13,7 +13,8 @@ use longshore_wire::tokens::Scope;
 
 use crate::error::ApiError;
 
-/// The paths that visitors may open although they name no repository. They show only the visitor's own repositories.
+/// The paths that a caller without a token may open even though they do not refer to a specific repository. These pages
+/// show only the repositories that the caller may read.
 const LISTS: [&str; 5] = ["/", "/repositories", "/v1/repositories", "/api", "/sign-out"];
 
 pub(crate) async fn identify_visitor(
@@ -43,7 +44,8 @@ pub(crate) async fn identify_visitor(
     Ok(Caller::visitor(login, KnownBy::Session, scopes, ids))
 }
 
-/// The id of the repository that a path names, or whose run it names.
+/// Returns the id of the repository to which a URL path refers, either directly or through one of the repository's
+/// runs.
 async fn repository_in(service: &Service, path: &str) -> Result<Option<String>, ApiError> {
     let mut parts = path.strip_prefix("/v1").unwrap_or(path).split('/').skip(1);
     Ok(match (parts.next(), parts.next()) {

@@ -30,7 +30,7 @@ use crate::forges::{Connection, Delivery, Expected, Forge, ForgeDeliveries, Sign
 use crate::git::{self, Address, Refs};
 use crate::identity::Record;
 
-/// The maximum number of connected repositories. Each needs a watcher, a reporter and a mirror.
+/// The maximum number of connected repositories. Each needs two background tasks and a Git mirror on disk.
 const REPOSITORIES_MAX: usize = 1_000;
 
 /// The allowed polling intervals: from a second to a day.
@@ -183,8 +183,8 @@ impl Repositories {
         Ok(repository)
     }
 
-    /// Registers the webhooks for `repository` at the Git host, and removes the old webhook of `before`. Returns the
-    /// changes to save.
+    /// Registers the repository's webhooks at the Git host. If the repository was already connected, removes the
+    /// webhook in its previous record, `before`. Returns the changes to save.
     async fn register_hooks(
         &self,
         forge: &Forge,
@@ -213,8 +213,9 @@ impl Repositories {
         Ok(changes)
     }
 
-    /// Returns the changes that delete a repository's notes for the operator, and its documents that never expire.
-    /// Unsent statuses are kept, and are sent if the repository is connected again.
+    /// Returns the changes that clean up after a removed repository. They delete its warnings for the operator, and the
+    /// stored documents that would never expire. Unsent commit statuses are kept, and are sent if the repository is
+    /// connected again.
     async fn leftovers(&self, repository: &Repository) -> Result<DocumentChanges, ServiceError> {
         let id = &repository.id;
         let prefix = repository.prefix();
@@ -251,7 +252,8 @@ fn check(request: &RepositoryRequest) -> Result<Address, ServiceError> {
     Address::parse(&request.url).map_err(|why| ServiceError::BadRequest(format!("the address: {why}")))
 }
 
-/// Checks that a repository can be cloned and accepts statuses. Returns its refs, with those of its pull requests.
+/// Checks that we can clone a repository and set its commit statuses. Returns its overview and its refs, including the
+/// refs of pull requests.
 async fn probe(connection: &Connection, is_public: bool) -> Result<(Overview, Refs), ServiceError> {
     let Some(forge) = &connection.forge else {
         let remote = connection.remote().await.map_err(cannot("be read"))?;

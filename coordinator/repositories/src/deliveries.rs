@@ -17,7 +17,8 @@ use longshore_wire::transport::DELIVERY_BYTES_MAX;
 use crate::Repositories;
 use crate::forges::{Delivery, ForgeDeliveries, Hint, Rerun, is_signed};
 
-/// How long a replayed delivery is recognised. A later replay of a push finds no new commit, so it starts nothing.
+/// How long a webhook delivery is remembered in order to detect replays. Replaying a push after this time starts no run
+/// either, because its commit is no longer new.
 const SEEN_MS: Millis = 7 * 24 * 60 * 60 * 1000;
 
 const CATCH_UP: &str = "the next comparison of refs finds its commit";
@@ -78,7 +79,8 @@ impl Repositories {
             // Ignore a run that is already running again, because one click can name several checks of the same run.
             Err(ServiceError::RunOpen) => Ok(Receipt::Ignored),
             Err(error) => {
-                // Leave a note for the operator, because GitHub does not show our response to the person who clicked.
+                // Store a warning for the operator, because GitHub does not show our response to the person who
+                // clicked.
                 self.note(&repository.id, Topic::Delivery, &format!("a check could not be run again: {error}")).await;
                 Err(error)
             }
@@ -92,7 +94,8 @@ impl Repositories {
         Ok(is_new.then(|| SeenDeliveries::put(key, &(), Some(wall_ms() + SEEN_MS))))
     }
 
-    /// Tells the operator about a rejected delivery, unless the same topic was noted a moment ago.
+    /// Stores a warning for the operator about a rejected webhook delivery, unless a warning on the same topic was
+    /// stored a moment ago.
     async fn note(&self, repository: &str, topic: Topic, message: &str) {
         if !self.refusals.admit(repository, topic) {
             return;

@@ -48,8 +48,8 @@ impl Repositories {
             known => return known,
         }
         let file = request.file.strip_prefix(&format!("{PIPELINES_DIR}/")).unwrap_or(&request.file).to_owned();
-        // Run ids contain the event's time. Taking that time from the event's id gives two concurrent requests the same
-        // run ids, even if both pass the check above.
+        // Take the event's time from its UUID instead of the clock. Run ids are derived from that time, so two
+        // concurrent copies of a request get the same run ids even if both pass the duplicate check above.
         let secs = event.get_timestamp().map(|time| time.to_unix()).filter(|_| event.get_version_num() == 7);
         let (secs, nanos) = secs.ok_or_else(|| ServiceError::BadRequest("`id` must be a UUID v7".to_owned()))?;
         let entry = Audited {

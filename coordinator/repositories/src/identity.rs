@@ -8,11 +8,11 @@ use longshore_wire::repositories::{Identity, Repository, forge_of, id_of};
 use crate::Repositories;
 use crate::forges::{Expected, Forge};
 
-/// The record that a repository gets when it is added.
+/// Whether a repository that is being added reuses a stored record or gets a new one.
 pub(crate) enum Record {
     /// The repository's current record, or the record that it had before it was removed.
     Own(Box<Repository>),
-    /// A new record. No other repository's runs have this label.
+    /// The repository gets a new record. `label` will identify its runs, and is not used by any other repository.
     New { label: String },
 }
 
@@ -43,8 +43,8 @@ impl Repositories {
         self.service.save(StoredRepositories::put(id, &moved, None)).await
     }
 
-    /// Asks where a connected repository is now, without waiting for its next poll. If the Git host does not say, the
-    /// record stays as it is.
+    /// Asks the Git host for a repository's current address, without waiting for the next poll. If the Git host gives
+    /// no answer, the stored record is left unchanged.
     pub(crate) async fn relocate(&self, id: &str) -> Result<(), ServiceError> {
         let Some(stored) = self.service.store.get::<StoredRepositories>(id).await? else { return Ok(()) };
         match self.connection(&stored).ok().and_then(|connection| connection.forge) {
@@ -53,8 +53,9 @@ impl Repositories {
         }
     }
 
-    /// Finds the record for the repository that an admin has `typed`, and that its Git host calls `name`. A plain
-    /// remote has no `identity`. The caller holds `repository_edits`.
+    /// Finds the record for a repository that is being added. `typed` is the name that the admin entered, and `name` is
+    /// the name that the Git host reports. `identity` is `None` for a plain Git remote. The caller must hold the
+    /// `repository_edits` lock.
     pub(crate) async fn record_for(
         &self,
         typed: &str,
@@ -68,7 +69,8 @@ impl Repositories {
         let by_identity = |it: &&Repository| {
             identity.is_some() && it.identity == identity && forge_of(&it.name).eq_ignore_ascii_case(forge_of(name))
         };
-        // With `--forge git` there is no identity, so a connected repository is matched by its name alone.
+        // A plain Git remote (`--forge git`) has no repository id, so it is matched with a connected repository by name
+        // alone.
         let by_name = |it: &&Repository| {
             (it.is_called(typed) || it.is_called(name))
                 && identity

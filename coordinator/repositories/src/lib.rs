@@ -19,13 +19,14 @@ use self::forges::Budgets;
 
 /// Connects repositories and queues their events. The API, the web UI and CI share one instance.
 pub struct Repositories {
-    /// The service layer below.
+    /// The service layer, which gives access to runs and to the store.
     pub service: Arc<Service>,
     /// `None` if this coordinator serves no repositories.
     pub config: Option<Arc<RepositoryConfig>>,
     refusals: Refusals,
     forge_budgets: Budgets,
-    /// Held from reading the record of a repository until its change is saved.
+    /// This lock is held while a repository's record is read, changed and saved, so that concurrent edits do not
+    /// overwrite each other.
     repository_edits: tokio::sync::Mutex<()>,
 }
 

@@ -15,7 +15,8 @@ use longshore_wire::runs::RepeatRequest;
 use crate::Repositories;
 use crate::forges::{Rerun, RerunTarget};
 
-/// How many of a commit's newest runs are searched. This covers four events with the maximum number of files.
+/// How many of a commit's newest runs are searched. This is enough for four events that each start the maximum number
+/// of pipeline files.
 const RUNS_MAX: u32 = 200;
 
 impl Repositories {
@@ -34,7 +35,8 @@ impl Repositories {
         }
     }
 
-    /// Repeats the newest run behind each of a commit's statuses, unless that run is still open.
+    /// For each of a commit's statuses, repeats the newest run that reported the status, unless that run is still in
+    /// progress.
     async fn repeat_commit(&self, caller: &Caller, repository: &Repository, commit: &str) -> Result<(), ServiceError> {
         let wanted = Wanted {
             label: Some(format!("{REPOSITORY}={}", repository.label())),

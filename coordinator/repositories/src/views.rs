@@ -1,4 +1,4 @@
-//! Shows a stored repository, and opens the connection to it.
+//! Builds the API's description of a stored repository, and opens connections to repositories.
 
 use longshore_documents::repositories::{Notes, Overviews, StoredRepository, WaitingTriggers};
 use longshore_protocol::process::wall_ms;
@@ -31,7 +31,8 @@ impl Repositories {
         let prefix = repository.prefix();
         let now = wall_ms();
         let mut notes = self.service.store.list::<Notes>(&prefix).await?;
-        // Notes quote errors from git and the Git host, so read-only visitors do not see them.
+        // Hide the operator's warnings (`notes`) from read-only visitors, because the warnings quote errors from git
+        // and the Git host.
         notes.retain(|note| {
             note.is_current(now) && (caller.repositories.is_none() || caller.grant.allows(Scope::Submit))
         });

@@ -14,13 +14,14 @@ use crate::Sandboxes;
 use crate::default_user::{self, DefaultUser};
 use crate::recipe::{Action, Recipe};
 
-/// The names of the first and the last step. The other names begin with the number of their instruction, from 1.
+/// The names of the first and the last build step. Every other step's name begins with the number of its instruction,
+/// counted from 1.
 pub(crate) const FIRST_STEP: &str = "base";
 pub(crate) const LAST_STEP: &str = "finalize";
 
 const STEP_MS_MAX: u64 = 60 * 60 * 1000;
 
-/// How long a build step may wait in the queue: half of the time for which a build is remembered.
+/// How long a build step may wait in the queue. This is half of the time after which the build's record expires.
 const QUEUE_MS_MAX: u64 = 12 * 60 * 60 * 1000;
 
 /// The staging directory, in which a `COPY` step receives the uploaded files.
@@ -48,7 +49,8 @@ done
 set -- -c "$LONGSHORE_PROXY$2"
 "#;
 
-/// The steps so far, and what the instructions so far have set.
+/// A chain of build steps under construction, with the settings (such as user and variables) from the instructions
+/// processed so far.
 struct Chain<'a> {
     sandboxes: &'a Sandboxes,
     image: &'a str,
@@ -82,7 +84,8 @@ impl Sandboxes {
         (chain.steps, chain.settings)
     }
 
-    /// The single step that runs the script of an [expansion](crate::expansion).
+    /// Plans a single step that runs `script`, which [expands](crate::expansion) the variables in the recipe's
+    /// instructions.
     pub(crate) fn expansion_steps(&self, recipe: &Recipe, script: &str) -> Vec<PlannedStep> {
         let mut chain = Chain::new(self, recipe, None);
         let features = &mut chain.add(FIRST_STEP, as_bash(script)).spec.features;
@@ -97,7 +100,7 @@ impl<'a> Chain<'a> {
         Self { sandboxes, image: &recipe.image, rules, steps: Vec::new(), settings: Settings::default(), nonce: None }
     }
 
-    /// Adds the step of an instruction, if it needs one.
+    /// Applies one instruction of the recipe, and adds a build step if the instruction needs one.
     fn follow(&mut self, name: &str, action: &Action) {
         let current_user = self.settings.user.clone().unwrap_or_else(|| "0".to_owned());
         match action {
@@ -163,7 +166,8 @@ impl<'a> Chain<'a> {
         &mut self.steps[index]
     }
 
-    /// Starts a script's shell with the variables of the image and the recipe, and no others.
+    /// Returns the command line of the shell for a `RUN` instruction. The shell gets only the environment variables
+    /// that the image and the recipe define.
     fn shell_of_run(&self) -> Vec<String> {
         // Unlike `export`, `env` can set the names that bash reserves, such as UID.
         let mut launcher = format!("{CLEAN_ENVIRONMENT}exec env");
@@ -171,7 +175,7 @@ impl<'a> Chain<'a> {
             let _ = write!(launcher, " {name}={}", shell_quoted(value));
         }
         launcher += r#" /bin/bash "$@""#;
-        // With `-p` the launcher does not read the image's `BASH_ENV`.
+        // Pass `-p`, so that this outer bash does not run the startup file that the image's `BASH_ENV` names.
         ["/bin/bash", "-p", "-c", &launcher, "bash"].map(str::to_owned).into()
     }
 }
@@ -185,7 +189,7 @@ fn add_user(name: &str) -> String {
     format!("set -e\n{ADD_USER}add_user {}\n", shell_quoted(name))
 }
 
-/// An absolute path without `.` and `..`, as Docker records a working directory.
+/// Resolves `path` against `directory`, and removes `.` and `..` components, as Docker does for `WORKDIR`.
 fn joined(directory: &str, path: &str) -> String {
     let mut clean = PathBuf::new();
     for part in Path::new(directory).join(path).components() {
@@ -198,8 +202,8 @@ fn joined(directory: &str, path: &str) -> String {
     clean.display().to_string()
 }
 
-/// Returns the path in the staging directory to copy for a `COPY` pattern. The uploaded archive contains only matching
-/// files, so the path ends before the pattern's first wildcard.
+/// Converts the source pattern of a `COPY` instruction into a path in the staging directory. The path stops before the
+/// pattern's first wildcard. No further filtering is needed, because the client uploads only matching files.
 fn staged(pattern: &str) -> String {
     let plain = pattern
         .split('/')

@@ -26,7 +26,7 @@ use crate::table::id_part;
 use crate::templates::{Source, Template, TemplateName, is_base, not_found};
 use crate::{SandboxError, Sandboxes, expansion};
 
-/// The label of a build's run. Its value is the template.
+/// The label that marks a run as a template build. Its value is the template's name.
 const LABEL: &str = "longshore.template";
 
 /// How long a build and its uploaded files are remembered. A blob that no run uses is also kept for a day.
@@ -35,13 +35,13 @@ const KEEP_MS: Millis = 24 * 60 * 60 * 1000;
 /// How long an upload URL is valid.
 const UPLOAD_MS: Millis = 60 * 60 * 1000;
 
-/// A response stops reading the build's log once it has this many lines.
+/// The number of build log lines after which no more are read for one response.
 const LINES_MAX: usize = 1000;
 
 /// The names and limits of a template, which a client announces before it sends the recipe.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct BuildOrder {
-    /// The template's name, once with each of its tags.
+    /// The names under which the template will be stored: one `NAME:TAG` for each tag.
     pub names: Vec<TemplateName>,
     /// The memory limit of the template's sandboxes. `None` means the operator's default.
     pub memory_bytes: Option<u64>,
@@ -66,12 +66,13 @@ struct Started {
     recipe: Recipe,
     settings: Settings,
     service: Option<StartCommand>,
-    /// The run that [expands](expansion) the recipe's variables. INVARIANT: `settings` are valid once this is `None`.
+    /// The preliminary run that [expands](expansion) the variables in the recipe. INVARIANT: `settings` is valid only
+    /// when this field is `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expansion: Option<RunId>,
 }
 
-/// The document that allows an upload.
+/// A stored permission to upload files for a template build.
 #[derive(Serialize, Deserialize)]
 struct Upload {
     tenant: String,
@@ -228,7 +229,8 @@ impl Sandboxes {
         self.submit(by, run, pipeline("template", LABEL, &name, steps)).await.map(drop)
     }
 
-    /// Submits the build's own run once the run that expands its variables has passed. This is idempotent.
+    /// Checks the preliminary run that expands the recipe's variables. If that run has passed, submits the run that
+    /// builds the template. This is idempotent.
     async fn advance_expansion(&self, mut build: Build, run: RunId) -> Result<BuildState, SandboxError> {
         let Some((state, started)) = self.service.store.run(run).await?.zip(build.open.take()) else {
             return Ok(BuildState::Waiting);
@@ -249,7 +251,8 @@ impl Sandboxes {
         };
         match submitted.await {
             Ok(settings) => build.open = Some(Started { settings, expansion: None, ..started }),
-            // The tenant is at its limit of runs. Keep the build open, so that its next check retries the submission.
+            // The tenant has reached its limit of runs. Report the build as still running, so that the submission is
+            // retried when the build is next polled.
             Err(SandboxError::NoRoom(_)) => return Ok(BuildState::Building),
             Err(SandboxError::Service(error)) if error.is_temporary() => return Err(error.into()),
             Err(error) => build.refusal = Some(error.to_string()),
@@ -320,8 +323,8 @@ impl Sandboxes {
                 let Some(Started { recipe, mut settings, service, .. }) = build.open.take() else {
                     return Ok(BuildState::Ready);
                 };
-                // Take the variables' values from the last step, if it reports any. A build that an older coordinator
-                // started expands its variables in that step.
+                // If the last step reports values for the environment variables, use them. This is for builds that an
+                // older coordinator started, which expand their variables in the last step.
                 let values = view.steps.last().and_then(|step| step.outputs.as_ref()).map(|outputs| &outputs.values);
                 for (name, value) in &mut settings.env {
                     values

@@ -1,4 +1,4 @@
-//! One [call](longshore_supervisor::calls) to a sandbox, and what is done when its worker cannot be reached.
+//! Sends [calls](longshore_supervisor::calls) to a sandbox, and handles the case that its worker is unreachable.
 
 use std::io;
 use std::sync::Arc;
@@ -122,7 +122,7 @@ impl Sandboxes {
         loop {
             match self.links.of(&place.worker).await.open(order, &frame).await {
                 Ok(channel) => return Ok(Connection { channel, received: BytesMut::new() }),
-                // The link has just broken. A partly sent call has no effect, so a retry is safe.
+                // The connection to the worker has just broken. A partly sent call has no effect, so a retry is safe.
                 Err(_) => sleep(PAUSE).await,
             }
         }
@@ -145,7 +145,8 @@ impl Sandboxes {
         }
     }
 
-    /// Sends a call once. `give_up` limits only the wait for the worker's link.
+    /// Sends a call without retrying it. The deadline `give_up` applies only to waiting for the worker to connect, and
+    /// not to waiting for the reply.
     async fn ask_until(
         &self,
         give_up: Instant,
@@ -229,7 +230,8 @@ impl Sandboxes {
             && let Some(place) = record.place()
         {
             return match timeout(wait, self.wait_for_end(place)).await {
-                // Report a paused sandbox as paused, not as ended. Its run also ends when a pause keeps only the files.
+                // Report a paused sandbox as paused, not as ended. The sandbox's run has ended here only because the
+                // pause saved its files and deleted its container.
                 Ok(_) if sandbox.record().phase(wall_ms()) == Phase::Paused => {
                     SandboxError::unusable(&sandbox.record())
                 }

@@ -13,8 +13,8 @@ const ACCOUNT_TOOLS: [&str; 4] = ["useradd", "adduser", "groupadd", "addgroup"];
 pub(crate) struct DefaultUser {
     /// The index of the first instruction that needs the account. `None` if only the finished template needs it.
     pub(crate) needed_at: Option<usize>,
-    /// Whether the recipe creates an account named `user` itself. That account gets no rights that Docker would not
-    /// give it.
+    /// Whether the recipe creates an account named `user` itself. If so, Longshore gives that account no extra
+    /// privileges, so it behaves as in a Docker build.
     pub(crate) is_recipes_own: bool,
 }
 
@@ -25,7 +25,7 @@ impl DefaultUser {
         // Recognise a Dockerfile by `USER root` and `WORKDIR /`, which the SDKs put before its instructions.
         let is_dockerfile =
             matches!(actions[..], [Action::User(user), Action::Workdir(path), ..] if user == "root" && path == "/");
-        // The words by which a script can name the account.
+        // Collect the words with which a script could refer to the default user account.
         let mut names = vec![NAME.to_owned()];
         let mut creates_accounts = false;
         let mut is_recipes_own = false;

@@ -21,8 +21,8 @@ pub(crate) fn script(recipe: &Recipe) -> Option<String> {
             has_variables |= argument.contains('$');
             let _ = writeln!(script, "{name}={}; report {name} \"${name}\"", expanding(argument));
         }
-        // Assign the variables only now. As in Docker, all values of one `ENV` see the variables from before that
-        // instruction.
+        // Assign the variables of an `ENV` instruction only after all its values have been expanded. As in Docker,
+        // those values must see the variables as they were before the instruction.
         if let Action::Env(variables) = &instruction.action {
             for (position, (variable, _)) in variables.iter().enumerate() {
                 let _ = writeln!(script, "v_{variable}=${}", value_name(number, position));
@@ -32,7 +32,8 @@ pub(crate) fn script(recipe: &Recipe) -> Option<String> {
     has_variables.then_some(script)
 }
 
-/// Returns the recipe with its variables expanded. `value` looks up a value that the step of [`script`] reported.
+/// Returns the recipe with its variables expanded. `value` looks up the expanded arguments, which were computed by
+/// running [`script`] in a container.
 pub(crate) fn apply<'a>(recipe: &Recipe, value: impl Fn(&str) -> Option<&'a String>) -> Result<Recipe, String> {
     let mut literal = recipe.clone();
     for (number, instruction) in literal.instructions.iter_mut().enumerate() {
@@ -58,9 +59,9 @@ fn value_name(instruction: usize, position: usize) -> String {
     format!("a{instruction}_{position}")
 }
 
-/// Quotes `text` as the right side of a shell assignment, in which only `$NAME` and `${NAME…}` are expanded. Both forms
-/// read the prefixed variables of [`PRELUDE`]. An apostrophe is literal text, because the SDKs have already resolved
-/// the Dockerfile's quotes.
+/// Quotes `text` as the right side of a shell assignment, in which only `$NAME` and `${NAME…}` are expanded. These
+/// references are rewritten to use the prefixed copies of the variables that [`PRELUDE`] creates. An apostrophe is
+/// literal text, because the SDKs have already resolved the Dockerfile's quotes.
 fn expanding(text: &str) -> String {
     let starts_name = |rest: &str| rest.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_');
     let mut word = String::from('"');

@@ -1,11 +1,12 @@
-//! Keeps a change from being dropped half-way when its client disconnects.
+//! Ensures that a change to a sandbox or template runs to completion even if the client disconnects.
 
 use longshore_driver::leadership::Term;
 use longshore_service::ServiceError;
 
 use crate::error::SandboxError;
 
-/// Runs changes to sandboxes and templates as tasks of the leader's [`Term`].
+/// Runs changes to sandboxes and templates as background tasks, which can live as long as this coordinator remains the
+/// leader (its [`Term`]).
 pub trait Finish {
     /// Completes `change` even if the caller stops waiting. If this node stops being the leader, the change is dropped,
     /// as in a crash.

@@ -1,4 +1,4 @@
-//! The run of a sandbox: submits it, waits until it has started, and learns how it has ended.
+//! Each sandbox is executed as a run. This module submits that run, waits for it to start, and finds out why it ended.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl Sandboxes {
         Ok(pipeline(NAME, SANDBOX_LABEL, &launch.template, vec![step]))
     }
 
-    /// A step in the sandbox pool, with a command and otherwise default settings.
+    /// Creates a step that runs `command` in the worker pool for sandboxes. All other settings have their defaults.
     pub(crate) fn step(&self, name: &str, parent: Parent, command: Command) -> PlannedStep {
         let spec = StepSpec {
             command,
@@ -174,7 +174,7 @@ impl Sandboxes {
         Ok(())
     }
 
-    /// Cancels a run as a clean-up, where no caller could act on an error.
+    /// Cancels a run, and only logs a failure. Use this in cleanup code, where the caller could not handle an error.
     pub(crate) async fn cancel_or_log(&self, run: RunId) {
         if let Err(error) = self.cancel(run).await {
             tracing::warn!(%run, %error, "cannot cancel the run of a sandbox");

@@ -53,8 +53,9 @@ pub(crate) enum Event {
     Pause,
     /// The supervisor paused the sandbox at its timeout.
     AutoPause,
-    /// The sandbox's files are in a snapshot, and its container will be deleted. This happens when a deadline passes,
-    /// when a client pauses without keeping memory or resumes with `reboot`, and when another sandbox needs the memory.
+    /// The sandbox's files have been saved to a snapshot, and its container will be deleted. There are four causes: a
+    /// deadline passes, a client pauses the sandbox without keeping its memory, a client resumes it with `reboot`, or
+    /// another sandbox needs the memory.
     StoreFiles(KeptFiles),
     /// The sandbox ends for good.
     End(Ending),
@@ -82,8 +83,8 @@ pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record,
     let mut next = record.clone();
     next.state = match (next.state, event) {
         (Running { place, .. } | Stopped { place, .. }, Event::RunFor { timeout_ms }) => {
-            // Do not remember a timeout of 0. A call that wakes the sandbox reuses the last timeout, and would have no
-            // time to run.
+            // Do not store a timeout of 0. When a later call resumes the sandbox automatically, the stored timeout
+            // applies again, so the call would have no time to run.
             if timeout_ms > 0 {
                 next.timeout_ms = timeout_ms;
             }
@@ -122,7 +123,7 @@ pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record,
     Ok(next)
 }
 
-/// Returns what is due for a sandbox at the time `now`.
+/// Returns the action, if any, that a sandbox needs because one of its deadlines has passed by `now`.
 pub(crate) fn due(record: &Record, now: Millis) -> Option<Due> {
     match record.state {
         Running { times_out_at_ms, .. } if now >= times_out_at_ms => match record.on_timeout {

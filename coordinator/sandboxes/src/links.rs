@@ -1,4 +1,5 @@
-//! The [links](longshore_protocol::link) that workers have opened to this leader.
+//! Tracks the connections ([links](longshore_protocol::link)) that workers have opened to the leader, which uses them
+//! to call sandboxes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,8 +19,8 @@ use crate::{Sandbox, Sandboxes};
 
 #[derive(Default)]
 pub(crate) struct Links {
-    /// Each worker's links with their serial numbers, oldest first. A worker may open a new link before the leader
-    /// notices that the previous link has closed.
+    /// Each worker's connections with their serial numbers, oldest first. There can be several, because a worker may
+    /// reconnect before the leader notices that the previous connection has closed.
     all: Mutex<BTreeMap<WorkerId, Vec<(u64, Opener)>>>,
     last: AtomicU64,
     opened: watch::Sender<()>,
@@ -30,7 +31,7 @@ impl Links {
         self.all.lock().contains_key(worker)
     }
 
-    /// Returns the worker's newest link, and waits if it has none.
+    /// Returns the worker's newest connection. If the worker is not connected, waits until it is.
     pub(crate) async fn of(&self, worker: &WorkerId) -> Opener {
         let mut opened = self.opened.subscribe();
         loop {
@@ -45,8 +46,8 @@ impl Links {
 }
 
 impl Sandboxes {
-    /// Serves a worker's link until it breaks or this node stops being the leader. The worker then connects to the next
-    /// leader.
+    /// Serves a worker's connection until it breaks or this node stops being the leader. The worker then connects to
+    /// the next leader.
     pub async fn carry_link(&self, term: Term, worker: WorkerId, io: impl AsyncRead + AsyncWrite + Unpin) {
         let Ok((opener, carried)) = Opener::new(io).await else { return };
         let links = &self.links;
@@ -68,9 +69,9 @@ impl Sandboxes {
         });
     }
 
-    /// Sends a call to each sandbox of a worker that has just connected. Every call carries the sandbox's network
-    /// rules, which a restarted worker needs. Pauses are repeated, because they may have been lost with the previous
-    /// link.
+    /// Sends a call to each sandbox on a worker that has just connected. This gives a restarted worker the sandboxes'
+    /// network rules, because every call includes them. A paused sandbox is told to pause again, in case the original
+    /// request was lost with the previous connection.
     async fn greet(&self, worker: &WorkerId) {
         let mut here = self.table.all();
         here.retain(|sandbox| sandbox.record().place().is_some_and(|place| place.worker == *worker));

@@ -15,8 +15,8 @@ const TABLE_BYTES_MAX: usize = 1 << 20;
 const LISTEN: &str = "0A";
 
 impl Sandboxes {
-    /// Refuses a port unless every server on it listens on all addresses. The supervisor connects through the loopback,
-    /// so it would reach servers that listen only on localhost too.
+    /// Fails unless every server on `port` listens on all addresses. Without this check, servers that listen only on
+    /// localhost would be exposed too, because the supervisor connects to them from inside the container.
     pub async fn check_exposed(self: &Arc<Self>, sandbox: &Arc<Sandbox>, port: u16) -> Result<(), SandboxError> {
         let (ipv4, ipv6) = tokio::try_join!(self.socket_table(sandbox, "tcp"), self.socket_table(sandbox, "tcp6"))?;
         let addresses: Vec<&str> = ipv4.lines().chain(ipv6.lines()).filter_map(|line| listener(line, port)).collect();
@@ -44,7 +44,8 @@ impl Sandboxes {
     }
 }
 
-/// The socket's address in hexadecimal digits, if it listens on this port.
+/// Parses one line of the kernel's socket table. If the socket is listening on `port`, returns its address in
+/// hexadecimal.
 fn listener(line: &str, port: u16) -> Option<&str> {
     let mut fields = line.split_whitespace();
     let (address, its_port) = fields.nth(1)?.split_once(':')?;

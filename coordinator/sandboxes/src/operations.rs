@@ -44,7 +44,7 @@ const READY_PAUSE: Duration = Duration::from_millis(100);
 
 const READY_TOOLS: &str = include_str!("scripts/ready-tools.sh");
 
-/// Makes a sandbox's record once it is known where its container has started.
+/// A callback that builds a sandbox's record, given the place where its container has started.
 type RecordAt<'a> = dyn Fn(Place) -> Result<Record, SandboxError> + Sync + 'a;
 
 impl Sandboxes {
@@ -58,14 +58,15 @@ impl Sandboxes {
         let template = self.template(by, name).await?;
         let created = self.create_from(by, name, &template, wanted, true).await;
         if let (Err(SandboxError::FilesLost(_)), Source::Build(..)) = (&created, &template.source) {
-            // Clients rebuild a template only if its name is unknown, so delete the name.
+            // The template's files are lost, so delete the template. Clients rebuild a template only if it does not
+            // exist.
             self.remove_template(&template).await?;
         }
         created
     }
 
     /// Creates a sandbox from a template. Set `takes_spares` if more sandboxes are likely to use this template, so that
-    /// spare containers are worthwhile.
+    /// it is worth starting containers in advance.
     pub(crate) async fn create_from(
         self: &Arc<Self>,
         by: &Caller,
@@ -141,7 +142,8 @@ impl Sandboxes {
         Ok(sandbox)
     }
 
-    /// Claims a spare, which is a container that was started in advance. Returns `None` if the spare is unusable.
+    /// Turns a container that was started in advance (a spare) into the client's sandbox. Returns `None` if the
+    /// container is unusable.
     async fn claim_spare(
         self: &Arc<Self>,
         by: &Caller,
@@ -150,8 +152,8 @@ impl Sandboxes {
         record_at: &RecordAt<'_>,
         patience: &Patience,
     ) -> Result<Option<Record>, SandboxError> {
-        // Check the policy again, because it might have changed since the spare started. Then add the spare's run to
-        // the audit log, which does not have it yet.
+        // This container was started in advance, so check the policy again in case it has changed. Then record the
+        // container's run in the audit log, which was not done when it started.
         self.check_launch(launch).await?;
         match self.claim(run, launch, record_at, patience).await {
             Ok(record) if by.holder().is_some() => {
@@ -169,7 +171,8 @@ impl Sandboxes {
         }
     }
 
-    /// Cancels the run of a claimed sandbox if `stored` is an error, because nobody could find that sandbox.
+    /// Returns `stored`, the result of saving a sandbox's record. If saving failed, first cancels the sandbox's run,
+    /// because nobody could find a sandbox without a record.
     async fn or_cancel<T>(&self, place: Option<Place>, stored: Result<T, SandboxError>) -> Result<T, SandboxError> {
         if let (Some(place), Err(_)) = (place, &stored) {
             self.cancel_or_log(place.claim.run).await;
@@ -294,7 +297,7 @@ impl Sandboxes {
         }
     }
 
-    /// Checks that a launch is valid and that the pool's policy allows it, without submitting a run.
+    /// Checks that a sandbox's settings are valid and that the pool's policy allows them, without submitting a run.
     async fn check_launch(&self, launch: &Launch) -> Result<(), SandboxError> {
         let pipeline = self.pipeline_of(launch, 0).await?;
         longshore_pipeline::validate(&pipeline).map_err(SandboxError::Invalid)?;
@@ -320,7 +323,8 @@ impl Sandboxes {
             (Phase::Paused, _) => return Ok(false),
             _ => return Err(SandboxError::unusable(&record)),
         };
-        // Store the record first. If the call is lost, it is then sent again when the worker reconnects.
+        // Store the paused state before telling the sandbox to pause. If that call is lost, the stored state causes it
+        // to be sent again when the worker reconnects.
         let next = lifecycle::next(&record, Event::Pause, wall_ms())?;
         self.update(sandbox, next, DocumentChanges::new()).await?;
         if let Err(error) = self.ask_at(place, &record.reach, &Call::Pause).await {
@@ -357,7 +361,7 @@ impl Sandboxes {
     /// Ends a sandbox at a client's request. Fails if the sandbox has already ended.
     pub async fn kill(&self, by: &Caller, sandbox: &Sandbox) -> Result<(), SandboxError> {
         sandbox.check_exists()?;
-        // Cancel the run before taking the `turn` lock, which a snapshot may hold for a long time.
+        // Cancel the run before locking the sandbox, because a snapshot in progress may hold the lock for a long time.
         if let Some(run) = sandbox.record().place().map(|place| place.claim.run) {
             let audited = Audited { action: Action::Cancel, run: Some(run), subject: String::new() };
             self.service.audited(by, audited, |reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;

@@ -1,12 +1,13 @@
-//! How long the client that has asked for a sandbox waits for the answer.
+//! Tracks whether a client that requested a sandbox is still waiting for the response.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// The deadline for responding to a request for a sandbox. The SDKs time out after a minute. Evaluation harnesses retry
-/// after a 429, but abandon a trial after a timeout.
+/// The deadline for responding to a request for a sandbox. It is shorter than the SDKs' timeout of one minute, so that
+/// the client gets a 429 instead of timing out. Evaluation harnesses retry after a 429, but abandon a trial after a
+/// timeout.
 const ANSWER_WITHIN: Duration = Duration::from_secs(50);
 
 /// Tracks a request's deadline, and whether its client is still connected.
@@ -29,7 +30,7 @@ impl Patience {
         self.left.is_cancelled()
     }
 
-    /// Whether the client must get its answer now.
+    /// Whether the deadline for responding to the client has passed.
     pub(crate) fn is_due(&self) -> bool {
         Instant::now() >= self.until
     }

@@ -18,12 +18,12 @@ use crate::{Sandbox, SandboxError, Sandboxes};
 /// How often to check whether a sandbox that has not started is waiting for memory.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Where a sandbox waits for memory.
+/// On which worker, if any, freeing memory would help a sandbox that is waiting to start.
 enum Waits {
     Anywhere,
-    /// This worker has claimed the sandbox's step.
+    /// This worker has accepted the sandbox, but lacks the memory to start it.
     At(WorkerId),
-    /// No worker has claimed the step, and more memory would not help.
+    /// No worker has accepted the sandbox yet, for a reason other than a lack of memory.
     Unclaimed,
 }
 
@@ -45,15 +45,16 @@ impl Sandboxes {
             sleep(PAUSE).await;
             let waits = self.waits_for_room(run).await.ok().flatten();
             has_waited_for_room |= matches!(waits, Some(Waits::Anywhere | Waits::At(_)));
-            // Give up only on a sandbox that is waiting for memory or a worker. A start that is merely slow continues,
-            // so that the next request finds the image on the host.
+            // If the client has disconnected, give up only if the sandbox is still waiting for memory or a worker. Let
+            // a slow start continue, so that the image is already on the host for the next request.
             if waits.is_some() && patience.has_left() {
                 return SandboxError::Abandoned;
             }
             if (waits.is_some() || has_waited_for_room) && patience.is_due() {
                 return SandboxError::NoRoom("no worker had room in time".to_owned());
             }
-            // It is safe to drop this future while it cancels spares, because a leftover spare later ends by itself.
+            // First free memory by cancelling the unused containers that were started in advance. Dropping this future
+            // halfway is safe, because such containers eventually exit by themselves.
             if let Some(waits @ (Waits::Anywhere | Waits::At(_))) = waits
                 && !self.drop_spares(|_| true).await
                 && let Some(paused) = self.gives_way(&waits, self.reserved_bytes(container))
@@ -75,9 +76,9 @@ impl Sandboxes {
         }))
     }
 
-    /// Chooses the paused sandbox that must give up its memory. Only hosts on which paused sandboxes can make room for
-    /// `bytes` count. The choice is the sandbox with the fewest failed attempts to store it, and then the longest
-    /// pause.
+    /// Chooses a paused sandbox to evict from memory. A host is considered only if evicting its paused sandboxes would
+    /// leave `bytes` free. Prefers the sandbox with the fewest failed evictions, and then the one that has been paused
+    /// longest.
     fn gives_way(&self, waits: &Waits, bytes: u64) -> Option<Arc<Sandbox>> {
         let mut hosts = self.service.workers();
         hosts.retain(|host| !host.draining && self.links.has(&host.worker));

@@ -1,4 +1,5 @@
-//! Takes a snapshot of a sandbox's files: as a template, for forks, or for a pause that discards the processes.
+//! Takes a snapshot of a sandbox's files. Snapshots are used to create templates, to copy (fork) sandboxes, and to
+//! pause a sandbox without keeping its processes.
 
 use std::sync::Arc;
 
@@ -21,8 +22,8 @@ use crate::templates::{Source, Template, TemplateName};
 use crate::unwanted::{unwanted, wanted};
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// How long a new snapshot is kept while nothing uses it. Taking a snapshot and starting its forks needs less time, so
-/// a snapshot that is still unused afterwards was left by a crash.
+/// How long a new snapshot is kept if nothing uses it. This is longer than it takes to finish the snapshot and start
+/// sandboxes from it, so only snapshots that a crash left behind expire.
 const CLAIM_MS: Millis = 60 * 60 * 1000;
 
 impl Sandboxes {
@@ -60,15 +61,15 @@ impl Sandboxes {
         let forks = (0..count).map(|_| self.create_from(by, &record.template, &template, like_parent.clone(), false));
         let forks = join_all(forks).await;
         if like_parent.patience.has_left() {
-            // Kill the forks that have already started, because the client has disconnected and will never learn their
-            // ids.
+            // Kill the copies of the sandbox that have already started, because the client has disconnected and will
+            // never learn their ids.
             let ended = join_all(forks.iter().flatten().map(|fork| self.end(fork, Ending::Killed))).await;
             for error in ended.into_iter().filter_map(Result::err) {
                 tracing::warn!(%error, "cannot end a fork whose client has disconnected");
             }
         }
-        // Schedule the snapshot's deletion, because the forks' containers now hold the files. If this save fails, the
-        // snapshot is deleted after `CLAIM_MS`.
+        // Schedule the snapshot's deletion, because the new sandboxes' containers now hold the files. If this save
+        // fails, the snapshot is deleted after `CLAIM_MS`.
         if let Err(error) = self.service.save(unwanted(&files, 0)).await {
             tracing::warn!(%error, "cannot schedule the deletion of a fork's snapshot");
         }
@@ -116,8 +117,8 @@ impl Sandboxes {
             let (_, mut held) = self.ask_at(place, &record.reach, &Call::Hold).await?;
             tokio::select! {
                 biased;
-                // Fail if the hold ends before the snapshot is done. The processes might be running again, which could
-                // make the snapshot inconsistent.
+                // The sandbox's processes stay suspended only while the `Hold` call is open. Fail if that call ends
+                // before the snapshot is done, because running processes could make the snapshot inconsistent.
                 released = held.reply() => released.and(Err(CallError::BrokeOff(std::io::ErrorKind::InvalidData.into()))),
                 reply = async { self.open_at(place, &order, None).await?.reply().await } => reply,
             }

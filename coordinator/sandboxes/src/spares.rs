@@ -1,5 +1,5 @@
-//! Spares are containers that are started in advance for the templates in use. Each spare is a sandbox run that no
-//! client has claimed yet. Its supervisor ends it if it stays unclaimed.
+//! Starts containers in advance for recently used templates, so that new sandboxes start quickly. Such a container is
+//! called a spare. If no client takes a spare, its supervisor eventually stops it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,13 +16,16 @@ use tokio::time::Instant;
 use crate::Sandboxes;
 use crate::launch::Launch;
 
-/// How long a template counts as in use after a request. This is also the maximum age of a spare.
+/// How long a template counts as in use after a request. This is also the maximum age of a container that was started
+/// in advance (a spare).
 const FRESH: Duration = Duration::from_millis(UNCLAIMED_MS / 4 * 3);
 
-/// The maximum number of templates with spares, across all tenants. The least recently used template is evicted.
+/// The maximum number of templates for which containers are started in advance, across all tenants. The least recently
+/// used template is evicted.
 const TEMPLATES_MAX: usize = 32;
 
-/// The scheduling priority of spares, which is lower than that of any sandbox that a client is waiting for.
+/// The scheduling priority of containers that are started in advance. It is lower than the priority of any sandbox that
+/// a client is waiting for.
 const PRIORITY: i32 = -1;
 
 #[derive(Default)]
@@ -33,14 +36,16 @@ struct Stock {
     used_at: Instant,
     /// Whether the template was requested at least twice.
     is_in_use: bool,
-    /// The spares' runs with their submission times, oldest first. Some may not have started yet.
+    /// The submission time and run id of each spare (pre-started) container, oldest first. Some of the containers may
+    /// not be running yet.
     runs: VecDeque<(Instant, RunId)>,
-    /// The number of spares that are being submitted.
+    /// The number of spare (pre-started) containers whose runs are still being submitted.
     coming: usize,
 }
 
 impl Spares {
-    /// Records a use of the template and takes its oldest spare. Also returns the spares that should be cancelled.
+    /// Records that a template was requested, and takes the run of its oldest pre-started container. Also returns the
+    /// runs of pre-started containers that the caller should cancel.
     fn take(&self, launch: &Launch) -> (Option<RunId>, Vec<RunId>) {
         let mut all = self.0.lock();
         let now = Instant::now();
@@ -62,12 +67,12 @@ impl Spares {
         self.0.lock().iter().flat_map(|stock| &stock.runs).filter(|(since, _)| since.elapsed() < FRESH).count()
     }
 
-    /// Forgets all spares when this node stops being the leader.
+    /// Forgets all pre-started containers when this node stops being the leader.
     pub(crate) fn clear(&self) {
         self.0.lock().clear();
     }
 
-    /// Forgets the spares that match `is_meant`, and returns their runs.
+    /// Forgets the pre-started containers whose settings match `is_meant`, and returns their runs.
     fn remove(&self, is_meant: impl Fn(&Launch) -> bool) -> Vec<RunId> {
         let mut all = self.0.lock();
         all.iter_mut()
@@ -98,8 +103,8 @@ impl Sandboxes {
         }
     }
 
-    /// Starts a template's missing spares in the background. A tenant with a limit on runs or steps gets no spares,
-    /// because they would count against that limit.
+    /// Refills a template's stock of pre-started containers in the background. A tenant with a limit on runs or steps
+    /// gets no such containers, because they would count against that limit.
     pub(crate) fn restock(self: &Arc<Self>, launch: &Launch) {
         let Some(term) = self.table.term() else { return };
         let limits = self.service.limits.of(&launch.tenant);
@@ -123,9 +128,10 @@ impl Sandboxes {
         }
     }
 
-    /// Cancels the spares that match `is_meant` to free their memory. Returns whether there were any.
+    /// Frees memory by cancelling the pre-started containers whose settings match `is_meant`. Returns whether there
+    /// were any.
     pub(crate) async fn drop_spares(&self, is_meant: impl Fn(&Launch) -> bool) -> bool {
-        // Only log a failed cancel, because an unclaimed spare later ends by itself.
+        // A failed cancellation is only logged, because an unused pre-started container eventually exits by itself.
         !join_all(self.spares.remove(is_meant).into_iter().map(|run| self.cancel_or_log(run))).await.is_empty()
     }
 }

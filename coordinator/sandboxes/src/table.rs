@@ -24,20 +24,24 @@ const LOAD_WAIT: Duration = Duration::from_secs(8);
 #[derive(Default)]
 pub(crate) struct Table {
     all: Mutex<BTreeMap<String, Arc<Sandbox>>>,
-    /// The current term of leadership, once `all` has been loaded for it.
+    /// This coordinator's current term as the leader. It is set only after the sandbox records have been loaded into
+    /// `all`.
     term: watch::Sender<Option<Term>>,
 }
 
 /// The leader's handle to one sandbox. It is valid only for the term of leadership in which it was created.
 pub struct Sandbox {
-    /// The stored record, and the reading of the clock to which its times refer.
+    /// The sandbox's stored record, with a clock reading that is used to correct the record's timestamps if the wall
+    /// clock jumps.
     record: watch::Sender<(Arc<Record>, ClockReading)>,
     term: Term,
     /// Held while the record changes and the supervisor is told about the change.
     pub(crate) turn: tokio::sync::Mutex<()>,
-    /// The sandbox's run if it was still open at the last check, and a receiver that signals later changes to that run.
+    /// The id of the sandbox's run, and a receiver that signals changes to that run. It is set if the run had not ended
+    /// at the last check.
     pub(crate) watched: Mutex<Option<(RunId, watch::Receiver<()>)>>,
-    /// How often storing this sandbox to free its memory has failed. Sandboxes with fewer failures are tried first.
+    /// How many attempts to evict this paused sandbox from memory have failed. Sandboxes with fewer failures are
+    /// evicted first.
     pub(crate) failed_stores: AtomicU32,
 }
 
@@ -161,7 +165,8 @@ impl Sandboxes {
         Ok(sandbox)
     }
 
-    /// Stores a changed record, and `also` in the same transaction. The caller holds the sandbox's `turn` lock.
+    /// Saves a sandbox's changed record in one transaction with the changes in `also`. The caller must hold the
+    /// sandbox's `turn` lock.
     pub(crate) async fn update(
         &self,
         sandbox: &Sandbox,

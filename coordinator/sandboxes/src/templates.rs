@@ -1,4 +1,5 @@
-//! Resolves a template's name to a tenant's build or snapshot, to `base`, to a step of a run, or to an image.
+//! Resolves template names. A name can refer to a template that a tenant has built, a snapshot of a sandbox, the
+//! default template `base`, a step of a run, or a Docker image.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -56,7 +57,8 @@ pub struct Template {
 pub(crate) enum Source {
     /// The name itself identifies an image or a step, so the template is not stored.
     Named,
-    /// A snapshot of the sandbox with this id. INVARIANT: the files are deleted with the snapshot's last tag.
+    /// A snapshot of the sandbox with this id. INVARIANT: the snapshot's files are deleted when the last tag that
+    /// refers to them is deleted.
     Sandbox(String),
     /// The result of a build. INVARIANT: the run stays pinned as long as a tag refers to it.
     Build(RunId, Recipe),
@@ -176,8 +178,8 @@ impl Sandboxes {
         })
     }
 
-    /// Finds a stored template by `NAME:TAG`, where the id of a tagged build can replace the tag. Fails if the name
-    /// exists but the tag does not.
+    /// Finds a stored template by `NAME:TAG`. `NAME:BUILD_ID` works too, as long as a tag refers to that build. Fails
+    /// if the name exists but the tag does not.
     pub async fn stored_template(&self, tenant: &str, name: &str) -> Result<Option<Template>, SandboxError> {
         let Ok(wanted) = name.parse::<TemplateName>() else { return Ok(None) };
         let all = self.tags_of(tenant, &wanted.name).await?;
@@ -254,8 +256,8 @@ impl Sandboxes {
         self.replace(&it.tenant, &it.name.name, is_it, &[], DocumentChanges::new()).await.map(drop)
     }
 
-    /// Deletes the tags that match `goes`, and releases the files that no tag refers to afterwards. Returns whether any
-    /// tag matched.
+    /// Deletes the template tags that the predicate `goes` selects, and releases the files that no tag refers to
+    /// afterwards. Returns whether any tag matched.
     async fn replace(
         &self,
         tenant: &str,

@@ -21,7 +21,7 @@ impl Collection for UnwantedSnapshots {
     }
 }
 
-/// The document of a snapshot that is to be removed from all hosts.
+/// A stored request to delete a snapshot from all hosts.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Unwanted {
     pub(crate) snapshot: SnapshotId,

@@ -18,7 +18,8 @@ use crate::{Sandbox, SandboxError, Sandboxes};
 
 const TICK: Duration = Duration::from_millis(500);
 
-/// The number of ticks between two sweeps. A sweep handles long pauses, unwanted snapshots and finished builds.
+/// The slower maintenance tasks run once in this many ticks. They handle sandboxes that have been paused for long,
+/// snapshots that are due for deletion, and finished template builds.
 const TICKS_PER_SWEEP: u32 = 10;
 
 impl Sandboxes {
@@ -45,8 +46,8 @@ impl Sandboxes {
         }
     }
 
-    /// Loads the records, and cancels the sandbox runs that no record refers to. Those runs are the previous leader's
-    /// spares, and sandboxes that it was about to create or end.
+    /// Loads the sandbox records, and cancels the sandbox runs that have no record. The previous leader left those runs
+    /// behind: they are containers that it started in advance, or sandboxes that it was creating or ending.
     async fn take_over(self: &Arc<Self>, term: &Term) -> Result<(), SandboxError> {
         let records = stored(&*self.service.store).await?;
         let mut unnamed = self.open_runs().await?;
@@ -97,7 +98,8 @@ impl Sandboxes {
         });
     }
 
-    /// Records the end of a sandbox's run or a clock jump, or else does what is [due](lifecycle::due).
+    /// Brings a sandbox's record up to date if its run has ended or the clock has jumped. Otherwise handles any
+    /// deadline that has passed (see [`lifecycle::due`]).
     async fn catch_up(&self, sandbox: &Sandbox) -> Result<(), SandboxError> {
         let record = sandbox.record();
         let now = wall_ms();
@@ -109,8 +111,8 @@ impl Sandboxes {
         if sandbox.has_clock_jumped() {
             // Store the record again, so that the next leader finds the corrected time.
             self.update(sandbox, Record::clone(&sandbox.record()), DocumentChanges::new()).await?;
-            // Send the timeout to the supervisor again. If this host was suspended, the time has really passed for the
-            // supervisor, which might have paused the sandbox.
+            // Send the timeout to the supervisor again. The clock may have jumped because the coordinator's host was
+            // suspended. In that case the supervisor's timer kept running, and might have paused the sandbox.
             if let (SandboxState::Running { place, .. }, Phase::Running) = (&record.state, record.phase(now))
                 && let Err(error) = self.ask_at(place, &record.reach, &live(&sandbox.record())).await
             {

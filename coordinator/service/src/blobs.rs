@@ -1,4 +1,4 @@
-//! Uploads of blobs, and which tenant may use which blob.
+//! Receives blob uploads, and tracks which tenants may use each blob.
 
 use std::time::Duration;
 
@@ -45,9 +45,9 @@ impl Service {
         if self.tokens.is_empty() { Ok(()) } else { Ok(self.blobs.add_tenant(tenant, hash).await?) }
     }
 
-    /// Starts counting an upload against the caller's quota, or returns `None` if no quota applies. Older workers,
-    /// which lack [`Capability::Guards`], upload step outputs like any other client. So a token with the `worker` scope
-    /// is limited only if the fleet is known to have no such workers.
+    /// Starts counting an upload against the caller's quota, or returns `None` if no quota applies. A token with the
+    /// `worker` scope is exempt unless all workers are known to have [`Capability::Guards`]. Older workers lack that
+    /// capability, and their uploads of step outputs cannot be told apart from a client's uploads.
     pub async fn limit_of(&self, caller: &Caller) -> Option<Upload> {
         let tenant = &caller.grant.tenant;
         let limit = self.limits.of(tenant).bytes?;

@@ -23,7 +23,7 @@ pub struct Caller {
     stored: Option<String>,
     /// How the caller was authenticated.
     pub known_by: KnownBy,
-    /// The only tenant whose runs the request is about; `None` for all.
+    /// The tenant to whose runs the request is limited. `None` means that the request covers all tenants.
     only: Option<String>,
     /// Set only for visitors, who have no token: the ids of the repositories whose runs they may see. Visitors see no
     /// other data of any tenant.
@@ -44,8 +44,9 @@ pub enum KnownBy {
 }
 
 impl Caller {
-    /// Creates the caller for a token's holder. `asked` is the tenant that the request names, or `*` for all. An
-    /// admin's bearer token sees other tenants only on request, so that `longshore cancel last` cannot hit their runs.
+    /// Creates the caller for an authenticated token. `asked` is the tenant that the request names, or `*` for all
+    /// tenants. An admin's bearer token sees other tenants only if `asked` says so. This keeps `longshore cancel last`
+    /// from cancelling another tenant's run by accident.
     pub fn new(
         Holder { grant, name, stored }: Holder,
         known_by: KnownBy,
@@ -61,8 +62,8 @@ impl Caller {
         Ok(Self { grant, name, stored, known_by, only, repositories: None })
     }
 
-    /// The coordinator itself, continuing work that a tenant requested. Its commands are not audited, because the
-    /// original request already was.
+    /// Creates a caller that represents the coordinator itself, for continuing work that a tenant requested. Its
+    /// commands are not written to the audit log, because the original request is already there.
     pub fn acting_for(tenant: &str) -> Self {
         let grant = Grant::new(tenant, [Scope::Sandbox]);
         let only = Some(tenant.to_owned());
@@ -113,7 +114,7 @@ impl Caller {
     }
 
     /// The tenant for which the caller submits runs and keeps secrets. Fails if the request names another tenant,
-    /// because ignoring that would change the wrong tenant's data.
+    /// because the request would otherwise silently change a different tenant than it named.
     pub fn own_tenant(&self) -> Result<String, ServiceError> {
         if self.sees(&self.grant.tenant) {
             return Ok(self.grant.tenant.clone());
@@ -130,7 +131,8 @@ impl Caller {
 }
 
 impl Service {
-    /// Authenticates a token. Stored tokens cannot be guessed, so they are accepted even from a rate-limited address.
+    /// Authenticates a token. An IP address that has sent too many wrong tokens is rate-limited. Tokens that the
+    /// coordinator generated and stored are accepted even from such an address, because they cannot be guessed.
     pub async fn holder_of(&self, token: &str, from: Option<IpAddr>) -> Result<Holder, ServiceError> {
         let now = wall_ms();
         let hash = blake3::hash(token.as_bytes());

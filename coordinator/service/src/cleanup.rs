@@ -14,7 +14,8 @@ use crate::error::ServiceError;
 use crate::service::Service;
 
 impl Service {
-    /// Lists the snapshots on all hosts. A caller who is limited to one tenant sees the snapshots of its runs.
+    /// Lists the snapshots on all hosts. A caller who is limited to one tenant sees only the snapshots of that tenant's
+    /// runs.
     pub async fn snapshots(&self, caller: &Caller) -> Result<SnapshotList, ServiceError> {
         let views = self.command(|reply| Request::Snapshots { reply }).await?;
         let ids: Vec<_> = views.iter().map(|view| view.snapshot.clone()).collect();

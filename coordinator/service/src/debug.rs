@@ -62,9 +62,9 @@ impl Service {
     }
 }
 
-/// The suitable workers of the step's pool, best first. First come workers that have the step's own snapshot or may
-/// still have its failed container. Next come those with the snapshot of the nearest ancestor, and then the worker that
-/// ran the step, because it has the image.
+/// Returns the workers in the step's pool that could serve a debug session, best first. The best workers have the
+/// step's own snapshot, or may still have its failed container. Next are workers with a snapshot of the step's nearest
+/// ancestor. Then comes the worker that ran the step, because it has the image.
 fn candidates(lineage: &Lineage, workers: &[WorkerView], snapshots: &[SnapshotView]) -> Vec<WorkerId> {
     let holders: HashMap<_, _> = snapshots.iter().map(|view| (&view.snapshot, &view.workers)).collect();
     let step = &lineage.step;

@@ -11,7 +11,7 @@ use longshore_wire::tokens::Scope;
 
 use crate::results::ResultsError;
 
-/// How many missing blobs a message names: enough to see what is wrong.
+/// The maximum number of missing blobs that an error message lists. This is enough to see what is wrong.
 const MISSING_NAMED: usize = 20;
 
 /// Why a request failed.
@@ -65,10 +65,11 @@ pub enum ServiceError {
     /// `run_exists`: the id belongs to another run.
     #[error("run {0} exists already, with another pipeline")]
     RunExists(RunId),
-    /// `other_process`: `longshore up` shows the run, but does not write it.
+    /// `other_process`: the run belongs to a `longshore run` process, so `longshore up` can show it but cannot change
+    /// it.
     #[error("run {0} is one of `longshore run`")]
     OtherProcess(RunId),
-    /// `run_open`: the run is not settled.
+    /// `run_open`: the run has not finished yet.
     #[error("the run has not ended yet")]
     RunOpen,
     /// `nothing_to_retry`: no step can be retried, for the given reason.
@@ -124,8 +125,8 @@ pub enum ServiceError {
     /// `not_leading`: another coordinator leads, or this one has just stopped leading.
     #[error("this coordinator is not the leader at the moment")]
     NotLeading,
-    /// `not_needed`: a worker requested a blob that it does not need. This also happens while the leader has not yet
-    /// heard of the attempt or fetch that needs the blob.
+    /// `not_needed`: a worker requested a blob that none of its work requires. The error can be temporary, because the
+    /// leader may not have heard about that work yet.
     #[error("no attempt of this worker is known to need this blob")]
     NotNeeded,
     /// `internal`: an unexpected failure, which the coordinator logs.

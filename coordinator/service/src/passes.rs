@@ -14,9 +14,9 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// How long a blob request waits until the leader knows that the worker has claimed the step. A worker can request a
-/// blob while its `accepted` message is still in the broker. The wait is shorter than a standby's timeout for forwarded
-/// requests.
+/// How long a worker's blob request waits for the leader to learn that the worker has accepted the step that needs the
+/// blob. The request can arrive while the worker's `accepted` message is still in the broker. The wait is shorter than
+/// a standby's timeout for forwarded requests.
 const CLAIM_WAIT: Duration = Duration::from_secs(8);
 const PAUSE_FIRST: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
@@ -41,7 +41,8 @@ impl Service {
         Ok(PassAnswer { pass: Some(pass), rules })
     }
 
-    /// Verifies the text of a worker's pass. Returns `None` if this coordinator does not require passes.
+    /// Verifies a worker's identity credential (its pass). Returns `None` if this coordinator does not require such
+    /// credentials.
     pub async fn require_pass(&self, text: &str) -> Result<Option<WorkerPass>, ServiceError> {
         if !self.strict_workers {
             return Ok(None);
@@ -49,8 +50,9 @@ impl Service {
         WorkerPass::find(&*self.store, text, wall_ms()).await?.ok_or(ServiceError::NoPass).map(Some)
     }
 
-    /// Rejects a pass unless its key matches the key in the worker's current `hello`. This check is needed because any
-    /// worker token can obtain a pass for any worker name.
+    /// Checks that a worker's credential (`pass`) was issued for the key that the worker announced in its current
+    /// `hello` message. This check is needed because anybody with a worker token can obtain a credential for any worker
+    /// name.
     pub async fn check_current(&self, pass: &WorkerPass) -> Result<(), ServiceError> {
         let worker = pass.worker.clone();
         let key = pass.key.clone();

@@ -33,7 +33,8 @@ impl Service {
         Ok(self.store.get::<CurrentPolicy>(()).await?.unwrap_or_default())
     }
 
-    /// Replaces the policy with the YAML in `text`. For runs that were already accepted, the workers enforce it.
+    /// Replaces the policy with the YAML in `text`. Runs that were already accepted are not checked again here; the
+    /// workers enforce the new policy for them.
     pub async fn set_policy(&self, caller: &Caller, text: String) -> Result<Policy, ServiceError> {
         let policy = blocking(move || parse_policy("policy.yaml", &text)).await;
         let policy = policy.map_err(|errors| ServiceError::InvalidPolicy(format!("{errors:#}")))?;
@@ -55,8 +56,8 @@ impl Service {
         if found.is_empty() { Ok(()) } else { Err(ServiceError::Breaches(describe(&found), found)) }
     }
 
-    /// Checks a stored run against the current policy before it uses workers again. Older workers do not enforce the
-    /// policy themselves.
+    /// Checks an existing run against the current policy before any of its steps are executed again. The check is
+    /// needed because older workers do not enforce the policy themselves.
     pub(crate) async fn check_policy_again(&self, run: RunId, tenant: &str) -> Result<(), ServiceError> {
         if self.policy().await?.pools.is_empty() && !tenant.starts_with(FORK_TENANTS) {
             return Ok(());
@@ -70,7 +71,8 @@ impl Service {
     }
 }
 
-/// Describes policy violations by step name, for a pipeline whose file the coordinator does not have.
+/// Formats policy violations with the names of their steps. This is used when the coordinator does not have the
+/// pipeline file, and so cannot quote its lines.
 pub fn by_step(breaches: &[StepBreach]) -> String {
     breaches.iter().map(|it| format!("step {}: {}", it.step, it.breach.message)).collect::<Vec<_>>().join("\n")
 }

@@ -14,7 +14,8 @@ impl Service {
         stored.filter(|stored| caller.sees_repository(&stored.repository)).ok_or(ServiceError::NotFound("repository"))
     }
 
-    /// Finds the repository whose runs have this label, or otherwise a repository that was renamed to `label`.
+    /// Finds a repository by the value of the repository label on its runs. If none matches, looks for a repository
+    /// that has been renamed to `label`.
     pub(crate) async fn repository_labelled(
         &self,
         caller: &Caller,

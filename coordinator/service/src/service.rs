@@ -1,4 +1,4 @@
-//! The handle of the service layer, and how it sends a command to the driver.
+//! Defines `Service`, the entry point to the service layer, and sends its commands to the driver.
 
 use std::sync::Arc;
 

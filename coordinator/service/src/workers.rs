@@ -26,8 +26,8 @@ impl Service {
         self.command(|reply| Request::Running { limit, reply }).await
     }
 
-    /// The capabilities that all live workers share. If no worker is alive, the lost workers count, since they may
-    /// return.
+    /// Returns the capabilities that all live workers share. If no worker is alive, uses the lost workers instead,
+    /// because they may come back.
     pub fn common_capabilities(&self) -> Capabilities {
         let mut workers = self.workers();
         if workers.iter().any(|worker| worker.alive) {

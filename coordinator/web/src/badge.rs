@@ -23,7 +23,7 @@ use crate::status::{Class, Status};
 /// How many of the branch's newest runs are considered. A pipeline file without a run among them is ignored.
 const RUNS: u32 = 100;
 
-/// How many characters at the start of a badge's name are the id of its repository.
+/// A badge's name starts with the id of its repository, which has this many characters.
 const ID_DIGITS: usize = 16;
 
 #[derive(Deserialize)]
@@ -62,8 +62,8 @@ pub(crate) async fn show(
     Ok((headers, picture).into_response())
 }
 
-/// The worst result among the latest push runs of each pipeline file on the branch. Cancelled runs and infrastructure
-/// failures are ignored.
+/// Computes a branch's status. Takes each pipeline file's latest run for a push to the branch, and returns the worst
+/// result. Cancelled runs and infrastructure failures are ignored.
 pub(crate) async fn status(
     service: &Service,
     repository: &Repository,

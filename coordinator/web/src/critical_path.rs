@@ -1,4 +1,5 @@
-//! The steps that decide how long a run takes: the one that ended last, the one that it waited for longest, and so on.
+//! Finds the critical path, which is the chain of steps that determines a run's duration. It is traced backwards from
+//! the step that ended last, by following the dependency that each step waited for longest.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,11 +8,11 @@ use longshore_core::view::{RunView, StepView};
 use longshore_pipeline::{Pipeline, PlannedStep};
 use longshore_protocol::StepName;
 
-/// A step that has had an attempt, and when its last attempt ended.
+/// The time at which a step's last attempt ended, and the step's name.
 type Ended<'a> = (Millis, &'a StepName);
 
-/// Finds the critical path. In an open run it covers only the steps that have started. Steps with rows have no times,
-/// so the path passes through them.
+/// Finds the steps on the critical path. In an unfinished run, only steps that have started are considered. A step with
+/// data rows has no timing of its own, so the path skips it and continues with its dependencies.
 pub(crate) fn critical_path<'a>(pipeline: &'a Pipeline, run: &'a RunView, now: Millis) -> HashSet<&'a StepName> {
     let ended = |step: &'a StepView| Some((step.attempts.last()?.ended_at_ms.unwrap_or(now), &step.step));
     let planned: HashSet<&StepName> = pipeline.steps.iter().map(|step| &step.name).collect();
@@ -21,7 +22,8 @@ pub(crate) fn critical_path<'a>(pipeline: &'a Pipeline, run: &'a RunView, now: M
         let last = computed.entry(instance.step.base()).or_default();
         *last = ended(instance).max(*last);
     }
-    // For each step name in the pipeline, the step that its dependents actually waited for.
+    // Maps each step to the step that actually held up its dependents. This is usually the step itself. For a step that
+    // had no attempt, it is the dependency that ended last.
     let mut awaited = HashMap::<&StepName, Option<Ended<'_>>>::new();
     let mut before = HashMap::new();
     let own = |step: &PlannedStep| match views.get(&step.name).and_then(|view| ended(view)) {

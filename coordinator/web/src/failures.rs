@@ -32,8 +32,8 @@ const NAMED_MAX: usize = 12;
 #[derive(Serialize)]
 pub(crate) struct Failures {
     kinds: Vec<Kind>,
-    /// The number of failures. The next fields count how many were examined, and how many of those are in the groups
-    /// that are shown.
+    /// The total number of failures. `examined` counts the failures that were read and grouped, and `shown` counts the
+    /// failures in the displayed groups.
     total: u64,
     examined: u64,
     shown: u64,
@@ -42,7 +42,7 @@ pub(crate) struct Failures {
 /// A group of identical failures.
 #[derive(Serialize)]
 struct Kind {
-    /// The steps' name in the pipeline file, if they all share one.
+    /// The step name from the pipeline file, if all failures in the group are instances of the same step.
     base: Option<String>,
     status: Status,
     /// The log excerpt of the first failure.
@@ -63,8 +63,8 @@ impl Kinds {
     fn add(&mut self, base: &str, status: Status, excerpt: LogExcerpt, step: StepName, label: String) {
         let texts = excerpt.lines.iter().skip_while(|line| excerpt.is_certain && line.n != excerpt.cause);
         let texts = texts.map(|line| line.text.clone());
-        // Compare the error and the next line, where some tools print the location. If no error was identified with
-        // certainty, unrelated failures can look alike, so compare the steps' names too.
+        // Group failures by their error line and the line after it, where some tools print the location. If the error
+        // line is only a guess, unrelated failures can look alike, so the step names must match too.
         let same = if excerpt.is_certain { texts.take(2).collect() } else { texts.chain([base.to_owned()]).collect() };
         let key = (status.clone(), same);
         let new = || Kind { base: Some(base.to_owned()), status, excerpt, count: 0, named: Vec::new(), red: None };
@@ -82,8 +82,8 @@ impl Kinds {
 }
 
 impl Failures {
-    /// Groups failed steps in their order, with allowed failures last. Steps with rows have no log, and show their
-    /// results separately.
+    /// Groups the failed steps of a run, keeping their order but putting allowed failures last. Steps with data rows
+    /// are left out, because they have no log and their results are shown separately.
     pub(crate) async fn of_steps(service: &Service, found: &FoundRun, steps: &[&StepView]) -> Result<Self, ApiError> {
         let is_shown = |step: &&&StepView| step.failure_allowed || Status::of_step(step).class <= Class::Infra;
         let mut failed: Vec<_> = steps.iter().filter(|step| step.rows.is_none()).filter(is_shown).collect();
@@ -116,7 +116,8 @@ impl Failures {
         let mut kinds = Kinds::default();
         for state in [RowState::Failed, RowState::Infra, RowState::Unscored] {
             for row in member.read(Rows::ByNumber(Some(state)), None, ROWS_MAX).await? {
-                // After an infrastructure failure, the row's last line is not the error.
+                // Use the row's last log line only if its command failed. After an infrastructure failure, that line
+                // does not describe the error.
                 let line = row.last_line.clone().filter(|_| state == RowState::Failed);
                 let lines = line.map(|text| ExcerptLine { n: None, text }).into_iter().collect();
                 let repeat = if member.rows.repeat > 1 { format!(" ({})", row.id.repeat) } else { String::new() };

@@ -38,7 +38,8 @@ struct Node<'a> {
     y: usize,
     name: &'a str,
     label: String,
-    /// The instance with the most important status. The node links to it.
+    /// The step to which the node links. For a matrix, this is the instance with the most important status, such as a
+    /// failed one.
     step: &'a str,
     status: Status,
     instances: usize,
@@ -98,7 +99,7 @@ fn before(pipeline: &Pipeline, groups: &IndexMap<&str, Vec<&StepView>>) -> Befor
     before
 }
 
-/// Drops each `needs` that follows from other edges.
+/// Removes each `needs` edge that is redundant because other edges already imply the same order.
 fn without_implied(mut before: Before) -> Before {
     let mut ancestors: Vec<Vec<bool>> = Vec::new();
     for earlier in &mut before {
@@ -112,8 +113,8 @@ fn without_implied(mut before: Before) -> Before {
     before
 }
 
-/// The vertical centre of each node or lane, keyed by column and node. Each is placed as close as possible to its
-/// predecessors.
+/// Computes the vertical centre of each node, and of each edge that passes through a column. The result is keyed by
+/// column and node. Each item is placed as close as possible to its predecessors.
 fn middles(before: &Before, columns: &[usize]) -> BTreeMap<(usize, usize), usize> {
     let mut lane_until = columns.to_vec();
     for (to, earlier) in before.iter().enumerate() {

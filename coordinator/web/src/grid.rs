@@ -1,4 +1,5 @@
-//! Lays out a labelled two-dimensional grid: the values of a large matrix, or the instances of a matrix and their rows.
+//! Lays out results as a labelled two-dimensional grid. The axes are either the variables of a large matrix, or the
+//! instances of a matrix and their data rows.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +32,7 @@ pub(crate) struct Grid {
     columns: Vec<String>,
     has_turned_labels: bool,
     blocks: Vec<Vec<Line>>,
-    /// Whether there are more lines.
+    /// Whether the grid was truncated, so that more lines exist than are shown.
     has_more: bool,
     /// In a grid of data rows, the number of the last row.
     last: u64,
@@ -41,7 +42,8 @@ type Line = (String, Vec<Option<Cell>>);
 
 #[derive(Clone, Serialize)]
 struct Cell {
-    /// The step of this cell. With repeats, it is the repeat with the most important status.
+    /// The step that this cell shows. If a data row ran several times, this is the repeat with the most important
+    /// status, such as a failed one.
     step: StepName,
     status: Status,
     /// For a data row with repeats: how many repeats passed, and how many either passed or failed.
@@ -56,8 +58,8 @@ impl Grid {
             steps.iter().map(|step| label(&step.step)).map(|label| label.rsplit_once(',').unwrap_or((label, "")));
         let mut places: Vec<(&str, &str)> = places.collect();
         let (mut lines, mut columns): (IndexSet<&str>, IndexSet<&str>) = places.iter().copied().unzip();
-        // Variables whose values are correlated, as with `include`, would give a huge grid with only its diagonal
-        // filled.
+        // Fall back to a one-dimensional layout if most cells would be empty. This happens when the variables' values
+        // are correlated, as with `include`.
         if lines.len() * columns.len() > 4 * steps.len() {
             places = steps.iter().map(|step| (label(&step.step), "")).collect();
             (lines, columns) = places.iter().copied().unzip();
@@ -77,8 +79,8 @@ impl Grid {
         Self::new(columns.into_iter().map(str::to_owned).collect(), &lines.collect::<Vec<_>>(), has_more, 0)
     }
 
-    /// The grid of the started rows whose number is above `after`. Each step in `members` is a column. Returns `None`
-    /// unless the steps have the same data rows, and there are several steps or several repeats.
+    /// Builds a grid with a column for each step in `members`, and a line for each started data row after row number
+    /// `after`. Returns `None` if the steps have different data, or if there is only one step and it has no repeats.
     pub(crate) async fn of_rows(members: &[Member], after: u64) -> Result<Option<Self>, StoreError> {
         let Some(first) = members.first().map(|first| &first.rows) else { return Ok(None) };
         let repeat = first.repeat as usize;

@@ -16,7 +16,8 @@ const RED_RUNS_MAX: u32 = 100;
 /// Since when a step has been failing on a branch. Runs in which it neither passed nor failed do not count.
 #[derive(Serialize)]
 pub(crate) struct Red {
-    /// The first run in which the step failed. The next field counts the failed runs, including this one.
+    /// The first run in the step's current streak of failures. `runs` is the length of the streak, including this first
+    /// run.
     since: RunSummary,
     runs: usize,
     /// The last run in which the step passed, or `None` if none is known.
@@ -30,7 +31,7 @@ pub(crate) fn of_pipeline(run: &RunSummary, branch: Option<&str>) -> RunFilter {
     RunFilter { tenant: Some(run.tenant.clone()), name: Some(run.name.clone()), ..labelled }
 }
 
-/// The step in earlier runs on any branch, newest first.
+/// Returns the step's results in earlier runs of the pipeline on any branch, newest first.
 pub(crate) async fn earlier(
     service: &Service,
     run: &RunSummary,

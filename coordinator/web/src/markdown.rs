@@ -61,7 +61,8 @@ fn lowered(level: HeadingLevel) -> HeadingLevel {
 struct Links(Vec<bool>);
 
 impl Links {
-    /// Leaves only the text of a link that is not a web or mail address, or that is inside another one.
+    /// Replaces a link with its plain text if its target is not a web or mail address, or if it is nested in another
+    /// link.
     fn check<'a>(&mut self, event: Event<'a>) -> Option<Event<'a>> {
         let is_kept = match &event {
             Event::Start(Tag::Link { dest_url, .. }) => {

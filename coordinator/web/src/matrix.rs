@@ -1,4 +1,5 @@
-//! The instances of a matrix: as a table that sorts and filters, or, if they have rows, as a grid of the rows.
+//! The web page for the instances of a matrix. It shows a table that can be sorted and filtered, or a grid if the
+//! instances have data rows.
 
 use std::sync::Arc;
 
@@ -25,19 +26,19 @@ use crate::render::{Answer, page};
 use crate::table::{Asked, LINES, Line, Table, filled};
 use crate::usual::command_ms;
 
-/// A step of the pipeline file that has rows, with its instances.
+/// The display data for a step that runs once for each data row, covering all of the step's matrix instances.
 #[derive(Serialize)]
 pub(crate) struct WithRows<'a> {
     name: &'a str,
-    /// The progress of the first instances.
+    /// The progress of each matrix instance. For a large matrix, only the first instances are included.
     members: Vec<Progress>,
     instances: usize,
     grid: Option<Grid>,
 }
 
 impl<'a> WithRows<'a> {
-    /// Returns `None` if the steps have no rows. With `grid_after`, the result includes a grid of the rows after that
-    /// number.
+    /// Collects the display data for `steps`, or returns `None` if they have no data rows. If `grid_after` is set, the
+    /// result includes a grid of results that starts after that row number.
     pub(crate) async fn of(
         found: &FoundRun,
         name: &'a str,

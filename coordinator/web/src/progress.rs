@@ -1,5 +1,5 @@
-//! The counts of a step's rows or of a matrix's instances, as text, as a bar and as a histogram. No individual row is
-//! read for them.
+//! Shows the progress of a step's data rows or of a matrix's instances as text, as a bar and as a histogram. Only
+//! aggregate counts are used, so no individual row is read.
 
 use longshore_core::view::{StepView, Verdict};
 use longshore_protocol::StepName;
@@ -24,7 +24,8 @@ pub(crate) struct Progress {
     results: u64,
     scored: u64,
     pass_rate: Option<PassRate>,
-    /// Whether there is a confidence interval. With repeats, it cannot be computed from the counts alone.
+    /// Whether the pass rate has a confidence interval. If rows are repeated, the interval cannot be computed from the
+    /// counts alone.
     has_interval: bool,
     /// The segments of the progress bar, one for each state that occurs.
     parts: Vec<Part>,
@@ -103,8 +104,8 @@ impl Progress {
     }
 }
 
-/// The bars from the first non-empty bucket to the last. Entry n of `durations` counts the durations below 2^n ms that
-/// are in no earlier entry.
+/// Builds the bars of a histogram, without the empty buckets at either end. `durations` holds a count for each bucket.
+/// Bucket n ends just below 2^n ms, and starts where the previous bucket ends.
 pub(crate) fn histogram(durations: &[u64]) -> Vec<Bucket> {
     let highest = durations.iter().copied().max().unwrap_or(0);
     let end = durations.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);

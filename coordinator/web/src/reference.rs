@@ -1,4 +1,4 @@
-//! The OpenAPI document, for programs and as a page.
+//! Serves the OpenAPI document, both as JSON and as a web page.
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};

@@ -76,7 +76,7 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     all
 });
 
-/// A page, or the page of an error.
+/// The result of a web UI handler: either a normal response or an error page.
 pub(crate) type Answer = Result<Response, ErrorPage>;
 
 pub(crate) struct ErrorPage(ApiError);
@@ -96,7 +96,7 @@ struct Viewer<'a> {
     signed_in: bool,
     /// Whether the user sees only repositories.
     is_visitor: bool,
-    /// The user's scopes, among those that decide which buttons are shown.
+    /// The user's scopes. Only the scopes that determine which buttons are shown are listed.
     may: Vec<Scope>,
 }
 
@@ -153,7 +153,8 @@ fn in_shell(word: &str) -> String {
 
 /// Percent-encodes a text as one segment of a path, or as a value in a query.
 pub(crate) fn encoded(text: &str) -> String {
-    // Browsers resolve `..` even if it is percent-encoded. Append a space, which the lookup of a step ignores.
+    // Append a space to a step named `.` or `..`, because browsers resolve these path segments even when they are
+    // percent-encoded. The space is ignored when the step is looked up.
     let end = if matches!(text, "." | "..") { "%20" } else { "" };
     percent_encoded(text) + end
 }

@@ -31,7 +31,7 @@ const RUNS: u32 = 30;
 /// How many events a page lists.
 const EVENTS: u32 = 20;
 
-/// The prefix of the parameters' field names in the form that starts a pipeline.
+/// In the form that starts a pipeline, the input field of each pipeline parameter has a name with this prefix.
 const PARAMETER: &str = "parameter.";
 
 #[derive(Default, Deserialize, Serialize)]
@@ -73,9 +73,10 @@ pub(crate) async fn show(
     };
     let runs = service.runs(&caller, wanted).await?;
     let mut events = repositories.events(&repository, Some(EVENTS), "").await?.events;
-    // Events that started all their runs are already visible in the list of runs.
+    // Leave out the events that started all their runs, because the list of runs already shows them.
     events.retain(|event| event.started.is_empty() || event.started.iter().any(|started| started.run.is_none()));
-    // For each pipeline file, the newest run that is not from a fork provides the link to the pipeline's history.
+    // Find each pipeline file's newest run, which is needed to link to the pipeline's history. Ignore runs of pull
+    // requests from forks.
     let own = runs.runs.iter().rev().filter(|run| run.tenant == repository.tenant);
     let newest: BTreeMap<_, _> = own.filter_map(|run| Some((run.labels.get(FILE)?, run.run))).collect();
     let shown = json!({

@@ -1,5 +1,5 @@
 //! The web page of a step with data rows: its counts, its failures, its durations, a comparison, and a table of the
-//! rows. Only a comparison of different data reads all rows.
+//! rows. All rows are read only when the step is compared with a step that has different input data.
 
 use longshore_core::view::StepView;
 use longshore_http::ApiError;

@@ -1,5 +1,5 @@
-//! The page of one run: what it waits for and its failures first, then its tests, its rows, its summaries, its graph,
-//! its timeline, its matrices and its outputs.
+//! The web page of one run. It first shows what the run is waiting for and what has failed. Then come tests, data rows,
+//! summaries, the graph, the timeline, matrices and outputs.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ use crate::status::Status;
 use crate::summaries::Summaries;
 use crate::timeline::Timeline;
 
-/// How many instances with rows are listed for one step of the pipeline file. The step's own page lists all of them.
+/// For a matrix step with data rows, the maximum number of instances that the run's page lists. The step's own page
+/// lists all instances.
 const MEMBERS_MAX: usize = 24;
 
 /// How many steps show their rows as a grid. Each grid reads many rows.
@@ -152,8 +153,8 @@ pub(crate) async fn repeat(
     Ok(Redirect::to(&format!("/runs/{}", new.run)).into_response())
 }
 
-/// The planner's warnings about the file of a repository's run. An event started the run, so no user has seen them in a
-/// terminal.
+/// Returns the warnings about a run's pipeline file, if a repository event started the run. The web UI shows them
+/// because nobody has seen them in a terminal.
 async fn warnings(service: &Service, run: &RunSummary) -> Result<Vec<String>, ApiError> {
     let event = run.labels.get(labels::EVENT_ID).and_then(|id| id.parse().ok());
     let Some((repository, event)) = labels::repository_of(run).zip(event) else { return Ok(Vec::new()) };
@@ -163,8 +164,9 @@ async fn warnings(service: &Service, run: &RunSummary) -> Result<Vec<String>, Ap
     Ok(own.iter().flat_map(|started| started.messages.lines()).map(str::to_owned).collect())
 }
 
-/// The steps that are waiting for approval: the name to approve, the number of instances, and the question. Instances
-/// are listed individually if their questions differ, or if only one is waiting.
+/// Lists the pending approvals. Each entry has the step name to approve, the number of waiting matrix instances, and
+/// the question for the approver. A matrix's instances get separate entries if their questions differ, or if only one
+/// is waiting.
 fn approvals<'a>(groups: &IndexMap<&'a str, Vec<&'a StepView>>) -> Vec<(&'a str, usize, &'a str)> {
     let mut all = Vec::new();
     for (name, steps) in groups {

@@ -30,7 +30,7 @@ const PIPELINES_MAX: usize = 12;
 /// How many recent runs are shown in each pipeline's strip of coloured results.
 const STRIP: usize = 12;
 
-/// The filter of the list. The form also sends fields that are empty.
+/// The query parameters that filter the list of runs. The HTML form sends unset fields as empty strings.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct Filter {

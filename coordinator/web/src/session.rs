@@ -26,7 +26,8 @@ use serde_json::json;
 
 use crate::render::{Answer, encoded, page};
 
-/// The maximum size of the sign-in form, which anyone can send without authentication. A token and a path fit.
+/// The maximum size of the sign-in form, which anyone can send without authentication. It is enough for a token and the
+/// path to return to.
 const SIGN_IN_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Deserialize)]
@@ -60,8 +61,9 @@ pub(crate) async fn require(State(service): State<Arc<Service>>, request: Reques
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
-/// The Git host at which a user's outdated permissions must be refreshed. Only a browser navigation can be redirected
-/// there, not a form or a script.
+/// If the user's cached permissions are outdated, returns the Git host to which the browser must be redirected to
+/// refresh them. This applies only to page navigations, because form submissions and script requests cannot be
+/// redirected there.
 async fn forge_to_ask_again(service: &Service, request: &Parts) -> Result<Option<String>, ApiError> {
     let opens_page = crate::render::wants_page(&request.headers);
     let Some(secret) = session_cookie(&request.headers).filter(|_| opens_page && request.method.is_safe()) else {
@@ -78,7 +80,8 @@ pub(crate) async fn check_sign_in(State(service): State<Arc<Service>>, request: 
     }
     let (mut parts, body) = request.into_parts();
     let body = body_limit::whole(body, SIGN_IN_BYTES_MAX).await?;
-    // Check the token before forwarding, because the leader would count a wrong token against the standby's address.
+    // Check the token before forwarding to the leader. Otherwise the leader would attribute wrong tokens to this
+    // standby's IP address, and rate-limit the standby.
     let form = Form::<SignIn>::from_request(Request::from_parts(parts.clone(), body.clone().into()), &()).await?;
     if service.holder_of(form.token.trim(), Peer::address_of(&parts.extensions)).await.is_err() {
         parts.extensions.insert(AnswerHere);
@@ -132,8 +135,9 @@ pub(crate) async fn sign_out(State(service): State<Arc<Service>>, headers: Heade
     Ok(([(SET_COOKIE, cookie(SESSION_COOKIE, "", 0, has_tls(&headers)))], Redirect::to("/sign-in")).into_response())
 }
 
-/// Builds the value of a `Set-Cookie` header. The cookie is `SameSite=Lax`, so that a link from a chat opens the run.
-/// It has no `Path`, so it applies to the form's directory, which includes any proxy prefix.
+/// Builds the value of a `Set-Cookie` header. The cookie is `SameSite=Lax`, so that users stay signed in when they
+/// follow a link from another site, such as a chat. It has no `Path`, so browsers scope it to the directory of the
+/// sign-in form's URL, which includes any proxy prefix.
 pub(crate) fn cookie(name: &str, secret: &str, secs: u64, has_tls: bool) -> String {
     let secure = if has_tls { "; Secure" } else { "" };
     format!("{name}={secret}; Max-Age={secs}; HttpOnly; SameSite=Lax{secure}")

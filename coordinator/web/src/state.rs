@@ -1,4 +1,4 @@
-//! What the handlers of the web UI can extract.
+//! The shared state from which the web UI's axum handlers extract their dependencies.
 
 use std::sync::{Arc, LazyLock};
 

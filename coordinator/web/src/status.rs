@@ -5,7 +5,8 @@ use longshore_protocol::Outcome;
 use longshore_storage::store::results::RowState;
 use serde::Serialize;
 
-/// A CSS class. A group of steps is shown with the class that comes first in this order.
+/// The CSS class for a status. The variants are ordered by importance, and a group of steps is shown with the most
+/// important (first) class among its steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Class {
@@ -84,7 +85,8 @@ impl Status {
         }
     }
 
-    /// The status of a data row. A row that was skipped because of its parent gets the parent's verdict.
+    /// The status of a data row. If the row was skipped because it did not pass in the parent step, the status shows
+    /// the verdict from the parent step.
     pub(crate) fn of_row(row: &RowView) -> Self {
         match (&row.view.outcome, RowState::of(row.verdict)) {
             (Some(outcome @ Outcome::Skipped { .. }), state)

@@ -142,7 +142,8 @@ pub(crate) async fn cancel(
     caller.require(Scope::Cancel)?;
     let Path((run, step)) = path?;
     service.cancel_steps(&caller, run, &step).await?;
-    // The name may be that of a whole matrix, which has no step page.
+    // Redirect to the step's page if the name refers to a single step. A whole matrix has no step page, so redirect to
+    // the run's page in that case.
     let is_one = service.run_of(&caller, run).await?.store.step(run, &step.as_str().into()).await?.is_some();
     let below = if is_one { format!("/steps/{}", encoded(&step)) } else { String::new() };
     Ok(Redirect::to(&format!("/runs/{run}{below}")).into_response())

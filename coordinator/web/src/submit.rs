@@ -1,4 +1,5 @@
-//! Submits a pipeline that is typed or pasted. It has no directory, so it can have no sources.
+//! Submits a pipeline that a user has typed or pasted into the web UI. Such a pipeline has no project directory, so it
+//! cannot use `sources`.
 
 use std::sync::Arc;
 

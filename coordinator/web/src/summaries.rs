@@ -1,4 +1,4 @@
-//! The summaries of steps, ready for a page.
+//! Loads the Markdown summaries that steps wrote, and renders them for the web UI.
 
 use longshore_core::view::StepView;
 use longshore_protocol::StepName;
@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use crate::markdown;
 
-/// A page shows at most this many summaries, and adds no more after the byte limit below. The rest are on the pages of
-/// their steps.
+/// A web page shows at most this many step summaries, and stops earlier once their size reaches `SHOWN_BYTES`. The
+/// remaining summaries appear only on their steps' own pages.
 const SHOWN_MAX: usize = 20;
 const SHOWN_BYTES: usize = 256 * 1024;
 

@@ -1,4 +1,5 @@
-//! The table of a step's rows or of a matrix's instances: what the viewer asked for, and one page of lines.
+//! Builds one page of the table that lists a step's data rows or a matrix's instances, and defines the table's query
+//! parameters.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ pub(crate) const LINES: u32 = 50;
 
 /// How many output values get a column.
 const VALUES_MAX: usize = 6;
-/// How much of each value is shown. A line's own page shows all values in full.
+/// The maximum number of characters that the table shows of an output value. The detail page of a row or instance shows
+/// its values in full.
 const VALUE_CHARS_MAX: usize = 40;
 
 /// The query of a page with a table. A form sends unset fields as empty strings.

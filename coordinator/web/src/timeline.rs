@@ -1,4 +1,5 @@
-//! Lays out where the time of a run went: a row for each step with all its attempts, and one for each large matrix.
+//! Lays out the timeline of a run. Each step gets a row that shows all its attempts, except that the instances of a
+//! large matrix share one row.
 
 use std::collections::HashMap;
 
@@ -16,7 +17,8 @@ use crate::usual::is_flaky;
 /// kept.
 const ROWS_MAX: usize = 500;
 
-/// An idle period, such as the wait before a retry, is drawn no longer than the busy time divided by this number.
+/// Long idle periods, such as the wait before a retry, are shortened in the timeline. Each is drawn at most as long as
+/// the run's busy time divided by this number.
 const IDLE_PART: Millis = 20;
 
 #[derive(Serialize)]
@@ -90,8 +92,8 @@ impl<'a> Timeline<'a> {
     }
 }
 
-/// Merges the rows of a matrix into one row, which waits until its first instance begins, and runs until its last one
-/// ends.
+/// Merges the timeline rows of a matrix's instances into one row. The merged row is shown as waiting until the first
+/// instance starts, and as running until the last instance ends.
 fn joined(mut rows: Vec<Row<'_>>) -> Option<Row<'_>> {
     if rows.len() == 1 {
         return rows.pop();
@@ -120,7 +122,7 @@ fn joined(mut rows: Vec<Row<'_>>) -> Option<Row<'_>> {
     })
 }
 
-/// For each step, the time at which its dependencies allowed its first attempt.
+/// Returns the time at which each step's dependencies were met, so that its first attempt could start.
 fn ready_times<'a>(pipeline: &'a Pipeline, run: &RunView) -> HashMap<&'a StepName, Millis> {
     let views: HashMap<&StepName, &StepView> = run.steps.iter().map(|step| (&step.step, step)).collect();
     let ended = |name: &StepName| views.get(name)?.attempts.last()?.ended_at_ms;
@@ -174,7 +176,7 @@ fn bars(attempt: &AttemptView, ready: Option<Millis>, now: Millis) -> Vec<Bar> {
     begins.iter().zip(ends).map(bar).filter(|bar| bar.ms > 0 || bar.phase != Phase::Waiting).collect()
 }
 
-/// Puts the bars on one axis.
+/// Computes each bar's position and width on the shared time axis.
 fn place(mut bars: Vec<&mut Bar>) {
     bars.sort_by_key(|bar| bar.from_ms);
     let first = bars.first().map_or(0, |bar| bar.from_ms);
@@ -187,7 +189,7 @@ fn place(mut bars: Vec<&mut Bar>) {
     let idle: Vec<Millis> = bars.iter().map(idle_before).collect();
     let idle_max = (end - first - idle.iter().sum::<Millis>()) / IDLE_PART;
     let cut_in_all: Millis = idle.iter().map(|idle| idle.saturating_sub(idle_max)).sum();
-    // The last percent is for bars that take no time.
+    // Scale the times to 99% of the axis, so that a zero-length bar at the very end still has room to be drawn.
     let percent = |ms: Millis| (9_900.0 * ms as f64 / (end - first - cut_in_all).max(1) as f64).round() / 100.0;
     let mut cut = 0;
     for (bar, idle) in bars.into_iter().zip(idle) {

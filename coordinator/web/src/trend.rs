@@ -1,4 +1,5 @@
-//! A pipeline on one branch over time: how long its runs take, how many pass, and since when its steps fail.
+//! The web page that shows a pipeline's history on one branch: run durations, the pass rate, and how long each failing
+//! step has been failing.
 
 use std::sync::Arc;
 
@@ -26,7 +27,8 @@ const RUNS: u32 = 60;
 /// The branch selector offers the branches of this many recent runs.
 const RECENT: u32 = 300;
 const BRANCHES_MAX: usize = 12;
-/// How many failing steps are traced back to their first failure: each is read in many runs.
+/// The maximum number of failing steps that are traced back to their first failure. Tracing a step is expensive,
+/// because it reads many runs.
 const RED_MAX: usize = 10;
 /// The pass rate is a moving average over this many runs.
 const WINDOW: usize = 10;

@@ -5,10 +5,11 @@ use longshore_core::view::{RunOutcome, RunSummary, StepView};
 use longshore_protocol::Outcome;
 use serde::Serialize;
 
-/// The minimum number of samples for a usual duration.
+/// The minimum number of earlier results from which a step's typical duration is computed.
 const SAMPLES_MIN: usize = 3;
 
-/// A slowdown of less than this is noise, whatever the ratio.
+/// A step is not marked as slow unless it exceeds its usual duration by at least this much. Smaller differences are
+/// noise, even for a short step.
 const NOTICEABLE_MS: Millis = 1_000;
 
 /// The statistics of a set of runs.
@@ -48,7 +49,7 @@ pub(crate) fn command_ms(step: &StepView) -> Option<Millis> {
     Some(attempt.phases?.exec_ms)
 }
 
-/// The median duration of the commands that passed, if there are enough.
+/// Returns the median command duration of the steps that passed, or `None` if too few steps passed.
 pub(crate) fn usual_ms<'a>(steps: impl Iterator<Item = &'a StepView>) -> Option<Millis> {
     let durations: Vec<_> = steps.filter(|step| step.outcome == Some(Outcome::Passed)).filter_map(command_ms).collect();
     (durations.len() >= SAMPLES_MIN).then(|| median(durations))?

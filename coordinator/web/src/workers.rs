@@ -16,7 +16,8 @@ use serde_json::json;
 
 use crate::render::{Answer, page};
 
-/// The maximum number of running steps that are listed. The writer builds the list, and is blocked while it does.
+/// The maximum number of running steps that are listed. The list is built by the coordinator's single writer task,
+/// which can do nothing else in the meantime.
 const RUNNING_MAX: usize = 5_000;
 
 pub(crate) async fn list(State(service): State<Arc<Service>>, Extension(caller): Extension<Caller>) -> Answer {

@@ -32,7 +32,7 @@ pub(crate) struct CapacityArgs {
     images: ImageArgs,
 }
 
-/// An alias, because clap treats a field that is declared as `Vec` as a repeatable flag.
+/// This alias hides the `Vec` from clap, which would otherwise treat the field as a repeatable flag.
 type Devices = Vec<String>;
 
 impl CapacityArgs {
@@ -40,7 +40,7 @@ impl CapacityArgs {
         self.host_gpus.as_ref().map_or(0, Vec::len)
     }
 
-    /// Adds this capacity and these guards to a worker's configuration, whose `slots` must already be set.
+    /// Applies these capacity, limit and image flags to a worker's configuration. `config.slots` must already be set.
     pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
         let Self { host_memory, host_cpus, host_gpus, guards, images } = self;
         let config = images.apply(config)?;
@@ -53,7 +53,8 @@ impl CapacityArgs {
     }
 }
 
-/// Renames the flag to `--gpus`. `batch` does not use this, because its `--gpus` is the number of GPUs per row.
+/// Renames the flag `--host-gpus` to `--gpus`. `longshore batch` keeps the longer name, because there `--gpus` is the
+/// number of GPUs per row.
 pub(super) fn plain_gpus(flag: Arg) -> Arg {
     flag.long("gpus")
 }

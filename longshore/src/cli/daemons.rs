@@ -1,4 +1,4 @@
-//! The flags of the two daemons, and of their health check.
+//! The flags of `longshore coordinator`, `longshore worker` and `longshore health`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -46,10 +46,12 @@ pub(crate) struct FleetArgs {
     pub(crate) log_format: LogFormat,
 }
 
-/// A queue's name has at most 255 bytes, and a worker's id, for example, follows the prefix.
+/// The maximum length of `--prefix`. A queue name is limited to 255 bytes, and must have room for other parts after the
+/// prefix, such as a worker's id.
 const PREFIX_CHARS_MAX: usize = 64;
 
-/// The prefix begins the names of queues and exchanges. Names that begin with `amq.` belong to the broker.
+/// Validates `--prefix`, with which all queue and exchange names start. The broker reserves names that start with
+/// `amq.`.
 fn prefix(text: &str) -> Result<String, String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     let fits = (1..=PREFIX_CHARS_MAX).contains(&text.len()) && text.chars().all(allowed);
@@ -72,9 +74,11 @@ fn advertised(text: &str) -> Result<String, String> {
     rest.map(|_| text.to_owned()).ok_or_else(|| "use http://HOST:PORT or https://HOST:PORT".to_owned())
 }
 
-/// A lease is six heartbeats, which are half a second apart at least.
+/// The shortest allowed lease. A worker sends six heartbeats per lease period, and they must be at least half a second
+/// apart.
 const LEASE_SECS_MIN: i64 = 3;
-/// A step whose worker died waits a whole lease for its retry, so a longer lease is not useful.
+/// The longest allowed lease. A longer lease is not useful, because the steps of a dead worker are retried only after
+/// its lease expires.
 const LEASE_SECS_MAX: i64 = 3_600;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -180,7 +184,7 @@ pub(crate) struct CoordinatorArgs {
     pub(crate) keep_queues: u64,
 }
 
-/// A petabyte. A larger value must be a typo.
+/// The largest accepted value of `--spool`, which is a petabyte. A larger value must be a typo.
 const SPOOL_MIB_MAX: u64 = 1 << 30;
 
 #[derive(Args, Debug)]

@@ -1,4 +1,4 @@
-//! The flags that keep the steps of a host within bounds.
+//! The flags that restrict the steps on a host: resource limits, network rules and the container runtime.
 
 use clap::Args;
 use longshore_pipeline::size_bytes;
@@ -38,11 +38,11 @@ pub(crate) struct GuardArgs {
     runtime: Option<String>,
 }
 
-/// An alias, because clap would group the flag's occurrences if the field were declared as a nested `Vec`.
+/// This alias hides the inner `Vec` from clap, which would otherwise group the values by occurrence of the flag.
 type Destinations = Vec<Destination>;
 
 impl GuardArgs {
-    /// A worker's configuration with these guards.
+    /// Applies the resource limits, network rules and container runtime to a worker's configuration.
     pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
         let default = self.default_limits.unwrap_or_default();
         let max = self.max_limits.unwrap_or_default();
@@ -56,7 +56,9 @@ impl GuardArgs {
         let allow = self.network_allow.concat();
         let deny = self.network_deny.concat();
         let egress = EgressConfig { allow, deny, proxies: proxies(), ..config.egress };
-        // A runtime such as gVisor uses two host tasks for each process in the container, plus some tasks for itself.
+        // The host's process ids are divided among the slots. With a custom runtime, give each container only a third
+        // as many. A runtime such as gVisor uses two host tasks for each process in the container, plus some tasks for
+        // itself.
         let shares = config.slots.saturating_mul(if runtime.is_some() { 3 } else { 1 });
         Ok(Config { limits: HostLimits { default, max }.with_share_of_pids(shares), egress, runtime, ..config })
     }

@@ -1,4 +1,4 @@
-//! The flags that say when a host pulls images, and which certificates it adds to those of an image.
+//! The flags that control when a host pulls images, and which extra CA certificates its containers trust.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ pub(crate) struct ImageArgs {
 }
 
 impl ImageArgs {
-    /// A worker's configuration with these flags.
+    /// Applies these flags to a worker's configuration.
     pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
         if config.direct && self.ca_cert.is_some() {
             return Err(Failure::input("--ca-cert needs a supervisor, and --direct has none"));

@@ -38,7 +38,7 @@ pub(crate) use self::service::{
     AuditArgs, DebugArgs, DrainArgs, PolicyArgs, PolicyCommand, TokenArgs, TokenCommand, UpArgs,
 };
 
-/// clap needs a `'static` string.
+/// The text for `--version`. It is stored in a static, because clap needs a `'static` string.
 static VERSION: LazyLock<String> = LazyLock::new(longshore_protocol::version::full);
 
 /// Runs steps in containers, on this machine or on a fleet of Docker hosts.

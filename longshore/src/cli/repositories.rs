@@ -114,7 +114,7 @@ pub(crate) struct ServedRepositories {
 }
 
 impl ServedRepositories {
-    /// `dir` is the coordinator's state directory.
+    /// Builds the repository configuration from these flags. `dir` is the coordinator's state directory.
     pub(crate) fn config(&self, dir: &Path) -> RepositoryConfig {
         RepositoryConfig {
             dir: std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).join("repositories"),
@@ -128,7 +128,7 @@ fn forge(text: &str) -> Result<ForgeKind, &'static str> {
     text.to_lowercase().replace("forgejo", "gitea").parse().map_err(|_| "write gitea, github or git")
 }
 
-/// An empty variable counts as none.
+/// Parses `--public-url`. An empty value is accepted, and counts as unset.
 fn public_url(text: &str) -> Result<String, &'static str> {
     let is_plain = |url: &Url| {
         matches!(url.scheme(), "http" | "https")

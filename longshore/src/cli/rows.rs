@@ -192,7 +192,8 @@ pub(crate) struct ContainerArgs {
     pub(crate) fresh: bool,
 }
 
-/// The target is absolute, so a directory's name may have colons.
+/// Parses `DIR:TARGET`. The target must be an absolute path, so the text is split at the last `:/`, and `DIR` may
+/// contain colons.
 fn source(text: &str) -> Result<(String, String), &'static str> {
     let at = text.rfind(":/").filter(|at| *at > 0).ok_or("write DIR:TARGET with an absolute target, such as .:/src")?;
     Ok((text[..at].to_owned(), text[at + 1..].to_owned()))

@@ -48,7 +48,8 @@ async fn show(
                 is_ready.store(true, Ordering::Relaxed);
                 resize(inputs);
                 let inputs = inputs.clone();
-                // A read of stdin cannot be cancelled: the thread ends with the process.
+                // Read stdin on a detached thread, because a blocking read cannot be cancelled. The thread ends when
+                // the process exits.
                 std::thread::spawn(move || forward_stdin(&inputs, has_terminal));
             }
             // Write on another thread, so that signals are still handled while the output's reader is slow.
@@ -73,8 +74,8 @@ fn forward_stdin(inputs: &mpsc::Sender<DebugInput>, has_terminal: bool) {
     }
 }
 
-/// Returns an exit code when a signal ends the session. SIGINT ends the session only if it cannot be forwarded to the
-/// command.
+/// Forwards signals to the remote command. If a signal ends the session instead, returns the exit code for this
+/// process. SIGINT ends the session only if it cannot be forwarded.
 async fn forward_signals(inputs: &mpsc::Sender<DebugInput>, is_ready: &AtomicBool) -> Result<u8, Failure> {
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut window = catch(SignalKind::window_change())?;

@@ -19,7 +19,7 @@ use crate::pipeline_file;
 use crate::runs::{self, Runs};
 use crate::signals::Interrupts;
 
-/// The names of the two steps.
+/// The names of the generated steps: one runs the command for each row, and the other runs the optional preparation.
 const ROWS_STEP: &str = "batch";
 const PREPARE_STEP: &str = "prepare";
 
@@ -57,7 +57,7 @@ fn plan(args: &BatchArgs, run: RunId, dir: &Path) -> Result<Pipeline, Failure> {
     Ok(named.filter(|named| pipeline::validate(named).is_ok()).unwrap_or(pipeline))
 }
 
-/// A pipeline file with one value on each line, written as JSON.
+/// The pipeline file that is generated from the flags. Each line sets one YAML key, whose value is written as JSON.
 #[derive(Default)]
 struct Text {
     lines: String,
@@ -91,7 +91,8 @@ impl Text {
         text
     }
 
-    /// Adds the keys that both steps share. `fits` says whether the step can render a template.
+    /// Adds the settings that apply to both the prepare step and the step for the rows. An environment variable that
+    /// contains a `${{ }}` template is added only if `fits` accepts its value.
     fn shared_keys(&mut self, args: &BatchArgs, fits: impl Fn(&str) -> bool) {
         let ContainerArgs { env, secret, workdir, user, network, allow_host, .. } = &args.container;
         let env = env.iter().filter(|(_, value)| !value.contains("${{") || fits(value));
@@ -131,7 +132,8 @@ impl Text {
         }
     }
 
-    /// Adds a key, unless its flag was not given.
+    /// Adds a `key: value` line to the generated pipeline. Adds nothing if the user did not give the corresponding
+    /// flag.
     fn set(&mut self, key: &str, flag: &'static str, value: impl Into<Value>) {
         let value = value.into();
         if ![Value::Null, json!([]), json!({})].contains(&value) {

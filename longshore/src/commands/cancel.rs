@@ -23,7 +23,8 @@ pub(super) async fn run(args: &CancelArgs, output: Output) -> Result<u8, Failure
 
 async fn cancel_run(client: &Client, run: RunId, output: Output) -> Result<(), Failure> {
     client.cancel(run).await?;
-    // A run that was settled before keeps its outcome.
+    // Read the run's state instead of assuming that it is cancelled, because a run that had already finished keeps its
+    // outcome.
     let summary = client.run(run).await?.summary;
     let text = match (output, summary.outcome) {
         (Output::Json, _) => json::run(&summary),

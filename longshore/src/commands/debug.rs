@@ -1,4 +1,4 @@
-//! `longshore debug RUN STEP`: a shell among the files of a step. The exit code is the shell's.
+//! `longshore debug RUN STEP`: opens a shell in a container with a step's files, and exits with the shell's exit code.
 
 use longshore_protocol::debug::{BATCH_MAX, DebugOrder, DebugRequest};
 use tokio::sync::mpsc;

@@ -44,7 +44,8 @@ async fn until_drained(client: &Client, mut worker: WorkerView) -> Result<Worker
                 return Err(Failure::infra(format!("worker {id} was lost, and its commands may still run")));
             }
             Some(0) if worker.draining && worker.sandboxes.is_none() => return Ok(worker),
-            // Keep waiting. This case also occurs after a change of leader, until the worker's next heartbeat.
+            // The worker is not known to be drained yet, so keep waiting. After a change of leader, even a drained
+            // worker ends up here until its next heartbeat.
             Some(_) => tokio::time::sleep(ASK_EVERY).await,
         }
         match client.workers().await {

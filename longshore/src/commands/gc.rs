@@ -1,4 +1,4 @@
-//! `longshore gc`: deletes old runs, and what nothing refers to any more.
+//! `longshore gc`: deletes old runs, and data that nothing refers to any more.
 
 use longshore_driver::retention::Inventory;
 use longshore_storage::reserve::Reserve;

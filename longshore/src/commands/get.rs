@@ -58,7 +58,7 @@ pub(super) async fn run(args: &GetArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Normalizes a path to the form in which outputs are named, without a leading `/` or `./`.
+/// Removes a leading `/` or `./` from a path, because output files are named without them.
 fn name_among_outputs(path: Option<&Path>) -> Result<PathBuf, Failure> {
     let parts = path.into_iter().flat_map(Path::components);
     if parts.clone().any(|part| part == Component::ParentDir) {
@@ -67,13 +67,15 @@ fn name_among_outputs(path: Option<&Path>) -> Result<PathBuf, Failure> {
     Ok(parts.filter(|part| matches!(part, Component::Normal(_))).collect())
 }
 
-/// Returns the steps that a name selects. Each instance of a matrix comes with the name of its directory.
+/// Returns the steps that match the name `typed`. Each matrix instance is paired with the name of the subdirectory into
+/// which its outputs are downloaded.
 fn select<'a>(typed: &str, run: &'a RunView) -> Result<Vec<(&'a StepView, Option<String>)>, Failure> {
     let names = || run.steps.iter().map(|step| step.step.as_str());
     let exact = find_name(typed, names()).and_then(|name| run.steps.iter().find(|step| step.step.as_str() == name));
     let instances: Vec<_> = match exact {
         Some(step) => computed_instances(step, run).collect(),
-        // Patterns are not accepted, because they could match instances of two steps that have the same directory name.
+        // Reject patterns. A pattern could match instances of two different matrix steps, whose outputs could then be
+        // downloaded into the same subdirectory.
         None if typed.contains(['*', '?']) => Vec::new(),
         None => {
             run.steps.iter().zip(select_names(typed, names())).filter_map(|(step, is)| is.then_some(step)).collect()

@@ -1,4 +1,5 @@
-//! `longshore health`: asks a coordinator or a worker whether it is ready. For images without a shell or curl.
+//! `longshore health`: asks a coordinator or a worker whether it is ready. It serves as the health check in container
+//! images that have no shell or curl.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The last lines of a failed step's log, its first error, and the tests that failed.
+//! Fetches the details that are printed for a failed step: the last lines of its log, its first error, and its failed
+//! tests.
 
 use std::time::Duration;
 
@@ -18,19 +19,20 @@ use crate::render::style::Style;
 /// Printed instead of a log that cannot be read.
 pub(super) const NOT_READABLE: &str = "(log not readable)";
 
-/// How long to wait for a log. The command has already printed everything else.
+/// The timeout for fetching a log. It is short, because the log is the only thing that the command still has to print.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The last lines of a step's log, safe for a terminal. `None` if the log cannot be read: its disk may fail, or the
-/// coordinator may not answer.
+/// Returns the last lines of a step's log, sanitized for a terminal. Returns `None` if the log cannot be read, for
+/// example because of a disk failure or an unresponsive coordinator.
 pub(super) async fn log_tail(client: &Client, run: RunId, step: &StepName) -> Option<Vec<String>> {
     let timed_out = |_| Err(ClientError::BadResponse { reason: "it took too long".to_owned() });
     let read = tokio::time::timeout(TIMEOUT, read(client, run, step)).await.unwrap_or_else(timed_out);
     read.inspect_err(|error| tracing::info!(%step, %error, "cannot read a log")).ok()
 }
 
-/// What to print before the last [`TAIL_LINES`]: the first error with its context, unless those lines include it. Older
-/// coordinators do not report the first error.
+/// Returns the first error in a step's log, with its surrounding lines. The result is empty if the error is within the
+/// last [`TAIL_LINES`] lines, which are printed anyway. It is also empty if the coordinator is too old to report the
+/// first error.
 pub(crate) async fn cause_lines(client: &Client, run: RunId, step: &StepName) -> Vec<String> {
     let Ok(Ok(LogExcerpt { cause: Some(cause), lines, .. })) =
         tokio::time::timeout(TIMEOUT, client.excerpt(run, step)).await
@@ -46,7 +48,7 @@ pub(crate) async fn cause_lines(client: &Client, run: RunId, step: &StepName) ->
     texts
 }
 
-/// What the run's test reports say. Empty if there are none, or they cannot be read.
+/// Formats the run's test results. The text is empty if the run has no test reports, or if they cannot be read.
 pub(crate) async fn tests_text(client: &Client, run: &RunView, style: Style) -> String {
     if run.steps.iter().all(|step| step.outputs.as_ref().is_none_or(|outputs| outputs.tests.is_none())) {
         return String::new();
@@ -61,7 +63,7 @@ async fn read(client: &Client, run: RunId, step: &StepName) -> Result<Vec<String
     let mut log = client.logs(run, &query);
     let mut lines = Vec::new();
     loop {
-        // Does not reconnect: a log that cannot be read breaks off at the same place again.
+        // Do not reconnect if the stream breaks, because an unreadable log would fail at the same position again.
         let Next::Item((_, item)) = log.next().await? else {
             return Err(ClientError::BadResponse { reason: "it broke off".to_owned() });
         };

@@ -48,7 +48,8 @@ pub(super) async fn run(args: LogsArgs, output: Output) -> Result<u8, Failure> {
     }
 }
 
-/// The step, rebuild or row that the arguments name.
+/// Resolves the arguments to the name of the log to print. The log belongs to a step, a rebuild of a step, or a data
+/// row.
 async fn name_of_log(client: &Client, view: &RunView, args: &LogsArgs) -> Result<String, Failure> {
     if let Some(row) = find_row(client, view, args.step.as_deref(), &args.row).await? {
         return Ok(row.step.to_string());

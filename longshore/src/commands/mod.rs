@@ -1,4 +1,4 @@
-//! A file for each command.
+//! The CLI's subcommands, each in its own module.
 
 mod approve;
 mod attend;

@@ -1,4 +1,5 @@
-//! `longshore policy set FILE`, `show`: who may use the pools of a fleet, and what those allow.
+//! `longshore policy set FILE` and `longshore policy show`: manage the policy that says who may use each worker pool,
+//! and what each pool allows.
 
 use longshore_pipeline::parse_policy;
 

@@ -41,8 +41,8 @@ pub(super) async fn run(args: &ReplayArgs, output: Output) -> Result<u8, Failure
     Ok(if report.differing == 0 { 0 } else { EXIT_DIFFERS })
 }
 
-/// The stores below a directory: a coordinator has one, a run on this machine has its own. If `run` is given, returns
-/// only the stores that may hold that run.
+/// Finds the database files in a state directory. A coordinator has one database for all its runs, whereas each run of
+/// `longshore run` has its own. If `run` is given, returns only the databases that may contain that run.
 fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
     let history = History::new(dir);
     let coordinators = [dir.join(SQLITE_FILE), dir.join("coordinator").join(SQLITE_FILE), history.up_store()];
@@ -68,7 +68,7 @@ fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
     };
     match pick(name, &runs) {
         Ok(run) => Ok(vec![store_of(&run)]),
-        // The run may be in a coordinator's store.
+        // No local run has this name, so return the coordinators' databases, which may contain the run.
         Err(_) if !found.is_empty() => Ok(found),
         Err(failure) => Err(failure),
     }
@@ -94,7 +94,7 @@ async fn replay_store(replay: &Replay, run: Option<&str>, report: &mut Report) -
 struct Report {
     output: Output,
     style: Style,
-    /// How many runs differ from their journal.
+    /// The number of runs whose stored state differs from the result of replaying their journal.
     differing: u64,
 }
 

@@ -1,4 +1,5 @@
-//! `longshore results RUN [STEP]`: the results of rows as a summary, as records, or compared with another run's.
+//! `longshore results RUN [STEP]`: summarizes the results of data rows, exports them, or compares them with another
+//! run.
 
 use std::pin::pin;
 
@@ -45,7 +46,7 @@ pub(super) async fn run(args: &ResultsArgs, output: Output) -> Result<u8, Failur
     Ok(0)
 }
 
-/// The summary that `longshore batch` ends with, if any row has begun.
+/// Prints the summary at the end of `longshore batch`. Prints nothing if no row has a result.
 pub(super) async fn print_last_summary(
     client: &Client,
     run: RunId,
@@ -67,7 +68,7 @@ pub(super) async fn print_last_summary(
     print_summaries(client, run, &summaries, by, output).await
 }
 
-/// The steps with rows that a name or a pattern selects: at least one.
+/// Returns the steps that have data rows and match the name or pattern `typed`. Fails if no step matches.
 fn select<'a>(typed: Option<&str>, run: &'a RunView) -> Result<Vec<&'a StepName>, Failure> {
     let names = run.steps.iter().map(|step| step.step.as_str());
     let is_selected = typed.map_or_else(|| vec![true; run.steps.len()], |typed| select_names(typed, names));
@@ -135,7 +136,7 @@ fn print_sanitized(lines: &[u8]) -> std::io::Result<()> {
     screen::print(lines.split_inclusive(|byte| *byte == b'\n').map(safe).collect::<String>().as_bytes())
 }
 
-/// Prints each page of changes as it comes.
+/// Compares the rows' results with another run, and prints each page of differences as it arrives.
 async fn compare(
     client: &Client,
     run: RunId,

@@ -111,7 +111,8 @@ async fn retry_and_follow(
 ) -> Result<u8, Failure> {
     let client = embedded.client().clone();
     let summary = &baseline.run.summary;
-    // If its process died while the run was being cancelled, it must settle as cancelled before steps can be retried.
+    // If the run's previous process died in the middle of a cancellation, wait for the cancellation to finish. Steps
+    // can be retried only after the run has ended.
     if summary.outcome.is_none() && summary.cancelling {
         let mut events = client.events(run);
         loop {
@@ -124,7 +125,7 @@ async fn retry_and_follow(
             if matches!(event, RunEvent::End) {
                 break;
             }
-            // A clean-up step may ask for approval.
+            // Answer approval requests while waiting, because a cleanup step of the cancelled run may need an approval.
             Asking::among([&event]).answer(embedded, run).await?;
         }
         baseline = Baseline::now(&client, run).await?;

@@ -32,8 +32,8 @@ pub(super) async fn find_row(
     }
 }
 
-/// Refuses a step with rows, because the user must name one row. `what` is the thing that each row has separately, such
-/// as "log".
+/// Fails if the step has data rows, with an error that asks the user to select one row. `what` names the requested item
+/// in that error, for example "log".
 pub(super) fn require_one(step: &StepView, what: &str) -> Result<(), Failure> {
     if step.rows.is_none() {
         return Ok(());
@@ -51,7 +51,7 @@ fn by_number(typed: &str, run: &RunView) -> Option<StepName> {
     find_name(step.as_str(), members(run).map(|(step, _)| step.step.as_str())).map(|step| id.name(&step.into()))
 }
 
-/// The named step, or else the only one with rows.
+/// Returns the step that the user named. Without a name, returns the run's only step that has data rows.
 fn with_rows<'a>(typed: Option<&str>, run: &'a RunView) -> Result<&'a StepName, Failure> {
     let all = || members(run).map(|(step, _)| step);
     let step = match (typed, all().next(), all().nth(1)) {

@@ -60,11 +60,12 @@ pub(super) async fn run(args: SandboxArgs, output: Output) -> Result<u8, Failure
         .map_or(Ok(0), |reason| Err(Failure::infra(format!("a fork did not start: {}", printable(&reason)))))
 }
 
-/// Prints the SDKs' variables. Contacts the coordinator first, so that a wrong token fails now and not in the middle of
-/// an evaluation.
+/// Prints the environment variables that point E2B's SDKs at this coordinator. Contacts the coordinator first, so that
+/// a wrong token fails now and not in the middle of an evaluation.
 async fn env(client: &Client, token: &str, output: Output) -> Result<u8, Failure> {
     client.sandboxes().await?;
-    // Older E2B SDKs accept only keys in E2B's own format, and reject an empty key.
+    // Encode the token as `e2b_` followed by hex digits, because older E2B SDKs accept only that format. They also
+    // reject an empty key, so use a placeholder if there is no token.
     let token = if token.is_empty() { "none" } else { token };
     let key = token.bytes().fold("e2b_".to_owned(), |key, byte| format!("{key}{byte:02x}"));
     let variables = [

@@ -42,7 +42,7 @@ pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> 
     Ok(0)
 }
 
-/// Promise 5: prints the first error and the end of each failed step's log.
+/// Prints the first error and the last lines of each failed step's log (promise 5).
 async fn print_failures(client: &Client, run: &RunView, style: Style) -> Result<(), Failure> {
     for (view @ StepView { step, .. }, outcome) in failed_steps(run) {
         let tail = if has_log(view) { log_tail(client, run.summary.run, step).await } else { Some(Vec::new()) };
@@ -87,7 +87,7 @@ fn page(run: &RunView, style: Style) -> String {
     text
 }
 
-/// Lists a step's attempts and rebuilds, if there is more to say than the table does.
+/// Lists a step's attempts and rebuilds, unless they add nothing to what the table of steps already shows.
 fn push_history(step: &StepView, text: &mut String, style: Style) {
     let is_infra = step.outcome.as_ref().is_some_and(longshore_protocol::Outcome::is_infra);
     if step.attempts.len() < 2 && !is_infra && step.rebuilds.is_empty() {
@@ -116,7 +116,7 @@ fn attempt_line(attempt: &AttemptView) -> String {
     }
 }
 
-/// The steps' outputs: their files, and the beginning of each value.
+/// Formats a table of the steps' output files and output values. Long values are truncated.
 fn outputs_table(run: &RunView) -> String {
     let mut rows = Vec::new();
     for (step, outputs) in run.steps.iter().filter_map(|step| Some((&step.step, step.outputs.as_ref()?))) {
@@ -153,7 +153,7 @@ fn observed_table(run: &RunView) -> String {
     if lists.is_empty() { String::new() } else { format!("\n{}", table.render()) }
 }
 
-/// CPU time and memory of the commands, where a supervisor measured them.
+/// Formats a table of each step's CPU time and memory use. Only steps whose usage the supervisor measured are listed.
 fn usage_table(run: &RunView) -> String {
     let used: Vec<_> = (run.steps.iter())
         .filter_map(|step| Some((&step.step, step.attempts.iter().rev().find_map(|attempt| attempt.usage)?)))

@@ -12,7 +12,7 @@ use crate::render::format::shell_quoted;
 /// How many step names a hint lists: a few terminal lines' worth.
 const NAMES_MAX: usize = 20;
 
-/// The name of a step or a rebuild as the run spells it.
+/// Resolves a name that the user typed to the exact name of one of the run's steps or rebuilds.
 pub(super) fn known_name<'a>(typed: &str, run: &'a RunView) -> Result<&'a str, Failure> {
     let steps = run.steps.iter().map(|step| step.step.as_str());
     let rebuilds = run.steps.iter().flat_map(|step| &step.rebuilds).map(|rebuild| rebuild.name.as_str());
@@ -24,7 +24,7 @@ pub(super) fn find_step<'a>(name: &str, run: &'a RunView) -> Result<&'a StepView
     run.steps.iter().find(|step| step.step.as_str() == known).ok_or_else(|| no_such_step(name, run))
 }
 
-/// Passes on the response to a request about named steps, but explains a "not found" error.
+/// Returns `answer`, but replaces a "not found" error with a more helpful message about the unknown step name.
 pub(super) async fn or_no_such_step<T>(
     answer: Result<T, ClientError>,
     client: &Client,
@@ -49,7 +49,7 @@ pub(super) fn no_such_step(step: &str, run: &RunView) -> Failure {
 
 /// Lists the first few step names for a hint.
 pub(super) fn listed<'a>(mut steps: impl Iterator<Item = &'a StepView>) -> String {
-    // Without quotes a name with a space would read as two.
+    // Quote names with spaces or punctuation, which could otherwise be misread as several names.
     let needs_quotes = |name: &str| name.contains([' ', ',', '\'', '"']);
     let quoted = |name: &str| if needs_quotes(name) { shell_quoted(name) } else { name.to_owned() };
     let names = steps.by_ref().take(NAMES_MAX).map(|other| quoted(other.step.as_str()));

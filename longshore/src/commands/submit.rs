@@ -48,7 +48,7 @@ pub(super) fn labelled(pipeline: Pipeline, labels: &[(String, String)]) -> Resul
     Ok(pipeline)
 }
 
-/// Uploads the sources and rows of a pipeline, which are relative to `dir`, and submits it.
+/// Uploads a pipeline's sources and data rows, and submits the pipeline. Its paths are relative to `dir`.
 pub(super) async fn send(client: &Client, run: RunId, pipeline: Pipeline, dir: &Path) -> Result<(), Failure> {
     let pipeline = pipeline_file::prepare(pipeline, dir, &client.url_of("")).await?.upload(client).await?;
     Ok(client.submit(run, &pipeline).await?)

@@ -35,8 +35,8 @@ pub(super) async fn run(args: TokenArgs, output: Output) -> Result<u8, Failure> 
         }
         TokenCommand::List => list(&client.tokens().await?, output),
         TokenCommand::Revoke { id } => {
-            // Accept a whole token too, since that is what the finder of a leaked token has. Its secret part must not
-            // end up in a URL.
+            // Accept a whole token in place of its id, because somebody who finds a leaked token has only the token.
+            // Extract the id here, so that the secret part does not end up in a URL.
             let id = id.strip_prefix("lst_").and_then(|rest| rest.split('_').next()).unwrap_or(&id);
             if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
                 return Err(Failure::input("that is not the id of a token").hint("`longshore token list` shows them"));

@@ -1,4 +1,4 @@
-//! `longshore up`: a coordinator, a worker and the web UI on this machine, until a signal ends them.
+//! `longshore up`: runs a coordinator, a worker and the web UI on this machine until a signal stops them.
 
 use serde_json::json;
 use tokio_util::sync::CancellationToken;

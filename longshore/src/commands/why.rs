@@ -19,10 +19,10 @@ use crate::render::style::{Colour, Style};
 use crate::render::{json, screen};
 use crate::runs;
 
-/// How many steps are explained if none is named: a few screens.
+/// The maximum number of steps that are explained if the user names no step. Their text fills a few screens.
 const STEPS_MAX: usize = 10;
 
-/// How many of the last events are printed for each step if none is named.
+/// How many of each step's latest events are printed if the user names no step.
 const EVENTS_MAX: usize = 3;
 
 pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
@@ -37,7 +37,7 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
         (None, None) => steps_to_explain(&view),
     };
     let style = Style::detect();
-    // Prints each step at once: the next log may be slow to read.
+    // Print each step as soon as it is ready, because the next step's log may be slow to read.
     for (index, step) in steps.iter().enumerate() {
         let why = client.why(run, &step.step).await?;
         let has_failed = step.outcome.as_ref().is_some_and(is_failure) && step.rows.is_none();
@@ -66,8 +66,8 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// The steps that are not settled or did not pass, and how many more there are. Skipped steps are included only if
-/// there are no others.
+/// Selects the first few steps that are unfinished or did not pass. Also returns how many such steps were left out.
+/// Skipped steps are selected only if there is nothing else to explain.
 fn steps_to_explain(run: &RunView) -> (Vec<&StepView>, usize) {
     let is_skipped = |step: &&StepView| matches!(step.outcome, Some(Outcome::Skipped { .. }));
     let not_passed = run.steps.iter().filter(|step| step.outcome != Some(Outcome::Passed));

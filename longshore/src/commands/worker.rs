@@ -1,4 +1,4 @@
-//! `longshore worker`: runs steps beside a Docker Engine, for a fleet.
+//! `longshore worker`: starts the daemon that runs a fleet's steps on a Docker Engine.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -41,7 +41,8 @@ pub(super) async fn run(args: WorkerArgs) -> Result<u8, Failure> {
         screen::note(&format!("{NAME}: metrics on http://{address}/metrics"));
     }
     let details = format!("(id {}, engine {}, slots {slots})", worker.id(), info.id);
-    // The worker serves its metrics and health while it waits for the broker.
+    // Wait for the broker in the background, so that the worker already serves metrics and health checks in the
+    // meantime.
     let announce = daemon::announce(amqp, NAME, when_ready(worker.ready(), details));
     let announced = tokio::spawn(shutdown.clone().run_until_cancelled_owned(announce));
     let worker_hurry = worker.hurry();

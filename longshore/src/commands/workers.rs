@@ -50,7 +50,7 @@ fn table(workers: &[WorkerView], style: Style) -> String {
         } else if worker.alive {
             style.paint(Colour::Green, "alive")
         } else {
-            // One tick of the coordinator lasts one second (P8).
+            // Print the ticks as seconds, because the coordinator's clock ticks once per second (P8).
             style.paint(Colour::Red, &format!("lost, silent for {} s", worker.silent_ticks))
         };
         table.row([

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 const SECONDS: &[f64] =
     &[0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0];
 
-/// Default buckets of histograms in bytes: from a page to a large image.
+/// The default buckets for histograms of sizes in bytes. They range from a memory page to a large container image.
 const BYTES: &[f64] = &[4096.0, 65_536.0, 1_048_576.0, 16_777_216.0, 268_435_456.0, 4_294_967_296.0];
 
 /// Default buckets of other histograms, such as batch sizes.

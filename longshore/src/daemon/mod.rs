@@ -1,4 +1,5 @@
-//! What `longshore coordinator`, `worker` and `up` share: [`metrics`], the broker, signals, and why they fail.
+//! Code that `longshore coordinator`, `worker` and `up` share: [`metrics`], the broker connection, signal handling and
+//! error classification.
 
 pub(crate) mod metrics;
 
@@ -26,8 +27,8 @@ pub(crate) fn broker(args: &FleetArgs, name: &str) -> Result<AmqpBroker, Failure
     AmqpBroker::new(&args.amqp, name).map_err(|error| Failure::input(error.reason()))
 }
 
-/// Raises the limit on open files. Each follower of a log is a socket, and service managers allow 1,024 unless a
-/// program asks for more.
+/// Raises the limit on open files. Each client that follows a log needs a socket, and service managers allow only 1,024
+/// open files unless a program asks for more.
 pub(crate) fn allow_more_open_files() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
@@ -60,13 +61,14 @@ async fn wait_for_broker(amqp: &str, name: &str) {
     }
 }
 
-/// Returns a token that the first signal cancels. A second signal cancels `hurry`, if given, which hands running steps
-/// over at once. The next signal ends the process, leaving consistent data on disk (promise 4).
+/// Returns a shutdown token, which is cancelled by the first termination signal. If `hurry` is given, the second signal
+/// cancels it, so that the worker gives up its running steps at once. One more signal ends the process immediately,
+/// which still leaves consistent data on disk (promise 4).
 pub(crate) fn shutdown_on_signals(hurry: Option<CancellationToken>) -> Result<CancellationToken, Failure> {
     let mut interrupts = Interrupts::catch()?;
     let shutdown = CancellationToken::new();
     let token = shutdown.clone();
-    // Runs until the process ends.
+    // This task is never joined, and runs until the process exits.
     tokio::spawn(async move {
         interrupts.next().await;
         token.cancel();

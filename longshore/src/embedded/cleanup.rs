@@ -1,5 +1,5 @@
-//! Removes what runs on this machine left on the Docker Engine: containers and ephemeral snapshots. Touches only what
-//! belongs to this state directory, and only if the process of its run is dead.
+//! Removes the containers and temporary snapshots that local runs have left on the Docker Engine. A run is cleaned up
+//! only if it belongs to this state directory and its process has died.
 
 use std::collections::HashSet;
 
@@ -25,9 +25,9 @@ pub(super) async fn clean_up(
         Ok(found) => dead.extend(found),
         Err(error) => tracing::warn!(%error, "cannot tell whether older runs left containers here"),
     }
-    // Older versions removed a run's lock without removing all of its worker's containers. Remove only the exited ones,
-    // because a running container could belong to a copy of this state directory. A container without an owner exits by
-    // itself (P17).
+    // Remove containers that older versions left behind after deleting their run's lock file. Remove only containers
+    // that have exited, because a running container could belong to a copy of this state directory. An orphaned
+    // container eventually exits by itself (P17).
     if let Err(error) = engine.remove_dead(|owner, has_exited| has_exited && state.has_ended(owner)).await {
         tracing::warn!(%error, "cannot remove the containers of older runs; the next run tries again");
     }
@@ -49,8 +49,8 @@ pub(super) async fn clean_up(
     cleaned
 }
 
-/// Runs [`clean_up`] for `longshore gc`. With `dry_run`, only lists the dead runs. Needs the Docker Engine only if
-/// there are dead runs.
+/// Cleans up after runs whose process has died, by calling [`clean_up`] for `longshore gc`. With `dry_run`, only lists
+/// those runs. Connects to the Docker Engine only if there are any.
 pub(crate) async fn interrupted(state: &StateDir, docker: Option<&str>, dry_run: bool) -> Result<Vec<RunId>, Failure> {
     let unreadable = |error| unusable(state.root(), &error);
     if state.dead_runs_where(|_| true).map_err(unreadable)?.is_empty() {
@@ -64,8 +64,8 @@ pub(crate) async fn interrupted(state: &StateDir, docker: Option<&str>, dry_run:
     Ok(clean_up(state.clone(), engine, info.id, dead).await)
 }
 
-/// Finds the runs whose process died before an upgrade changed this Docker Engine's id. The Engine still holds their
-/// containers.
+/// Finds the runs whose process has died and whose containers are on this Docker Engine, although their lock file names
+/// another Engine id. This happens when a Docker upgrade changes the id.
 async fn dead_before_upgrade(
     state: &StateDir,
     engine: &DockerEngine,
@@ -79,8 +79,8 @@ async fn dead_before_upgrade(
     Ok(elsewhere.into_iter().filter(|dead| here.contains(&state.owner(dead.run))).collect())
 }
 
-/// Cleans up after this process's worker has stopped and removed the containers that it knew of. The lock is deleted
-/// only if nothing is left.
+/// Removes whatever this process's run has left on the Docker Engine after its worker has stopped. The run's lock file
+/// is deleted only if everything was removed.
 pub(super) async fn leave(state: &StateDir, engine: &DockerEngine, run: RunId, note: &LockNote, lock: RunLock) {
     match remove_all_of(state, engine, &[(run, note)]).await {
         Ok(()) => {
@@ -92,7 +92,7 @@ pub(super) async fn leave(state: &StateDir, engine: &DockerEngine, run: RunId, n
     }
 }
 
-/// Removes the containers of these runs, and their snapshots, except those of `snapshot: always`.
+/// Removes the containers and snapshots of these runs. The snapshots of steps with `snapshot: always` are kept.
 async fn remove_all_of(
     state: &StateDir,
     engine: &DockerEngine,
@@ -104,7 +104,8 @@ async fn remove_all_of(
             engine.destroy(&container).await?;
         }
     }
-    // Remove the remaining containers last, because the steps' containers use their networks.
+    // Remove the workers' helper containers last, because they hold the network namespaces that the steps' containers
+    // use.
     engine.remove_dead(|owner, _| owners.contains(owner)).await?;
     let snapshots = engine.snapshots().await?;
     for (run, note) in runs {
@@ -115,7 +116,7 @@ async fn remove_all_of(
     Ok(())
 }
 
-/// The [ephemeral snapshots](SnapshotId::ephemeral) of a run that do not outlive it.
+/// Selects the run's [ephemeral snapshots](SnapshotId::ephemeral) that must be deleted when the run ends.
 async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [SnapshotId]) -> Vec<&'a SnapshotId> {
     let owner = state.owner(run);
     let repository = format!("longshore/{owner}:");
@@ -124,7 +125,8 @@ async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [
     if temporary.is_empty() {
         return temporary;
     }
-    // The lock file was written before any matrix was computed, so read the store to find the other snapshots to keep.
+    // The lock file's list of snapshots to keep lacks the matrix instances that were created at run time. Read the
+    // run's store to find their snapshots too.
     match longshore_coordinator::past(&state.history().run_store(run), run, &owner).await {
         Ok(Some(past)) => leave_out(&mut temporary, &past.lasting),
         Ok(None) | Err(StoreError::Missing(_)) => {}

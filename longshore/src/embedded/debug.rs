@@ -1,4 +1,5 @@
-//! A debug session for a run of `longshore run`: a worker in this process, and no coordinator.
+//! Serves a debug session for a run that `longshore run` executed. The session uses a worker inside this process, and
+//! needs no coordinator.
 
 use std::sync::Arc;
 
@@ -21,8 +22,8 @@ pub(crate) async fn debug(
     inputs: mpsc::Receiver<DebugInput>,
     outputs: mpsc::Sender<DebugOutput>,
 ) -> Result<(), Failure> {
-    // Take a lock as a run does, although the session has no store. If this process is killed, the next run then
-    // removes the session's container.
+    // Create a lock file as if this debug session were a run. If this process is killed, the next run finds the stale
+    // lock and removes the session's container.
     let id = RunId::new();
     let note = LockNote { engine: found.info.id, lasting: Vec::new() };
     let lock = state.lock(id, &note).map_err(|error| unusable(state.root(), &error))?;

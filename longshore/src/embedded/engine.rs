@@ -1,4 +1,4 @@
-//! Finds the Docker Engine beside which steps run.
+//! Finds the Docker Engine on which steps run.
 
 use longshore_engine::prelude::*;
 use longshore_engine::{EngineError, EngineInfo};
@@ -6,7 +6,7 @@ use longshore_worker_docker::DockerEngine;
 
 use crate::failure::Failure;
 
-/// A Docker Engine that answered.
+/// A Docker Engine that was contacted successfully.
 pub(crate) struct FoundEngine {
     pub(crate) engine: DockerEngine,
     pub(crate) info: EngineInfo,

@@ -1,4 +1,5 @@
-//! The cache directories and built images of runs on this machine. Each is deleted with the last run that names it.
+//! Deletes the cache directories and built images of local runs. Each is deleted together with the last run that refers
+//! to it.
 
 use std::collections::BTreeSet;
 
@@ -12,15 +13,15 @@ use crate::failure::Failure;
 
 /// The caches and images that only expired runs refer to.
 pub(super) struct Unused {
-    /// Everything that each of those expired runs refers to.
+    /// Each expired run, with all the caches and built images that it refers to.
     named: Vec<(RunId, BTreeSet<HostCache>)>,
     pub(super) caches: BTreeSet<HostCache>,
 }
 
 impl Unused {
     /// Finds the caches that only expired runs use. If some runs were unreadable (`all_read` is false), no cache counts
-    /// as unused, because those runs could refer to any cache. Runs whose deletion would orphan a cache are then taken
-    /// out of `expired`.
+    /// as unused, because those runs could refer to any cache. In that case, an expired run is removed from `expired`
+    /// if deleting it would leave a cache that no run refers to.
     pub(super) fn among(runs: &[KeptRun], user: u32, all_read: bool, expired: &mut BTreeSet<RunId>) -> Self {
         let named_by = |run| named_by(run, user);
         let (going, staying): (Vec<_>, Vec<_>) = runs.iter().partition(|run| expired.contains(&run.summary.run));
@@ -53,7 +54,7 @@ impl Unused {
     /// removed stay in `self.caches`.
     async fn remove_from_engine(&mut self, docker: Option<&str>) -> Result<BTreeSet<HostCache>, Failure> {
         let engine = find_engine(docker).await?.engine;
-        // A step that never started has not created its caches.
+        // Ask Docker which of the caches exist, because a step that never started has not created its caches.
         let mut present = engine.host_caches().await.map_err(|error| engine_failure(&error))?;
         present.retain(|cache| self.caches.contains(&cache.as_planned()));
         let mut removed = BTreeSet::new();
@@ -68,7 +69,8 @@ impl Unused {
         Ok(removed)
     }
 
-    /// Keeps the runs that refer to a remaining cache, because they are the only record that the cache is ours.
+    /// Removes a run from `expired` if it refers to a cache that was not deleted. The run must be kept, because it is
+    /// the only record that the cache belongs to us.
     fn spare_runs(&self, expired: &mut BTreeSet<RunId>) {
         for (run, _) in self.named.iter().filter(|(_, named)| !named.is_disjoint(&self.caches)) {
             tracing::warn!(%run, "a run stays until its caches and built images can be removed");
@@ -77,8 +79,8 @@ impl Unused {
     }
 }
 
-/// Lists the cache volumes and built images that a run refers to. Before 0.3.0, every user's caches had the names that
-/// root's caches have now. Those names are not listed for other users, because the caches could be in use.
+/// Lists the cache volumes and built images that a run refers to. Volumes from before 0.3.0 are listed only if `user`
+/// is root. All users shared those volume names, and root still uses them, so another user must not delete them.
 fn named_by(run: &KeptRun, user: u32) -> impl Iterator<Item = HostCache> {
     let volumes = run
         .cache_keys

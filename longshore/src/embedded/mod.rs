@@ -1,5 +1,5 @@
-//! Coordinator and worker in this process, over the in-memory broker: `longshore run` and `up` need only Docker
-//! beside them.
+//! Runs a coordinator and a worker inside this process, connected by an in-memory broker. This is why `longshore run`
+//! and `longshore up` need nothing but Docker.
 
 pub(crate) mod cleanup;
 mod debug;
@@ -38,7 +38,7 @@ use crate::state_dir::{LockNote, RunLock, StateDir, unusable};
 /// The prefix of the queue names. A fixed prefix is enough, because nobody else uses the in-memory broker.
 const PREFIX: &str = "longshore";
 
-/// A fleet of one worker, for one run.
+/// A coordinator and a single worker inside this process, which execute one run.
 pub(crate) struct Embedded {
     client: Client,
     engine: DockerEngine,
@@ -56,14 +56,14 @@ pub(crate) struct Embedded {
     approved: Vec<String>,
 }
 
-/// The coordinator or the worker.
+/// A handle to the background task that runs either the coordinator or the worker.
 struct Part<E> {
     name: &'static str,
     task: JoinHandle<Result<(), E>>,
     stop: CancellationToken,
 }
 
-/// What the user chose for this session.
+/// The user's settings for executing a run in this process.
 pub(crate) struct Settings {
     slots: u32,
     capacity: CapacityArgs,
@@ -79,7 +79,8 @@ impl Settings {
         let capacity = grants.capacity.clone();
         check_gpus(pipeline, capacity.gpus())?;
         let asking = || pipeline.steps.iter().filter(|step| step.approval.is_some()).map(|step| step.name.as_str());
-        // Compare only the name before `[`, because a computed matrix has no instances yet.
+        // Compare only the part of the name before `[`, because the instances of a matrix that is computed at run time
+        // do not exist yet.
         let is_known = |typed: &str| select_names(typed.split('[').next().unwrap_or(typed), asking()).contains(&true);
         if let Some(typed) = grants.approve.iter().find(|typed| !is_known(typed)) {
             return Err(Failure::input(format!("--approve: no step `{typed}` has `approval`")));
@@ -159,19 +160,20 @@ impl Embedded {
         &self.approved
     }
 
-    /// Waits for the coordinator or the worker to end before [`close`](Self::close) is called, and returns that
-    /// failure.
+    /// Waits until the coordinator or the worker stops unexpectedly, before [`close`](Self::close) is called. Returns
+    /// the reason.
     pub(crate) async fn failed(&mut self) -> Failure {
         first_failure(&mut self.coordinator, &mut self.worker).await
     }
 
-    /// Kills cancelled steps without their grace period, now and later. The worker must do it: if anybody else killed a
-    /// command, its step would count as failed.
+    /// Tells the worker to kill cancelled steps without a grace period, including steps that are cancelled later. The
+    /// worker must do the killing, because it would report a step as failed if anything else killed the command.
     pub(crate) fn kill_cancelled_steps(&self) {
         self.kill.cancel();
     }
 
-    /// Stops the coordinator and the worker, which ends its containers first. Then removes any leftovers.
+    /// Stops the coordinator and the worker. The worker stops its containers before it exits, and any leftovers are
+    /// removed afterwards.
     pub(crate) async fn close(self) {
         self.coordinator.stop.cancel();
         self.worker.stop.cancel();
@@ -198,15 +200,16 @@ fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -
         starts_before,
         worker_id: Some(state.owner(run)),
         pull_times_dir: state.pull_times(),
-        // Use the cached facts about the Docker Engine only on the run's first start. A resumed or retried run might
-        // have containers to adopt.
+        // Let the worker reuse cached information about the Docker Engine only for a new run. For a resumed or retried
+        // run, the worker must inspect the Engine, because there may be existing containers to take over.
         findings: (starts_before == 0).then(|| state.findings()),
-        // Do not keep parked (idle, reusable) containers, because nobody needs them after the run.
+        // Spend no time at shutdown on saving the files of idle containers, because nobody needs them after the run.
         leaving: Duration::ZERO,
-        // Whoever stops a run does not want to wait for its steps.
+        // Do not wait for running steps at shutdown, because a user who stops a run expects it to stop at once.
         drain: Duration::ZERO,
-        // This worker does not react to a full disk: no other host could take its steps, and it does not know what
-        // other runs need. Snapshots are deleted with their runs.
+        // Turn off the worker's handling of a full disk. It cannot leave steps to another host, and it cannot evict
+        // snapshots, because it does not know which ones other runs need. Snapshots are deleted with their runs
+        // instead.
         watches_disk: false,
         caches_of: Some(state.user()),
         ..WorkerConfig::new(PREFIX, state.worker_dir(run), BlobSource::Dir(state.history().blobs()))
@@ -220,7 +223,8 @@ impl<E: std::fmt::Display> Part<E> {
     }
 
     async fn wait(self) {
-        // `first_failure` has awaited and reported a task that ended early. It must not be awaited again.
+        // If the task has already ended, `first_failure` has awaited it and reported its error. A task must not be
+        // awaited twice.
         if self.task.is_finished() {
             return;
         }

@@ -26,12 +26,15 @@ use crate::state_dir::{StateDir, UpLock, unusable};
 
 /// By default, runs are kept for a month, so that they outlast a holiday.
 const KEEP_MS: u64 = 30 * 24 * 60 * 60 * 1000;
-/// The default size limit holds a hundred versions of large sources, or ten of a large cached build.
+/// The default size limit for stored runs. It is enough for a hundred versions of a large source tree, or ten versions
+/// of a large cached build.
 const KEEP_BYTES: u64 = 10 << 30;
-/// Cleanups run at most hourly, because each reads every store, at about a millisecond per store.
+/// The minimum interval between automatic cleanups. Each cleanup reads the database of every run, which takes about a
+/// millisecond per database.
 const INTERVAL_MS: u64 = 60 * 60 * 1000;
 
-/// One cleanup. Regardless of its scope, it keeps everything that another run on this machine needs.
+/// One pass of deleting expired local runs and their data. It never deletes data that a remaining run on this machine
+/// needs.
 pub(crate) struct Cleanup<'a> {
     pub(crate) state: &'a StateDir,
     pub(crate) keep: KeepArgs,
@@ -39,8 +42,8 @@ pub(crate) struct Cleanup<'a> {
     pub(crate) scope: Scope<'a>,
 }
 
-/// The runs to which the retention limits apply. An automatic cleanup must not apply one command's limits to another
-/// command's runs.
+/// Selects the runs that a cleanup may delete. `longshore run` and `longshore up` can have different retention limits,
+/// so each one's automatic cleanup deletes only its own runs.
 #[derive(Clone, Copy)]
 pub(crate) enum Scope<'a> {
     /// The runs of `longshore run`, except the one that has just ended.
@@ -60,9 +63,9 @@ pub(crate) struct Collected {
     /// The cache directories, by the names of their volumes.
     pub(crate) caches: Vec<String>,
     pub(crate) built_images: Vec<String>,
-    /// The runs whose process was killed, and had left containers.
+    /// The runs that left containers behind because their process was killed.
     pub(crate) interrupted: Vec<RunId>,
-    /// How many more runs would be deleted if `longshore up` were not holding their store.
+    /// The number of expired runs that cannot be deleted because a running `longshore up` has locked their database.
     #[serde(skip)]
     pub(crate) held_by_up: usize,
 }
@@ -87,8 +90,8 @@ impl Cleanup<'_> {
         }
     }
 
-    /// Cleans up now, or only says what that would delete. Needs the Docker Engine only if something on it must be
-    /// removed.
+    /// Deletes expired runs and their data now. With `dry_run`, only reports what would be deleted. Connects to the
+    /// Docker Engine only if something must be removed from it.
     pub(crate) async fn collect(&self, inventory: &mut Inventory, dry_run: bool) -> Result<Collected, Failure> {
         let history = self.state.history();
         let retention = limits(self.keep);
@@ -106,8 +109,8 @@ impl Cleanup<'_> {
         let caches = if dry_run {
             Unused::among(&runs, self.state.user(), all_read, &mut expired).caches
         } else if matches!(self.scope, Scope::OfUp(_)) && !expired.is_empty() {
-            // Delete the runs first. Until a run is deleted, it may be pinned or retried, or a new run may hit its
-            // cache entries.
+            // `longshore up` is running, so delete the runs before their snapshots and caches. As long as a run exists,
+            // a user could pin or retry it, or a new run could reuse its cached results.
             self.delete(&runs, &mut expired, None).await?;
             let (staying, is_complete) = inventory.of_history(history).await.map_err(|error| self.failed(&error))?;
             runs.retain(|run| expired.contains(&run.summary.run));
@@ -115,8 +118,8 @@ impl Cleanup<'_> {
             all_read &= is_complete;
             self.remove_from_engine(&runs, &mut inventory.references, all_read, &mut expired.clone()).await?
         } else {
-            // Delete these runs last: they are the only record of what we own on the Docker Engine, which may be
-            // unreachable.
+            // Delete the runs only after their snapshots and caches. The runs are the only record of what we own on the
+            // Docker Engine, so they must be kept if the Engine is unreachable.
             let caches = self.remove_from_engine(&runs, &mut inventory.references, all_read, &mut expired).await?;
             self.delete(&runs, &mut expired, up.as_ref().map(|(_, writer)| writer)).await?;
             caches
@@ -152,14 +155,14 @@ impl Cleanup<'_> {
         match (self.state.history().owner(run.run), self.scope) {
             (Owner::Run, Scope::OfRun { spared }) => run.run != spared && !self.state.is_locked(run.run),
             (Owner::Run, Scope::All) => !self.state.is_locked(run.run),
-            // The next start of `longshore up` continues an unfinished run.
+            // Never delete an unfinished run of `longshore up`, because its next start will resume the run.
             (Owner::Up, Scope::OfUp(_) | Scope::All) => run.outcome.is_some() && !run.detached,
             (Owner::Run, Scope::OfUp(_)) | (Owner::Up, Scope::OfRun { .. }) => false,
         }
     }
 
-    /// Locks the store of `longshore up` if runs must be deleted from it. If another process holds the lock, those runs
-    /// are kept and counted.
+    /// Locks the database of `longshore up` if it contains expired runs. If another process holds the lock, those runs
+    /// are removed from `expired`, and their number is returned.
     async fn lock_up(
         &self,
         expired: &mut BTreeSet<RunId>,
@@ -250,7 +253,7 @@ impl Cleanup<'_> {
     }
 }
 
-/// All snapshots on the Docker Engine, also those of fleets and of other state directories.
+/// Lists all snapshots on the Docker Engine, including snapshots that belong to fleets or to other state directories.
 pub(crate) async fn snapshots(state: &StateDir, docker: Option<&str>) -> Result<Vec<ListedSnapshot>, Failure> {
     let here = find_engine(docker).await?.engine.snapshots().await.map_err(|error| engine_failure(&error))?;
     let mut inventory = Inventory::default();

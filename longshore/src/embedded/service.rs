@@ -36,7 +36,7 @@ pub(crate) struct Service {
     worker: Part<WorkerError>,
     leading: watch::Receiver<bool>,
     worker_ready: watch::Receiver<bool>,
-    /// Tells the worker to hand running steps back at once.
+    /// Tells the worker to give up its running steps at once during shutdown, instead of waiting for them to finish.
     hurry: CancellationToken,
     _lock: UpLock,
 }
@@ -81,12 +81,14 @@ impl Service {
         }
     }
 
-    /// Waits for the coordinator or the worker to end before [`stop`](Self::stop) is called, and returns that failure.
+    /// Waits until the coordinator or the worker stops unexpectedly, before [`stop`](Self::stop) is called. Returns the
+    /// reason.
     pub(crate) async fn failed(&mut self) -> Failure {
         first_failure(&mut self.coordinator, &mut self.worker).await
     }
 
-    /// Stops the worker first, so that the coordinator hears how its steps have ended.
+    /// Stops the worker and then the coordinator. In this order, the coordinator still receives the results of the
+    /// worker's last steps.
     pub(crate) async fn stop(self, hurry: CancellationToken) {
         self.worker.stop.cancel();
         let hurrying = async {
@@ -143,8 +145,8 @@ fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> Result<WorkerCon
         allow_privileged: args.allow_privileged,
         failed_for: Duration::from_secs(args.failed_for),
         relay: Some(Relay { url: url.to_owned(), token: args.token.clone().map(SecretValue) }),
-        // This worker does not react to a full disk: no other host could take its steps, and the Docker Engine has the
-        // snapshots of `longshore run` too.
+        // Turn off the worker's handling of a full disk. It cannot leave steps to another host, and evicting snapshots
+        // could delete those that `longshore run` keeps on the same Docker Engine.
         watches_disk: false,
         // A user who stops `longshore up` expects no containers to remain.
         keeps_sandboxes: false,

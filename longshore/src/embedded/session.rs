@@ -27,7 +27,8 @@ impl Session {
         Ok(Self { lock, note, starts_before: 0 })
     }
 
-    /// Takes the lock of a past run. If its last process was killed, takes over its containers too.
+    /// Locks an existing run in order to resume or retry it. If the run's previous process was killed, also takes over
+    /// that process's containers.
     pub(crate) async fn next(
         state: &StateDir,
         past: &PastRun,
@@ -43,7 +44,8 @@ impl Session {
         if let Takeover::OnAnotherEngine(before) = &takeover
             && found.engine.holds(&state.owner(run)).await.map_err(|error| engine_failure(&error))?
         {
-            // The Docker Engine has the run's containers, so it is the same Engine and an upgrade has changed its id.
+            // The lock file names another Docker Engine id, but this Engine has the run's containers. An upgrade must
+            // have changed the id, so try again with the old id.
             note.engine = before.clone();
             takeover = take(&note)?;
         }
@@ -63,9 +65,9 @@ pub(crate) fn still_running(run: RunId) -> Failure {
         .hint("wait until it ends, or stop it there with Ctrl-C")
 }
 
-/// The executions whose snapshots outlive the run: steps with `snapshot: always`, and their rebuilds (P20), including
-/// rebuilds that this session may add. Instances of a computed matrix are not included, because they appear only later,
-/// in the journal.
+/// Lists the step executions whose snapshots are kept after the run. These are the steps with `snapshot: always`, and
+/// their past and possible future rebuilds (P20). Matrix instances that are created at run time are not included,
+/// because they are not known yet.
 fn lasting_executions(run: RunId, pipeline: &Pipeline, rebuilds: impl Fn(usize) -> usize) -> Vec<ExecutionId> {
     let lasting = pipeline.steps.iter().enumerate().filter(|(_, step)| step.snapshot == SnapshotRule::Always);
     lasting.flat_map(|(index, step)| with_rebuilds(ExecutionId::of_step(run, &step.name), rebuilds(index))).collect()

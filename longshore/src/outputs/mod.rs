@@ -18,8 +18,8 @@ use crate::failure::Failure;
 /// The size of the download's write buffer. It is large because each write is handed to another thread.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
-/// Puts the output `wanted` of a step into `dir`, or into the directory `below` in it. An empty `wanted` selects all
-/// outputs.
+/// Downloads a step's output at the path `wanted` into `dir`, or into the subdirectory `below` if that is given. An
+/// empty `wanted` selects all outputs.
 pub(crate) async fn fetch(
     client: &Client,
     run: RunId,

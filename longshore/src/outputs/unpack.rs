@@ -1,5 +1,6 @@
-//! Unpacks outputs on the user's machine. A step chose their names and links, which must not be able to escape the
-//! target directory. So each path is opened one component at a time, and no symbolic link is followed.
+//! Unpacks a step's outputs on the user's machine. The step controls the file names and links in the archive, and must
+//! not be able to write outside the target directory. So each path is opened one component at a time, and no symbolic
+//! link is followed.
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
@@ -12,12 +13,12 @@ use rustix::fs::{AtFlags, Mode, OFlags, linkat, mkdirat, openat, symlinkat, unli
 use rustix::io::Errno;
 use tar::{Entry, EntryType};
 
-/// How many other outputs are named to somebody who asked for one that does not exist.
+/// How many existing outputs are suggested when the user requests an output that does not exist.
 const OTHERS_MAX: usize = 5;
 
 #[derive(Debug, Default)]
 pub(crate) struct Unpacked {
-    /// Whether there was anything at the wanted path, if only an empty directory.
+    /// Whether the archive contains the requested path. An empty directory counts too.
     pub(crate) matched: bool,
     /// How many files and links were written.
     pub(crate) files: u64,
@@ -26,8 +27,9 @@ pub(crate) struct Unpacked {
     pub(crate) others: Vec<PathBuf>,
 }
 
-/// Unpacks `wanted` and everything below it, under their full names. Existing files are replaced, and files get the
-/// current time. Only `dir` is the user's choice and may be a link; `below` is a directory in it.
+/// Unpacks the path `wanted` and everything under it into `dir`, or into the subdirectory `below` if that is given.
+/// Entries keep their full paths from the archive, replace existing files, and get the current modification time. Only
+/// `dir` itself may be a symbolic link, because the user chose it.
 pub(super) fn unpack(tar: impl Read, wanted: &Path, dir: &Path, below: Option<&str>) -> Result<Unpacked, String> {
     let below = Path::new(below.unwrap_or_default());
     let mut unpacked = Unpacked::default();
@@ -90,7 +92,8 @@ impl Target<'_> {
         Ok(())
     }
 
-    /// Opens the directory of a name, creating what is missing, and returns it with the name's last part.
+    /// Opens the parent directory of the path `name`, and creates any missing directories on the way. Returns the open
+    /// directory and the path's last component.
     fn parent_of<'n>(&self, name: &'n Path) -> io::Result<(OwnedFd, &'n OsStr)> {
         let is_inside = self
             .below

@@ -1,4 +1,4 @@
-//! What has changed in a step's rows since another run.
+//! Formats the data rows whose results differ between two runs of a step.
 
 use longshore_core::view::Verdict;
 use longshore_protocol::{RunId, StepName};

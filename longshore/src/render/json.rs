@@ -17,7 +17,7 @@ pub(crate) fn print(kind: &str, value: &impl Serialize) -> io::Result<()> {
     screen::print(line(kind, value).as_bytes())
 }
 
-/// Formats a value as one line of JSON, with `kind` as its first field, `type`.
+/// Formats a value as a JSON object on one line. The object starts with an extra field `type`, which is set to `kind`.
 pub(crate) fn line(kind: &str, value: &impl Serialize) -> String {
     let mut object = serde_json::Map::new();
     object.insert("type".to_owned(), kind.into());
@@ -70,7 +70,7 @@ fn push_lines(lines: &LogLines, out: &mut Vec<u8>) {
 /// Roughly how many bytes are printed in one write.
 const WRITE_BYTES: usize = 1024 * 1024;
 
-/// Prints a run while it happens.
+/// Prints a run's progress as JSON lines while the run is executing.
 #[derive(Debug, Default)]
 pub(crate) struct JsonProgress {
     run: Option<RunView>,
@@ -107,7 +107,8 @@ impl JsonProgress {
                 if let Some(run) = &mut self.run {
                     match run.steps.iter_mut().find(|known| known.step == step.step) {
                         Some(known) => *known = step,
-                        // An unknown step is a new instance of a computed matrix.
+                        // A step that is not in the list yet is a matrix instance that was created at run time, so add
+                        // it.
                         None => run.steps.push(step),
                     }
                 }
@@ -131,7 +132,7 @@ impl JsonProgress {
         screen::print(line_with("result", run, "exit_code", exit_code).as_bytes())
     }
 
-    /// The run as far as it is known.
+    /// The run's state according to the events received so far.
     pub(crate) fn run(&self) -> Option<&RunView> {
         self.run.as_ref()
     }

@@ -49,7 +49,7 @@ impl LinePrinter {
         }
     }
 
-    /// Makes sure that what follows in `out` begins a line.
+    /// Ends the current line if it is unfinished, so that the next text in `out` starts on a new line.
     pub(crate) fn begin_line(&mut self, out: &mut Vec<u8>) {
         self.text.own_line(out);
     }
@@ -66,7 +66,7 @@ impl LinePrinter {
         self.text.cut(out);
     }
 
-    /// Removes the lines that have not ended from the terminal.
+    /// Erases the unfinished log lines from the terminal.
     pub(crate) fn clear_partials(&mut self) {
         self.partials.clear();
     }

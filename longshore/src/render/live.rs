@@ -1,4 +1,5 @@
-//! The bottom of a terminal: a line for each running step, and one for the run.
+//! Draws the live display at the bottom of the terminal. It has a line for each running step, and a status line for the
+//! whole run.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,7 +17,7 @@ use super::style::{Colour, Style, mark};
 /// counts all running steps.
 const STEPS_MAX: usize = 8;
 
-/// Rotating dots.
+/// The animation frames of the spinner.
 const SPINNER: &str = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏ ";
 
 /// The live display of the running steps.
@@ -73,7 +74,8 @@ fn template(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).expect("our own templates are well formed").tick_chars(SPINNER)
 }
 
-/// Presents a rebuild as a step with the rebuild's name, so that it gets its own line.
+/// Converts a rebuild (a rerun that restores a step's lost files) into a `StepView`, so that it gets its own line in
+/// the display.
 fn as_step(rebuild: &RebuildView) -> StepView {
     StepView {
         step: rebuild.name.clone(),

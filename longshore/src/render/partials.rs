@@ -1,4 +1,5 @@
-//! Lines that have not ended, at the bottom of a terminal. Once a line ends it is printed above like any other.
+//! Shows log lines that have no line break yet at the bottom of the terminal. Once such a line is complete, it is
+//! printed normally.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A run as text, while it happens: its output, a line when a step settles, and a summary at the end.
+//! Prints a run's progress as text: the steps' output, a line for each step that finishes, and a summary at the end.
 //!
 //! The run's events and its output arrive on two streams, which may overtake each other. This file puts them in order.
 //! A step's outcome is printed after its last line, and before the first line of a step that waited for it.
@@ -28,7 +28,8 @@ use super::style::{Colour, Style};
 /// was lost, or if its size is unknown.
 const LATE_OUTPUT: Duration = Duration::from_millis(500);
 
-/// How much output is held back until an event announces its attempt. Beyond this size, the output is printed anyway.
+/// An attempt's output can arrive before the event that reports the attempt's start. Up to this much output is buffered
+/// until that event arrives. If there is more, it is printed anyway.
 const EARLY_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Roughly how many bytes are printed in one write.
@@ -40,7 +41,7 @@ pub(crate) struct Progress {
     live: Option<Live>,
     output: StepOutput,
     rows: RowProgress,
-    /// The run as far as it is known.
+    /// The run's state according to the events received so far.
     run: Option<RunView>,
     /// The run before it was retried or resumed. This state is not printed again.
     baseline: Option<RunView>,
@@ -50,7 +51,7 @@ pub(crate) struct Progress {
     log_ended: bool,
 }
 
-/// Output of attempts that no event has announced yet.
+/// Buffered output that arrived before the event that reports the start of its attempt.
 #[derive(Default)]
 struct EarlyOutput {
     lines: Vec<LogLines>,
@@ -101,8 +102,8 @@ impl Progress {
         self.live.is_some() || !self.settled.is_empty() || self.rows.is_active()
     }
 
-    /// Prints the end of each failed log, the tests, the steps and their rows as tables, and the outcome as the last
-    /// line.
+    /// Prints the final report: the end of each failed step's log, the test results, and tables of the steps and their
+    /// data rows. The last line is the run's outcome.
     pub(crate) fn finish(&mut self, causes: &Causes, tests: &str) -> io::Result<()> {
         let mut out = Vec::new();
         self.log_ended = true;
@@ -124,7 +125,7 @@ impl Progress {
         self.output.printer.flush(&mut out)
     }
 
-    /// The run as far as it is known.
+    /// The run's state according to the events received so far.
     pub(crate) fn run(&self) -> Option<&RunView> {
         self.run.as_ref()
     }
@@ -147,8 +148,8 @@ impl Progress {
             }
             Update::Log(LogItem::Lines(lines)) if self.knows(&lines.step, lines.attempt) => {
                 self.output.lines(&lines, out);
-                // This may be the step's last line. If so, print its outcome before any output of a step that waited
-                // for it.
+                // If the step has already finished, these may be its last log lines. Print its outcome now in that
+                // case, before any output of the steps that depend on it.
                 if self.settled.iter().any(|(step, _)| *step == lines.step) {
                     self.push_settled(out);
                 }
@@ -190,7 +191,7 @@ impl Progress {
         let before = if let Some(known) = run.steps.iter_mut().find(|known| known.step == step.step) {
             std::mem::replace(known, step.clone())
         } else {
-            // An unknown step is a new instance of a computed matrix.
+            // A step that is not in the list yet is a matrix instance that was created at run time, so add it.
             self.output.add_steps([&step.step].into_iter());
             run.steps.push(step.clone());
             blank(&step)
@@ -210,7 +211,7 @@ impl Progress {
         }
     }
 
-    /// Whether an event has announced this attempt, of a step or of a rebuild.
+    /// Whether the run's events have already reported this attempt. `name` is the name of a step or of a rebuild.
     fn knows(&self, name: &StepName, attempt: Attempt) -> bool {
         if self.output.bytes(name, attempt).is_some() {
             return true;
@@ -223,7 +224,8 @@ impl Progress {
         })
     }
 
-    /// Prints the held-back output of attempts that an event has announced by now.
+    /// Prints the output that was buffered because it arrived before its attempt was reported, for the attempts that
+    /// are known by now.
     fn push_early(&mut self, out: &mut Vec<u8>) {
         let EarlyOutput { lines, partials } = std::mem::take(&mut self.early);
         for lines in lines {
@@ -242,8 +244,8 @@ impl Progress {
         }
     }
 
-    /// Prints a line for each settled step whose output is complete. A step with a computed matrix is printed after its
-    /// instances.
+    /// Prints the outcome of each finished step whose output has been printed completely. If a step's matrix is
+    /// computed at run time, the step's outcome is printed after the outcomes of its instances.
     fn push_settled(&mut self, out: &mut Vec<u8>) {
         let Some(run) = &self.run else { return };
         let mut held = BTreeSet::new();
@@ -292,7 +294,8 @@ impl Progress {
 impl EarlyOutput {
     /// Holds back `lines`. If that exceeds the size limit, returns all held lines, which must be printed now.
     fn add(&mut self, lines: LogLines) -> Vec<LogLines> {
-        // The next line of a stream ends its partial line.
+        // Discard a buffered unfinished line when a complete line arrives on the same stream, because the complete line
+        // replaces it.
         let ends = |partial: &PartialLine| {
             (&partial.step, partial.attempt) == (&lines.step, lines.attempt)
                 && lines.runs.iter().any(|run| run.stream == partial.stream)
@@ -310,12 +313,13 @@ impl EarlyOutput {
     }
 }
 
-/// A step before anything has happened to it.
+/// Returns a copy of the step in its initial state, without attempts, rebuilds or an outcome.
 fn blank(step: &StepView) -> StepView {
     StepView { outcome: None, attempts: Vec::new(), rebuilds: Vec::new(), ..step.clone() }
 }
 
-/// Whether all output of a settled step was printed, as far as that can be known.
+/// Whether all output of a finished step has been printed. If the output's size is unknown, this is assumed after a
+/// short wait.
 fn has_all_output(step: &StepView, output: &StepOutput, since: Instant) -> bool {
     let Some(attempt) = step.attempts.last() else { return true };
     match attempt.output {

@@ -1,4 +1,4 @@
-//! The tests of a run as text. Their names and messages are the user's data, and may hold anything.
+//! Formats a run's test results as text. Test names and messages come from user code, and can contain any characters.
 
 use std::fmt::Write as _;
 

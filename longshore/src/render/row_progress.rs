@@ -13,7 +13,7 @@ use super::style::{Colour, Style};
 /// The rate is computed from this many recent samples, which cover a minute for fast rows and longer for slow rows.
 const SAMPLES_MAX: usize = 60;
 
-/// The least time between two samples, and before the first rate.
+/// The minimum interval between two progress samples. No rate is shown until this much time has passed.
 const SAMPLE_MS: u64 = 1_000;
 
 /// The shortest pause between progress lines when stdout is a pipe. The pause grows to a tenth of the elapsed time.
@@ -29,7 +29,7 @@ pub(super) struct RowProgress {
     steps: BTreeMap<StepName, Pace>,
 }
 
-/// How one step has advanced.
+/// The recent progress of one step's data rows, from which the rate is computed.
 struct Pace {
     /// Pairs of a time and the number of results at that time. INVARIANT: not empty.
     samples: VecDeque<(u64, u64)>,

@@ -62,7 +62,8 @@ pub(super) fn totals(step: &StepView, rows: &RowsView, style: Style) -> Option<S
     Some(if counts.is_empty() { total } else { format!("{total}: {}", counts.join(", ")) })
 }
 
-/// The counts of each step, and why a step did not pass. Empty for a run without rows.
+/// Formats a table with each step's row counts, and the reason for any step that did not pass. The text is empty if the
+/// run has no data rows.
 pub(crate) fn rows_table(run: &RunView, style: Style) -> String {
     if members(run).next().is_none() {
         return String::new();
@@ -94,7 +95,7 @@ pub(crate) fn rows_table(run: &RunView, style: Style) -> String {
     text
 }
 
-/// A count in a table. Zeros have no colour.
+/// Formats a row count for a table cell, in the verdict's colour. A zero is not coloured.
 pub(super) fn cell(verdict: Verdict, count: u64, style: Style) -> String {
     if count == 0 { "0".to_owned() } else { paint(verdict, &number(count), style) }
 }

@@ -1,8 +1,8 @@
 //! Keeps a step's output from controlling the terminal: only its colours pass.
 
-/// Makes a line safe for a terminal. Drops escape sequences, but with `colour` keeps colours (SGR), which end with the
-/// line. Makes other control characters visible. If a line overwrites itself with carriage returns, like a progress
-/// bar, only its last state is kept.
+/// Makes a line safe for a terminal. Removes escape sequences. If `colour` is set, colour sequences (SGR) are kept, and
+/// the colour is reset at the end of the line. Makes other control characters visible. If a line overwrites itself with
+/// carriage returns, like a progress bar, only its last state is kept.
 pub(crate) fn sanitize(line: &[u8], colour: bool) -> String {
     let text = String::from_utf8_lossy(line);
     let last_state = text.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default();
@@ -35,7 +35,8 @@ enum Sequence {
     Other,
 }
 
-/// The length in bytes of the escape sequence at the start, and its kind: `None` if it is not complete.
+/// Parses the escape sequence at the start of `text`, and returns its length in bytes and its kind. The kind is `None`
+/// if the sequence is incomplete.
 fn escape(text: &str) -> (usize, Option<Sequence>) {
     let introducer = text.chars().next().map_or(0, char::len_utf8);
     let alone = (introducer, None);
@@ -44,7 +45,7 @@ fn escape(text: &str) -> (usize, Option<Sequence>) {
     }
     let body = &text[1..];
     match body.bytes().next() {
-        // Control sequences: parameters, then one final byte.
+        // A control sequence (CSI) consists of parameters, followed by one final byte.
         Some(b'[') => match body[1..].bytes().position(|byte| (0x40..=0x7e).contains(&byte)) {
             Some(length) if body[1..=length].bytes().all(|byte| (0x20..0x40).contains(&byte)) => {
                 let parameters = &body[1..=length];
@@ -54,7 +55,7 @@ fn escape(text: &str) -> (usize, Option<Sequence>) {
             }
             _ => alone,
         },
-        // Strings (titles, links, device control): up to BEL or ESC \.
+        // A string sequence, such as a window title, a hyperlink or a device control string, ends with BEL or `ESC \`.
         Some(b']' | b'P' | b'X' | b'^' | b'_') => {
             let bell = body.find('\x07').map(|at| at + 1);
             let terminator = body.find("\x1b\\").map(|at| at + 2);
@@ -64,7 +65,7 @@ fn escape(text: &str) -> (usize, Option<Sequence>) {
                 None => (text.len(), Some(Sequence::Other)),
             }
         }
-        // Character sets and the like: intermediate bytes, then one final byte.
+        // Other sequences, such as those that select a character set, consist of intermediate bytes and one final byte.
         Some(0x20..=0x2f) => match body.bytes().position(|byte| (0x30..=0x7e).contains(&byte)) {
             Some(length) => (1 + length + 1, Some(Sequence::Other)),
             None => alone,
@@ -77,10 +78,12 @@ fn escape(text: &str) -> (usize, Option<Sequence>) {
 pub(super) fn visible(c: char) -> char {
     match c {
         '\t' => c,
-        // Unicode has pictures of the control characters in the same order.
+        // Show a control character as its symbol from Unicode's Control Pictures block, which has the same order as
+        // ASCII.
         '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)).unwrap_or('\u{fffd}'),
         '\x7f' => '\u{2421}',
-        // C1 controls, and characters that change the writing direction and so make text look like other text.
+        // Replace C1 control characters. Also replace characters that change the writing direction, because they can
+        // disguise text.
         '\u{80}'..='\u{9f}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => '\u{fffd}',
         _ => c,
     }

@@ -1,4 +1,5 @@
-//! The only writer to stdout and stderr: prints above the part of the terminal that is redrawn.
+//! All output to stdout and stderr goes through this module, which prints it above the live display at the bottom of
+//! the terminal.
 
 use std::io::{self, Write};
 use std::sync::OnceLock;

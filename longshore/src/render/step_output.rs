@@ -1,4 +1,4 @@
-//! The output of all steps of a run, each line after its step's name.
+//! Prints the output of all steps of a run, and prefixes each line with its step's name.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,7 +25,7 @@ pub(super) struct StepOutput {
     steps: BTreeMap<StepName, Printed>,
 }
 
-/// What was printed of a step's last attempt.
+/// Tracks the output that has been printed for a step's latest attempt.
 #[derive(Default)]
 struct Printed {
     colour: usize,
@@ -84,7 +84,8 @@ impl StepOutput {
     fn prefix(&self, step: &StepName) -> String {
         let colour = STEP_COLOURS[self.steps.get(step).map_or(0, |printed| printed.colour) % STEP_COLOURS.len()];
         let longest = self.steps.keys().map(|name| width(name.as_str())).max().unwrap_or(0).min(PADDING_MAX);
-        // Padding is for people. Programs split a line at the first ` | `.
+        // Pad step names only on a terminal. A program that reads the output splits each line at the first ` | `, and
+        // expects the exact name before it.
         let padding = if self.style.is_terminal { longest.saturating_sub(width(step.as_str())) } else { 0 };
         let name = format!("{step}{}", " ".repeat(padding));
         format!("{} {} ", self.style.paint(colour, &name), self.style.paint(Colour::Dim, "|"))

@@ -1,4 +1,4 @@
-//! Steps as text: one line each while a run happens, a table at its end.
+//! Formats steps as text: single status lines while a run is in progress, and a table when it ends.
 
 use std::fmt::Write as _;
 
@@ -11,10 +11,12 @@ use super::sanitize::{printable, visible};
 use super::style::{Colour, Style, mark, short_outcome};
 use super::table::{Align, Table};
 
-/// How much of a failed step's log is repeated: about the length of a compiler's error.
+/// How many lines from the end of a failed step's log are shown in the final report. This is about the length of a
+/// compiler error.
 pub(crate) const TAIL_LINES: usize = 10;
 
-/// How many failed steps have their log repeated. The table names the others.
+/// The maximum number of failed steps whose last log lines are shown in the final report. Further failed steps appear
+/// only in the table of steps.
 const TAILS_MAX: usize = 3;
 
 /// Formats a table with each step's name, outcome, attempts, worker and duration.
@@ -73,7 +75,8 @@ pub(super) fn settled_line(step: &StepView, outcome: &Outcome, style: Style) -> 
     line
 }
 
-/// Which run executed the command, for a step that reuses the result of an identical step.
+/// If the step reused the result of an identical step, returns a text that names the run in which the command was
+/// executed.
 fn origin(step: &StepView) -> Option<String> {
     Some(format!("from run {}", step.attempts.last()?.origin.as_ref()?.run))
 }
@@ -113,8 +116,8 @@ pub(crate) fn is_failure(outcome: &Outcome) -> bool {
     outcome.is_users_failure() || outcome.is_infra()
 }
 
-/// The first steps that failed without being allowed to. Steps with rows are excluded, because they have counts instead
-/// of a log.
+/// Returns the first few failed steps, ignoring those with `allow_failure`. Steps with data rows are left out too,
+/// because they have no log of their own.
 pub(crate) fn failed_steps(run: &RunView) -> impl Iterator<Item = (&StepView, &Outcome)> {
     let settled = run.steps.iter().filter_map(|step| Some((step, step.outcome.as_ref()?)));
     settled
@@ -127,7 +130,8 @@ pub(crate) fn has_log(step: &StepView) -> bool {
     step.attempts.iter().any(|attempt| attempt.worker.is_some() || attempt.origin.is_some())
 }
 
-/// The instances of a step whose matrix is computed. The step may itself have values from its parent's matrix.
+/// Returns the instances that were created at run time from a step's computed matrix. The step's own name may already
+/// contain matrix values that it inherited from its parent.
 pub(crate) fn computed_instances<'a>(
     step: &StepView,
     run: &'a RunView,
@@ -138,7 +142,7 @@ pub(crate) fn computed_instances<'a>(
     others.iter().filter(move |other| other.step.as_str().starts_with(&prefix))
 }
 
-/// A failed step with the last lines of its log.
+/// Formats the report for a failed step, including the last lines of its log.
 pub(crate) fn failure<'a>(
     step: &StepName,
     outcome: &Outcome,
@@ -154,7 +158,8 @@ pub(crate) fn failure<'a>(
     text
 }
 
-/// A row's key, field or value as a table's cell: on one line, and cut if it is long.
+/// Formats a data row's key, field or output value for a table cell. The result is a single line, truncated after
+/// `chars_max` characters.
 pub(crate) fn printable_cell(text: &str, chars_max: usize) -> String {
     // Do not use `sanitize`, which drops escape sequences and the text before a carriage return. Two different keys
     // could then look the same.
@@ -181,7 +186,8 @@ pub(crate) fn worker_name(worker: &WorkerId) -> &str {
     if is_embedded { "this machine" } else { id }
 }
 
-/// How long a worker had the last attempt, or how long it was on a queue if none took it. 0 without an attempt.
+/// Returns how long the step's last attempt spent on a worker. If no worker took the attempt, returns its time in the
+/// queue. Returns 0 if the step has no attempt.
 fn last_attempt_ms(step: &StepView) -> u64 {
     let Some(attempt) = step.attempts.last() else { return 0 };
     let from = attempt.accepted_at_ms.unwrap_or(attempt.dispatched_at_ms);

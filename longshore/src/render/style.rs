@@ -1,4 +1,4 @@
-//! Colours, and the marks and words of outcomes.
+//! Terminal colours, and the symbols and words with which outcomes are shown.
 
 use std::env;
 use std::io::{IsTerminal, stdout};
@@ -6,7 +6,7 @@ use std::io::{IsTerminal, stdout};
 use longshore_core::view::{RunOutcome, RunSummary};
 use longshore_protocol::Outcome;
 
-/// What stdout can show.
+/// Whether stdout is a terminal, and whether it can show colours.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Style {
     pub(crate) is_terminal: bool,
@@ -72,7 +72,7 @@ impl Style {
         self.paint(colour, &outcome.to_string())
     }
 
-    /// A run's outcome, or what it does now.
+    /// Formats a run's outcome, or its current state if it has not finished.
     pub(crate) fn run_state(self, run: &RunSummary) -> String {
         match run.outcome {
             Some(outcome) => self.run_outcome(outcome),
@@ -83,7 +83,7 @@ impl Style {
     }
 }
 
-/// The mark of an outcome and its colour.
+/// Returns the symbol, such as `✓`, and the colour with which an outcome is shown.
 pub(crate) fn mark(outcome: &Outcome) -> (&'static str, Colour) {
     match outcome {
         Outcome::Passed => ("✓", Colour::Green),

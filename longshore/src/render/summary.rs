@@ -1,5 +1,5 @@
-//! The summary of a step's results as text. Keys, fields, values and last lines are the user's data, and may hold
-//! anything.
+//! Formats the summary of a step's results as text. Row keys, fields, output values and log lines come from the user,
+//! and can contain any characters.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -22,7 +22,7 @@ pub(crate) const NAMED_MAX: u8 = 5;
 const NAME_CHARS_MAX: usize = 60;
 const WORDS_CHARS_MAX: usize = 100;
 
-/// How many output values get a column with their mean in the table of groups.
+/// In the table of grouped results, the maximum number of columns that show the mean of an output value.
 const MEANS_MAX: usize = 4;
 
 /// A line of a table of scores.

@@ -57,7 +57,8 @@ impl Table {
     }
 }
 
-/// How many columns of a terminal the text takes: a Chinese character takes two, a colour none.
+/// Returns the text's width in terminal columns. A Chinese character takes two columns, and a colour escape sequence
+/// takes none.
 pub(super) fn width(cell: &str) -> usize {
     let mut width = 0;
     let mut rest = cell;

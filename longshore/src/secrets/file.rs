@@ -29,7 +29,7 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     Ok(secrets)
 }
 
-/// The value at the beginning of a text, and the lines after it.
+/// Parses the value at the start of `text`. Returns the value and the remaining lines.
 fn value(text: &str) -> Result<(String, &str), &'static str> {
     let (line, next) = split_line(text);
     let mut chars = text.trim_start_matches(|c: char| c.is_whitespace() && c != '\n').chars();

@@ -40,14 +40,16 @@ fn prompt(question: &str, bytes: &mut Vec<u8>) -> io::Result<usize> {
     tcsetattr(&stdin, OptionalActions::Now, &silent)?;
     screen::note(question);
     let read = stdin.lock().read_until(b'\n', bytes);
-    // Further lines that were pasted must not reach the shell.
+    // Restore the terminal's settings and discard unread input, so that the rest of a pasted multi-line secret does not
+    // reach the shell.
     tcsetattr(&stdin, OptionalActions::Flush, &before)?;
     read
 }
 
 /// Strips the line ending that `echo` and editors add to a token. A multi-line key keeps its final line ending.
 fn value_of(bytes: Vec<u8>) -> Result<SecretValue, String> {
-    // Only a byte order mark distinguishes UTF-16 text from a binary key.
+    // Decode the input as UTF-16 only if it has a byte order mark. Without the mark, UTF-16 text cannot be told apart
+    // from a binary key.
     let is_marked = matches!(*bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]);
     let text = if is_marked { decode(bytes).ok() } else { String::from_utf8(bytes).ok() };
     let text = &*text.ok_or("the value is not UTF-8 text; encode it with base64")?;

@@ -1,5 +1,6 @@
-//! Where secrets come from. A fleet's coordinator decrypts them with its key. A run on this machine reads them from the
-//! environment and a [`file`]. [`input`] reads the values that commands send. No message repeats a value.
+//! Loads secrets. A fleet's coordinator decrypts stored secrets with its key. A run on this machine reads secrets from
+//! the environment and from a [`file`]. [`input`] reads secret values from standard input. Error messages never contain
+//! a secret's value.
 
 mod file;
 pub(crate) mod input;
@@ -31,8 +32,8 @@ pub(crate) fn stored(key: Option<&Path>) -> Result<SecretSource, Failure> {
     })
 }
 
-/// The secrets that a pipeline names, from the file, else from the environment. A missing or empty secret fails only
-/// the step that needs it, because that step may never run.
+/// Looks up each secret that a pipeline uses, first in `file` and then in the environment. A missing or empty secret
+/// fails only the step that needs it, because that step may never run.
 pub(crate) fn given(pipeline: &Pipeline, file: Option<&Path>) -> Result<SecretSource, Failure> {
     let mut in_file = unless_empty(file).map(read_secrets).transpose()?.unwrap_or_default();
     let names: BTreeSet<_> =

@@ -1,6 +1,6 @@
-//! A run's lock: the process that runs it holds the lock for as long as it lives.
+//! The lock file of a run. The process that executes the run holds the lock until it exits.
 //!
-//! A lock that exists and that nobody holds proves that its process is dead.
+//! If a lock file exists but is not locked, the run's process has died.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
@@ -10,10 +10,11 @@ use longshore_protocol::{EngineId, ExecutionId};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
-/// How much of a lock file is read: enough for more than 10,000 executions. A damaged file may be larger.
+/// The maximum number of bytes that are read from a lock file, in case it is damaged. This is enough for a list of more
+/// than 10,000 execution ids.
 const LOCK_BYTES_MAX: u64 = 1024 * 1024;
 
-/// The content of a lock: what others must know to clean up after its process.
+/// The content of a run's lock file. It tells other processes how to clean up if the run's process dies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LockNote {
     /// The Docker Engine that has the run's containers.
@@ -23,7 +24,8 @@ pub(crate) struct LockNote {
     pub(crate) lasting: Vec<ExecutionId>,
 }
 
-/// A run's lock, released on drop. The file stays, which tells other processes to clean up.
+/// A held lock on a run. Dropping it releases the lock but leaves the file, which tells other processes that they must
+/// clean up after the run.
 #[derive(Debug)]
 pub(crate) struct RunLock {
     file: File,
@@ -31,8 +33,8 @@ pub(crate) struct RunLock {
 }
 
 impl RunLock {
-    /// Creates a lock. The file is locked before it gets its name, so that nobody mistakes it for a dead process's
-    /// lock.
+    /// Creates and locks a lock file. The file is locked before it is moved to `path`, because other processes would
+    /// take an unlocked file as a sign that its process has died.
     pub(super) fn create(path: PathBuf, note: &LockNote) -> io::Result<Self> {
         let dir = path.parent().expect("a lock is in the directory of locks");
         let mut file = tempfile::Builder::new().prefix(".new-").tempfile_in(dir)?;
@@ -68,7 +70,8 @@ impl RunLock {
 
 impl Drop for RunLock {
     fn drop(&mut self) {
-        // Closing the file is not enough if a child process inherited it.
+        // Unlock explicitly. Closing the file would not release the lock if a child process has inherited the
+        // descriptor.
         if let Err(error) = flock(&self.file, FlockOperation::Unlock) {
             tracing::debug!(%error, "cannot release the run's lock");
         }

@@ -5,15 +5,15 @@
 //!
 //! ```text
 //! id              16 hex digits, written once: part of every container's name
-//! cleaned         its time is that of the last cleanup by `longshore run`
+//! cleaned         its modification time records the last cleanup by `longshore run`
 //! engine.json     what the last run found out about its Engine
 //! source-indexes/ what was last packed of each large source directory
 //! workers/RUN/    what the run's worker has on disk
 //! up/             what only `longshore up` needs
 //! ```
 //!
-//! Containers are cleaned up only if a [lock](RunLock) proves that their process is dead. Where no lock can be seen,
-//! they belong to another user or machine.
+//! Containers are cleaned up only if a [lock](RunLock) proves that their process is dead. Containers without a lock
+//! file here belong to another user or machine.
 
 mod lock;
 mod retention;
@@ -59,7 +59,7 @@ pub(crate) struct DeadRun {
 }
 
 impl StateDir {
-    /// Where the directory is. It need not exist.
+    /// Returns the path of the state directory, which may not exist yet.
     pub(crate) fn path() -> Result<PathBuf, Failure> {
         let var = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         var("LONGSHORE_STATE")
@@ -70,7 +70,8 @@ impl StateDir {
             })
     }
 
-    /// Where the indexes of source directories are. `submit` uses them too, and works without a state directory.
+    /// Returns the directory of the file indexes with which sources are packed incrementally. The result is optional,
+    /// because `longshore submit` must also work without a state directory.
     pub(crate) fn source_indexes() -> Option<PathBuf> {
         Some(Self::path().ok()?.join("source-indexes"))
     }
@@ -95,7 +96,8 @@ impl StateDir {
         &self.root
     }
 
-    /// The Unix user whose runs these are, even if root cleans up for them.
+    /// The id of the Unix user who owns the state directory and its runs. It can differ from the current user, for
+    /// example when root runs the cleanup.
     pub(crate) fn user(&self) -> u32 {
         let owner = self.root().metadata().map(|dir| std::os::unix::fs::MetadataExt::uid(&dir));
         owner.unwrap_or_else(|_| rustix::process::geteuid().as_raw())
@@ -123,7 +125,8 @@ impl StateDir {
         self.root.join("workers").join(lock_name(run))
     }
 
-    /// The id of a run's worker, which is part of its containers' names: this directory's id and the lock's name.
+    /// Returns the id of a run's worker, which appears in the names of the run's containers. It combines the state
+    /// directory's id with the run's id.
     pub(crate) fn owner(&self, run: RunId) -> WorkerId {
         // The id has 50 characters (`e`, 16 digits, `-`, 32 digits), within the limit of 64 for a worker id.
         format!("e{}-{}", self.id, lock_name(run)).parse().expect("hex digits and a dash make a worker id")
@@ -134,7 +137,7 @@ impl StateDir {
         RunLock::create(self.history.run_lock(run), note)
     }
 
-    /// Takes the lock of a past run, also from a dead process.
+    /// Locks an existing run. If a dead process has left a lock file for the run, takes over that lock.
     pub(crate) fn take_over(&self, run: RunId, note: &LockNote) -> io::Result<Takeover> {
         let path = self.history.run_lock(run);
         if let Some((lock, found)) = RunLock::take_dead(path.clone())? {
@@ -178,15 +181,16 @@ impl StateDir {
         Ok(dead)
     }
 
-    /// Whether a worker belonged to one of this directory's runs, and that run's process has ended. A missing lock
-    /// proves this, because a process creates its lock before any container.
+    /// Whether the worker `owner` belonged to a run in this state directory whose process has ended. A missing lock
+    /// file proves that the process has ended, because a process creates its lock file before any container.
     pub(crate) fn has_ended(&self, owner: &WorkerId) -> bool {
         let lock = owner.as_str().strip_prefix('e').and_then(|owner| owner.strip_prefix(self.id.as_str()));
         let lock = lock.and_then(|lock| lock.strip_prefix('-')).filter(|lock| run_of(lock).is_some());
         lock.is_some_and(|lock| self.history.locks_dir().join(lock).try_exists().is_ok_and(|exists| !exists))
     }
 
-    /// Removes the lock and the worker's files of a dead run once its Engine is clean. Keeps the store.
+    /// Removes the lock file and the worker's files of a run whose process has died, but keeps the run's database. Call
+    /// this after the run's leftovers were removed from the Docker Engine.
     pub(crate) fn remove_dead(&self, dead: DeadRun) -> io::Result<()> {
         self.remove_worker_dir(dead.run)?;
         dead.lock.remove()
@@ -219,10 +223,10 @@ fn directory_id(root: &Path) -> io::Result<String> {
         return checked_id(&path, &id);
     }
     let mut file = tempfile::Builder::new().prefix(".id-").tempfile_in(root)?;
-    // Use the second half of a new run id, which is random.
+    // Get 16 random hex digits by generating a run id and taking its second half.
     file.write_all(&lock_name(RunId::new()).as_bytes()[16..])?;
     file.as_file().sync_all()?;
-    // If two processes do this at once, one wins and both read its id.
+    // Never overwrite an existing id file. If two processes race, one creates the file and both then read the same id.
     match file.persist_noclobber(&path) {
         Err(error) if error.error.kind() != io::ErrorKind::AlreadyExists => return Err(error.error),
         _ => {}

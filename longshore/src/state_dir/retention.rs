@@ -1,4 +1,4 @@
-//! Deletes the store of a run of `longshore run`.
+//! Deletes the databases of runs that `longshore run` has executed.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! What only `longshore up` needs, beside its store and its address.
+//! The files that `longshore up` keeps in addition to its database and its address file.
 //!
 //! ```text
 //! lock           held by the process that may change the directory
-//! repositories/  their mirrors
+//! repositories/  the Git mirrors of connected repositories
 //! secrets.key    encrypts the secrets in the store
 //! worker/        what its worker has on disk
 //! ```
@@ -66,7 +66,7 @@ impl UpDir {
 }
 
 impl UpLock {
-    /// The file of the secrets' key, which the first start creates.
+    /// Returns the path of the key that encrypts secrets. Creates the key file if it does not exist yet.
     pub(crate) fn secrets_key(&self) -> Result<PathBuf, Failure> {
         let file = self.history.up_dir().join("secrets.key");
         if !file.exists() {
@@ -75,8 +75,9 @@ impl UpLock {
         Ok(file)
     }
 
-    /// Publishes the URL to which commands connect. The URL has its own file, because commands probe that file's lock,
-    /// and a probe of the directory's lock could make a start fail.
+    /// Writes the coordinator's URL to a locked file. Other commands test that file's lock to see whether
+    /// `longshore up` is running. They do not test the directory's main lock, because that could make a concurrent
+    /// start of `longshore up` fail.
     pub(crate) fn publish(&mut self, url: &str) -> Result<(), Failure> {
         let file = self.write_locked(&self.history.up_address_file(), url)?;
         self.held.push(file);

@@ -26,7 +26,8 @@ use uuid::Uuid;
 use self::relay::Sessions;
 use crate::warnings::Lenient;
 
-/// The body limit, which fits a full batch in base64 plus the JSON around it.
+/// The size limit for a request body. It allows for a full batch of debug messages in base64, plus the JSON around
+/// them.
 pub(crate) const BATCH_BYTES_MAX: usize = 2 * BATCH_MAX * DATA_BYTES_MAX;
 
 type SessionPath = Result<Path<ExecutionId>, PathRejection>;

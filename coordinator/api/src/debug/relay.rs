@@ -21,7 +21,8 @@ use tokio_util::sync::CancellationToken;
 /// request bodies.
 const SESSIONS_MAX: usize = 256;
 
-/// How long a request waits for a slow reader. This is shorter than a standby's timeout for forwarded requests.
+/// How long a request waits to add data to a session's pipe when the pipe is full. The wait is shorter than the timeout
+/// with which a standby coordinator forwards requests.
 const ROOM_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Default)]
@@ -35,12 +36,13 @@ struct Session {
     worker: Option<WorkerId>,
     to_worker: mpsc::Sender<Bytes>,
     to_user: mpsc::Sender<Bytes>,
-    /// The worker's first message and its end of the pipe, kept here until the worker attaches.
+    /// The first message for the worker, and the receiver for later messages. Both are kept here until the worker
+    /// connects to the session.
     unattached: Option<(Bytes, mpsc::Receiver<Bytes>)>,
 }
 
-/// The receiving end for the user or the worker. Dropping it ends the session, but the other side still receives
-/// buffered data.
+/// The end of a debug session from which either the user or the worker receives data. Dropping it ends the session, but
+/// the other party still receives the data that is already buffered.
 pub(super) struct Side {
     sessions: Sessions,
     id: ExecutionId,
@@ -69,7 +71,7 @@ impl Sessions {
         Ok(Side { sessions: self.clone(), id, pipe })
     }
 
-    /// Whether a session of this worker needs a blob.
+    /// Whether any debug session that `worker` serves needs `blob`.
     pub(crate) fn need(&self, worker: &WorkerId, blob: &BlobHash) -> bool {
         self.0.lock().values().any(|session| session.worker.as_ref() == Some(worker) && session.blobs.contains(blob))
     }
@@ -108,7 +110,8 @@ impl Sessions {
 }
 
 impl Side {
-    /// The stream to the user. The worker sends empty requests as keep-alives, and the stream ends if they stop.
+    /// Returns the response body that streams the session's output to the user. The worker sends empty requests as
+    /// keep-alives, and the stream ends if those requests stop.
     pub(super) fn of_user(self, worker: WorkerId, closing: CancellationToken) -> Body {
         let reason = format!("worker {worker} does not answer; its log says whether it reaches its --coordinator");
         let opened = lines(&[DebugOutput::Opened { session: self.id, worker }]);

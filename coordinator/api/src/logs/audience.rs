@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// With more than `FEW` followers, new lines are sent in batches, once per `CROWD_INTERVAL`. Writing every line to
-/// every socket would take CPU time from the driver's writer.
+/// every socket would take CPU time from the task that schedules steps and writes the database.
 const FEW: usize = 8;
 const CROWD_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -25,13 +25,13 @@ const OTHERS_READ_MAX: Duration = Duration::from_millis(100);
 /// empty page after them.
 const PAGES_CACHED: usize = 4;
 
-/// What one read found after a position.
+/// The result of one read of a log: the items that follow a given position.
 #[derive(Clone)]
 pub(super) struct Page<T> {
     pub(super) items: Vec<(Position, T)>,
     /// Whether the log is complete, so that an empty page marks its end.
     pub(super) is_complete: bool,
-    /// The unfinished lines, which are sent only if the page is empty.
+    /// The log lines that have no line break yet. They are sent to the client only if the page has no complete lines.
     pub(super) partials: Vec<Partial>,
 }
 
@@ -62,9 +62,10 @@ impl<T> Audience<T> {
         Arc::new(Self { since: Instant::now(), reads: Mutex::default() })
     }
 
-    /// Returns the page after a position, and runs `read` only if no other follower has read that page. A page with
-    /// lines can always be reused. An empty page is reused only if its read began after `woken`, because the follower
-    /// will not be notified of earlier changes again.
+    /// Returns the page of the log that follows a position. Calls `read` only if the page cannot be reused from another
+    /// follower. A page with lines can always be reused. An empty page is reused only if it was read after `woken`, the
+    /// time when this follower was last notified. An older empty page could lack the lines that caused the
+    /// notification.
     pub(super) async fn page<E>(
         self: &Arc<Self>,
         after: Position,

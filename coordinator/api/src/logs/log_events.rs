@@ -12,7 +12,8 @@ use super::log_stream::Item;
 #[derive(Clone)]
 pub(crate) enum Events {
     Encoded(Bytes),
-    /// An event that is not stored. It is sent with the position of the last stored line.
+    /// An event that is not part of the stored log, and so has no position of its own. It is sent with the position of
+    /// the last stored line.
     Unstored(LogEvent),
 }
 

@@ -1,4 +1,5 @@
-//! Serves one attempt's log to a viewer that never loads it whole: ranges of lines, search results and an outline.
+//! Serves ranges of lines, search results and an outline of one attempt's log, so that a log viewer never has to load
+//! the whole log.
 
 use std::sync::Arc;
 

@@ -31,10 +31,10 @@ pub(super) trait Item: Clone + Send + Sync {
     /// The item that keeps an idle connection alive.
     fn keep_alive() -> Self;
 
-    /// The beginning of a line that has not ended.
+    /// Creates the item for a log line that has no line break yet.
     fn partial(line: PartialLine) -> Self;
 
-    /// The next items, each with the position after it.
+    /// Reads the next page of items. Each item is paired with the log position that follows it.
     fn next_page(reader: &mut LogReader) -> impl Future<Output = Result<Vec<(Position, Self)>, ChunkError>> + Send;
 }
 
@@ -56,11 +56,11 @@ impl Item for LogPart {
     }
 }
 
-/// The logs of a stream, and whether they can still grow.
+/// Identifies the logs that a stream follows, and checks whether those logs can still grow.
 pub(super) struct Followed {
     pub(super) store: Arc<dyn Store>,
     pub(super) selection: Selection,
-    /// The name of the only step or rebuild, if one was asked for.
+    /// The name of the step or rebuild, if the client requested the log of just one.
     pub(super) step: Option<StepName>,
 }
 
@@ -85,11 +85,12 @@ pub(super) struct NamedLog {
     pub(super) execution: ExecutionId,
     pub(super) phase: StepPhase,
     pub(super) attempts: Vec<AttemptView>,
-    /// Whether the step has rows. If so, each row has a log and the step itself has none.
+    /// Whether the step runs once for each row of a data set. If so, each row has a log and the step itself has none.
     pub(super) has_rows: bool,
 }
 
-/// Finds a log by the name of its step, or of its rebuild, such as `build~1` (P20).
+/// Finds a log by name. The name is either a step's name, or a name such as `build~1` for a rebuild, which reruns a
+/// step to restore its lost files (P20).
 pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> Result<Option<NamedLog>, StoreError> {
     if let Some(view) = store.step(run, name).await? {
         let StepView { execution, phase, attempts, rows, .. } = view;
@@ -106,18 +107,18 @@ pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> 
     }))
 }
 
-/// Unfinished lines, and how much of each the client has.
+/// Tracks the log lines that have no line break yet, and how much of each line was already sent to the client.
 pub(super) struct Partials {
     feed: Arc<Feed>,
-    /// The selected steps whose names have the form of a data row's name, such as `solve#17`. Unfinished lines of all
-    /// other rows are left out.
+    /// The requested step names that look like the name of a data row, such as `solve#17`. Unfinished lines are
+    /// normally not sent for data rows, but they are sent for these names.
     like_rows: BTreeSet<StepName>,
     /// Offset and length of the last partial line of each stream.
     sent: BTreeMap<(ExecutionId, Attempt, Stream), (u64, usize)>,
 }
 
 impl Partials {
-    /// Tracks the unfinished lines of `steps`, and of every other log that does not belong to a row.
+    /// Creates a tracker for unfinished log lines. The logs of data rows are ignored, unless `steps` names them.
     pub(super) fn of(feed: Arc<Feed>, steps: impl Iterator<Item = StepName>) -> Self {
         let like_rows = steps.filter(|step| RowId::of_name(step.as_str()).is_some()).collect();
         Self { feed, like_rows, sent: BTreeMap::new() }
@@ -147,7 +148,7 @@ pub(super) struct LogStream<T> {
     partials: Option<Partials>,
     followed: Followed,
     audience: Arc<Audience<T>>,
-    /// `wake` has already reported every change before this time.
+    /// When the stream was last woken up. `wake` will not notify the stream again of changes before this time.
     woken: Instant,
     last: Position,
     last_sent: Instant,
@@ -200,7 +201,7 @@ impl<T: Item> LogStream<T> {
         }
     }
 
-    /// The next item, if it was read already.
+    /// Returns the next buffered item without waiting, or `None` if the buffer is empty.
     pub(super) fn ready(&mut self) -> Option<(Position, T)> {
         let (position, item) = self.next.pop_front()?;
         self.last = position;
@@ -215,8 +216,9 @@ impl<T: Item> LogStream<T> {
             // Check whether the log is complete before reading its lines. In the other order, lines that arrive in
             // between would be missed.
             let is_complete = self.wake.is_none() || self.followed.is_complete().await?;
-            // The unfinished lines are also fetched first. If the page is then empty, the client has everything before
-            // them, and none of them has been sent as a complete line.
+            // Fetch the unfinished lines before reading the page of complete lines. An empty page then proves that the
+            // unfinished lines are safe to send: the client has all earlier output, and has not yet received their
+            // completed versions.
             let partials = self.partials.as_ref().map(|partials| partials.feed.partials(&self.followed.selection));
             let items = T::next_page(&mut self.reader).await?;
             Ok::<_, ChunkError>(Page { items, is_complete, partials: partials.unwrap_or_default() })

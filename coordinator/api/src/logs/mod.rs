@@ -102,7 +102,7 @@ pub(crate) async fn logs(
     })
 }
 
-/// A reader at the wanted position, and the logs that it reads.
+/// Creates a log reader that starts at the requested position. Also returns which logs the reader covers.
 async fn reader(
     service: &Service,
     found: &FoundRun,
@@ -174,7 +174,8 @@ fn as_text(log: LogStream<LogPart>, run: RunId, one_step: bool) -> Response {
     ([(CONTENT_TYPE, "text/plain; charset=utf-8")], Body::from_stream(pieces)).into_response()
 }
 
-/// Waits for text, and batches whatever else is ready. Sending one HTTP frame per line would dominate the cost.
+/// Waits for log text, and combines all text that is available into one chunk. Sending one HTTP frame per line would
+/// dominate the cost of the stream.
 async fn next_piece(
     log: &mut LogStream<LogPart>,
     text: &mut Text,
@@ -194,7 +195,7 @@ async fn next_piece(
     Some(Ok(piece))
 }
 
-/// Writes a part as plain text: with the step's name before each line, unless there is only one step.
+/// Writes a batch of log lines as plain text. Each line is prefixed with its step's name, unless `one_step` is set.
 fn write_part(part: &LogPart, one_step: bool, text: &mut Text, out: &mut Vec<u8>) -> Result<(), StoreError> {
     let prefix = |step: &StepName| if one_step { None } else { Some(format!("{step} | ")) };
     match part {

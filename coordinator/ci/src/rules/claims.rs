@@ -6,16 +6,17 @@ use std::cmp::Ordering;
 use longshore_documents::repositories::{CommitState, Status};
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of claims to one status. More refs rarely point to one commit. Beyond this limit, the least
-/// important claims are dropped.
+/// The maximum number of refs whose results are tracked for one commit status. It is rare for more refs to point to one
+/// commit. If they do, the least important results are dropped.
 const CLAIMS_MAX: usize = 32;
 
 /// The results (claims) that different refs have reported for one status of one commit.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Claims {
-    /// The latest status of each ref. INVARIANT: the commit shows the last element.
+    /// The latest status that each ref has reported. INVARIANT: the last element is the status that the Git host shows
+    /// on the commit.
     claims: Vec<Status>,
-    /// How often the commit has gone from showing one ref's claim to showing another's.
+    /// How many times the status shown on the commit has switched from one ref's result to another ref's result.
     switches: u32,
 }
 
@@ -29,8 +30,9 @@ impl Claims {
         self.claims.iter().map(|claim| claim.origin.reference.as_str())
     }
 
-    /// Drops the claim of a deleted branch or closed pull request, whose run nobody will finish. A pass or a failure is
-    /// kept, unless it came from an untrusted pull request: closing such a pull request must unblock the commit.
+    /// Forgets the result of a deleted branch or a closed pull request, because nobody will finish its run. A pass or a
+    /// failure is kept, unless it came from an untrusted pull request: closing such a pull request must unblock the
+    /// commit.
     pub(crate) fn abandon(&mut self, reference: &str) {
         let has_verdict = |claim: &Status| {
             matches!(claim.state, CommitState::Passed | CommitState::Failed)
@@ -40,9 +42,10 @@ impl Claims {
         self.claims.retain(|claim| claim.origin.reference != reference || has_verdict(claim));
     }
 
-    /// Returns the replacement for a stale step status. A status is stale if it belongs to a step of `file`, and comes
-    /// from an earlier event of the same ref. Git hosts cannot delete a status, so the step shows the state of its file
-    /// until the new run reports on the step. If the new run has no such step, the step keeps showing the file's state.
+    /// Returns a replacement if this commit status is outdated. `file` is the new status of a pipeline file. The status
+    /// of one of its steps is outdated if it comes from an earlier event of the same ref. Git hosts cannot delete a
+    /// status, so the replacement copies the state of `file`. It stays until the new run reports on the step, or
+    /// permanently if the new run has no such step.
     pub(crate) fn inherit(&self, file: &Status) -> Option<Status> {
         let claim = self.claims.iter().find(|claim| claim.origin.reference == file.origin.reference)?;
         let is_step_of_file = claim.context.strip_prefix(&file.context)?.starts_with(" / ");
@@ -53,14 +56,16 @@ impl Claims {
         }
         let is_outdated = match claim.origin.order.cmp(&file.origin.order) {
             Ordering::Less => true,
-            // Within one event, replace only a status that was itself inherited. Such a status names no step.
+            // Both statuses come from the same event. Replace the step's status only if it is an outdated copy of the
+            // pipeline file's status. Such a copy has no `step`.
             Ordering::Equal => claim.step.is_none() && (claim.state != inherited.state || claim.key != inherited.key),
             Ordering::Greater => false,
         };
         (is_step_of_file && is_outdated).then_some(inherited)
     }
 
-    /// Records a status, unless a later event of its ref has replaced its run. Returns the status to show.
+    /// Records a ref's status, unless a newer event of the same ref has superseded it. Returns the status to show on
+    /// the commit.
     pub(crate) fn add(&mut self, status: Status) -> Status {
         let shown_before = self.claims.last().map(|claim| claim.origin.reference.clone());
         let is_same_ref = |claim: &Status| claim.origin.reference == status.origin.reference;
@@ -86,9 +91,10 @@ impl Claims {
     }
 }
 
-/// Whether `other` overrides `claim`. Anybody can open a pull request with any commit, so an untrusted claim must not
-/// block other refs. But an untrusted run still counts if `other` was skipped, or was for another base branch and so
-/// may have executed different steps.
+/// Whether the status `claim` is ignored in favour of `other`, which another ref reported for the same commit. Anybody
+/// can open a pull request with any commit, so an untrusted run must not block other refs. The untrusted run still
+/// counts if `other` was skipped, or if `other` was for a different base branch and so may have executed different
+/// steps.
 fn yields(claim: &Status, other: &Status) -> bool {
     let answers_it = other.origin.base == claim.origin.base && other.state != CommitState::Skipped;
     match (claim.origin.is_stranger, other.origin.is_stranger) {

@@ -1,4 +1,4 @@
-//! Decides which pipeline files an event starts, and which statuses the files without a run get.
+//! Decides which pipeline files an event starts, and which commit statuses are reported for files that do not run.
 
 use std::collections::BTreeSet;
 
@@ -19,14 +19,14 @@ const UNCHANGED: &str = "the files under `paths` are unchanged, and have passed 
 const OUTDATED: &str = "before it was approved, its pull request was closed, or got a newer commit or another base";
 const WAITS: &str = "Waits for a maintainer's approval: it is this author's first pull request";
 
-/// What is known of an event's commit.
+/// The information about an event's commit that is needed to decide which pipeline files run.
 pub(crate) struct Facts {
     pub(crate) message: String,
     pub(crate) files: Vec<File>,
     /// The pipeline files that must run despite their `paths`, because their last run did not pass or tested different
     /// content under those paths.
     pub(crate) in_doubt: BTreeSet<String>,
-    /// Where the event's ref is now.
+    /// The latest stored position of the event's branch, tag or pull request.
     pub(crate) tip: Option<Tip>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) enum Conclusion {
     Waiting(Vec<String>),
     /// The pull request was updated or closed while the event was waiting for approval.
     Withdrawn,
-    /// Each of these files was planned.
+    /// The pipeline files were planned. Each entry has a file's name and the result for that file.
     Planned(Vec<(String, FileResult)>),
 }
 
@@ -54,7 +54,8 @@ pub(crate) enum FileResult {
     Submitted {
         warnings: Vec<String>,
     },
-    /// The file's `paths` make a run unnecessary. The listed steps have their own statuses.
+    /// No run is needed, because nothing under the file's `paths` has changed. The list names the steps that report a
+    /// separate commit status.
     Unchanged(Vec<StepName>),
     /// The file cannot run because of errors in the commit. The text has one line per error.
     Broken(String),
@@ -79,7 +80,8 @@ pub(crate) fn range(trigger: &Trigger, default_branch: &str) -> Option<String> {
     }
 }
 
-/// The event as pipelines see it. `changed` are the paths of its [`range`].
+/// Builds the description of the event that pipeline files can use. `changed` lists the paths that differ in the
+/// event's commit [`range`].
 pub(crate) fn describe(repository: &str, trigger: &Trigger, changed: Option<Vec<String>>) -> Event {
     Event {
         name: trigger.event,
@@ -95,7 +97,8 @@ pub(crate) fn describe(repository: &str, trigger: &Trigger, changed: Option<Vec<
     }
 }
 
-/// The names and `paths` of the files that a push starts only if they are [in doubt](Facts::in_doubt).
+/// Returns the name and `paths` filter of each pipeline file whose filter the push does not match. Such a file runs
+/// only if it is listed in [`Facts::in_doubt`].
 pub(crate) fn excluded_by_paths(files: &[File], event: &Event) -> Vec<(String, Patterns)> {
     let files = files.iter().filter(|_| event.name == EventName::Push);
     files.filter_map(|file| Some((file.name.clone(), file.untouched_paths(event)?.clone()))).collect()
@@ -103,7 +106,7 @@ pub(crate) fn excluded_by_paths(files: &[File], event: &Event) -> Vec<(String, P
 
 pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut files, in_doubt, tip }: Facts) -> Decision {
     let dismissed = |reason| Decision::Conclude(Conclusion::Dismissed(reason));
-    // Skip markers do not apply in a merge queue, which would wait forever for the status.
+    // Markers such as `[skip ci]` do not apply in a merge queue, which would wait forever for the status.
     let may_skip =
         trigger.file.is_none() && trigger.tag().is_none() && pulls::in_merge_queue(&trigger.reference).is_none();
     if let Some(mark) = SKIP_MARKS.iter().find(|mark| may_skip && message.contains(**mark)) {
@@ -131,11 +134,13 @@ pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut file
 
 fn is_wanted(file: &File, event: &Event, is_in_doubt: bool) -> bool {
     match &file.triggers {
-        // The `on` of an invalid file is unknown, so every event reports the file's errors.
+        // An invalid file's `on` section cannot be read, so select the file for every event in order to report its
+        // errors.
         Err(_) => true,
         Ok(None) => false,
-        // `paths` cannot exclude a pull request here, because a protected branch always waits for its status. And a
-        // push must not look green only because the failing pipeline file was skipped.
+        // Ignore the `paths` filter in two cases. A pull request always needs a status, because a protected branch
+        // waits for it. And a file that is not known to pass (`is_in_doubt`) must run, or skipping it would make a
+        // broken commit look green.
         Ok(Some(on)) => {
             on.wants(event)
                 && (event.name == EventName::PullRequest || is_in_doubt || on.untouched_paths(event).is_none())
@@ -143,7 +148,8 @@ fn is_wanted(file: &File, event: &Event, is_in_doubt: bool) -> bool {
     }
 }
 
-/// Moves the trigger to its next state. Returns statuses only for files without a run, because runs report their own.
+/// Updates the event's state according to `conclusion`. Returns the commit statuses for pipeline files that got no run,
+/// because runs report their own statuses.
 pub(crate) fn conclude(repository: &str, trigger: &mut Trigger, conclusion: Conclusion) -> Vec<Status> {
     let before = trigger.clone();
     let status = |file: &str, state, text: &str| Status::of_file(repository, &before, file, state, text);
@@ -178,7 +184,8 @@ pub(crate) fn conclude(repository: &str, trigger: &mut Trigger, conclusion: Conc
     }
 }
 
-/// Adds the result of one file to the trigger, and returns its statuses.
+/// Records the result of one pipeline file in the event (`trigger`), and returns the commit statuses to report for that
+/// file.
 fn record(repository: &str, trigger: &mut Trigger, file: String, result: FileResult) -> Vec<Status> {
     trigger.refused |= trigger.is_fork() && matches!(result, FileResult::Refused(_));
     match result {

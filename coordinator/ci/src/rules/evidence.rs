@@ -1,4 +1,5 @@
-//! What an earlier run proves about its steps, for `paths`.
+//! Determines which steps passed in an earlier run, so that a `paths` filter can skip them if their files are
+//! unchanged.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +16,12 @@ pub(crate) fn passed_steps(pipeline: &Pipeline, run: &RunView) -> BTreeMap<StepN
     let verdicts = enabled.filter_map(|step| {
         let view = views.get(&step.name)?;
         let passed = match &view.outcome {
-            // The step was skipped because it had passed earlier. That proof stays valid after the earlier run is
-            // deleted.
+            // The step was skipped because its files had not changed since it passed in an earlier run. It counts as
+            // passed, even if that run has been deleted.
             _ if step.unchanged_since().is_some() => true,
             Some(Outcome::Passed) => true,
-            // The step's condition was false, but may be true next time, so the run proves nothing.
+            // The step was skipped because its condition was false. The condition may be true next time, so count the
+            // step as neither passed nor failed.
             Some(Outcome::Skipped { .. }) if has_run_passed && step.when != When::Failed => {
                 return None;
             }

@@ -1,5 +1,5 @@
-//! Which runs and statuses follow from what has happened in a repository. These functions are pure: the modules above
-//! ask git, the Git host and the store, pass the answers in, and save the result.
+//! Decides which runs to start and which commit statuses to report after a change in a repository. These functions are
+//! pure. Their callers query git, the Git host and the store, pass the answers in, and save the result.
 //!
 //! | module | decides |
 //! |---|---|

@@ -40,8 +40,9 @@ pub(crate) fn is_current(tip: Option<&Tip>, commit: &str, base: &str) -> bool {
     tip.is_some_and(|tip| tip.object == commit && tip.base.as_ref().is_none_or(|known| known == base))
 }
 
-/// The pull request that GitHub's merge queue tests on the branch `gh-readonly-queue/BASE/pr-NUMBER-COMMIT`. The queue
-/// waits for the statuses that the base requires, which are those of pull requests.
+/// Returns the pull request that a branch of GitHub's merge queue tests. Such a branch is named
+/// `gh-readonly-queue/BASE/pr-NUMBER-COMMIT`. It is treated as a pull request, because the queue waits for the same
+/// statuses that the base branch requires of pull requests.
 pub(crate) fn in_merge_queue(reference: &str) -> Option<Pull> {
     let branch = reference.strip_prefix("refs/heads/")?;
     let (base, entry) = branch.strip_prefix("gh-readonly-queue/")?.rsplit_once('/')?;

@@ -11,8 +11,8 @@ use longshore_repositories::git::Refs;
 pub(crate) enum Gone {
     /// This single ref was deleted. Pushing it again is a new event, which is how people redo the release of a tag.
     Deleted(String),
-    /// These refs vanished together, as during a restore or a migration. A ref that returns unchanged causes no event.
-    /// The list may be empty.
+    /// These refs disappeared at the same time, as happens while a repository is restored or migrated. If one of them
+    /// reappears at the same commit, no event is created. The list may be empty.
     Missing(Vec<Tip>),
 }
 
@@ -27,13 +27,15 @@ pub(crate) fn gone(tips: &BTreeMap<String, Tip>, refs: &Refs) -> Gone {
 /// A commit that a webhook delivery names, and that is not the newest commit of its branch.
 pub(crate) struct Delivered {
     pub(crate) commit: String,
-    /// Whether the branch's stored position is at this commit or beyond it.
+    /// Whether the commit was already processed, which means that the branch's stored position is this commit or one of
+    /// its descendants.
     pub(crate) is_handled: bool,
     pub(crate) is_on_branch: bool,
 }
 
-/// Returns the object for a ref's next event, or `None` if there is no new event. `newest` is the ref's current
-/// position. A delivered commit takes precedence, so that each of several quick pushes gets a run.
+/// Returns the id of the Git object for a ref's next event, or `None` if there is no new event. `newest` is the ref's
+/// current position. The commit that a webhook has `delivered` takes precedence over `newest`, so that each of several
+/// quick pushes gets a run.
 pub(crate) fn next_object<'a>(tip: Option<&Tip>, newest: &'a str, delivered: Option<&'a Delivered>) -> Option<&'a str> {
     let object = match delivered.filter(|delivered| delivered.is_on_branch) {
         Some(Delivered { is_handled: true, .. }) => return None,

@@ -3,8 +3,8 @@
 use longshore_core::journal::Millis;
 use longshore_wire::repositories::Timer;
 
-/// The largest backward jump of the clock after which no schedule fires twice. A larger jump is treated as the
-/// correction of a wrong clock, and resets the timers.
+/// If the clock jumps back by no more than this, no schedule fires twice. A larger jump is treated as the correction of
+/// a wrong clock, and resets the timers.
 const CLOCK_STEP_MS_MAX: Millis = 60 * 60 * 1000;
 
 /// Returns whether the timer is due, and sets its next time.

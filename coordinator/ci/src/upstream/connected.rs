@@ -1,4 +1,5 @@
-//! A real repository: its mirror and its checkout on our disk, and the API of its Git host.
+//! Implements `Upstream` for a real repository, using a mirror and a checkout on the coordinator's disk, and the API of
+//! the Git host.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ pub(crate) struct Connected<'c> {
     connection: &'c Connection,
     mirror: Mirror,
     tree: tokio::sync::Mutex<Tree>,
-    /// The last refs that are known to have come from this repository, and not from another one with its name.
+    /// The refs from the last fetch after which the repository's identity was verified. The verification rules out that
+    /// another repository has taken over the name.
     confirmed_refs: Mutex<Option<Refs>>,
 }
 
@@ -85,7 +87,8 @@ impl<'c> Connected<'c> {
             history: on.history.then_some(History { branch, base }),
         };
         let mut checked_out = Box::pin(tree.check_out(&self.mirror, &trigger.commit, wanted)).await?;
-        // Retry missing Git LFS objects from the fork, where Gitea keeps a pull request's new objects until the merge.
+        // Try to download missing Git LFS objects from the pull request's fork. Gitea keeps new objects there until the
+        // pull request is merged.
         if !checked_out.unfetched.is_empty()
             && let Some((forge, pull)) = self.connection.forge.as_ref().zip(trigger.pull.as_ref())
             && let Some(address) = forge.fork_of(pull.number).await?

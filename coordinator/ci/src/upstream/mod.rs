@@ -50,7 +50,7 @@ pub trait Upstream: Send + Sync {
     /// Frees the disk space of Git objects that are no longer needed.
     fn collect_garbage(&self) -> BoxFuture<'_, ()>;
 
-    /// Returns the commit with this id, or the one that the tag with this id names.
+    /// Looks up a commit by its id. If `id` identifies a tag object, returns the tagged commit.
     fn commit<'a>(&'a self, id: &'a str) -> Answer<'a, Option<Commit>>;
 
     /// Returns whether `new` is `old` or one of its descendants; `false` if either is missing.
@@ -65,10 +65,12 @@ pub trait Upstream: Send + Sync {
     /// Returns the names of the files directly in a directory of a commit, each with its id. A symlink has no id.
     fn files_in<'a>(&'a self, commit: &'a str, dir: &'a str) -> Answer<'a, Vec<(String, Option<String>)>>;
 
-    /// Returns the text of the file with this id. The inner error is for the file's author.
+    /// Returns the text of the file with this blob id. The inner error is a message that tells the file's author what
+    /// is wrong with it.
     fn text<'a>(&'a self, id: &'a str) -> Answer<'a, Result<String, String>>;
 
-    /// Checks out a trigger's commit as a file's `checkout` says, with no more rights than the trigger has.
+    /// Checks out an event's commit according to the pipeline file's `checkout` settings. The checkout includes only
+    /// content that the event is allowed to read.
     fn check_out<'a>(&'a self, trigger: &'a Trigger, on: &'a Triggers) -> Answer<'a, CheckedOut>;
 
     /// Lists the open pull requests. The list may be incomplete, so only [`pull`](Self::pull) proves that a pull
@@ -87,8 +89,8 @@ pub trait Upstream: Send + Sync {
     /// Returns whether [`report`](Self::report) displays step summaries.
     fn shows_summaries(&self) -> bool;
 
-    /// Shows a status on its commit, in place of the last one with its name. Returns whether the Git host has the
-    /// commit.
+    /// Sets a commit status on the Git host, replacing any earlier status with the same name. Returns whether the Git
+    /// host has the commit.
     fn report<'a>(&'a self, status: &'a Status, link: &'a str, summaries: &'a str) -> Answer<'a, bool>;
 
     /// Returns the time until the next poll, which is longer than `wanted` if a rate limit requires that.

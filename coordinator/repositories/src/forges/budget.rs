@@ -19,7 +19,8 @@ const CONCURRENT_MAX: usize = 32;
 /// The rate limit's window: one minute, plus a margin for latency, because the Git host counts requests on arrival.
 const WINDOW: Duration = Duration::from_secs(65);
 
-/// The part of a limit that polls may use. The rest is for statuses and for the requests that events cause.
+/// The fraction of the Git host's rate limit that polling may use. The rest is reserved for commit statuses and for
+/// processing events.
 const POLL_SHARE: f64 = 2.0 / 3.0;
 
 /// The rate limit budgets that are in use, by a hash of Git host and account.
@@ -28,7 +29,8 @@ pub(crate) struct Budgets(Mutex<HashMap<blake3::Hash, Weak<Budget>>>);
 
 pub(super) struct Budget {
     concurrent: Semaphore,
-    /// When each recent rate limit point was spent, oldest first. Requests queue on this lock in order of arrival.
+    /// One timestamp for each rate limit point that recent requests have used, oldest first. Requests wait for this
+    /// lock in order of arrival.
     spent: tokio::sync::Mutex<VecDeque<Instant>>,
     /// No request is sent before this time, because GitHub bans clients that ignore its rate limit responses.
     limited_until: Mutex<Instant>,

@@ -22,7 +22,8 @@ use super::text::cut;
 /// The redirect limit. A repository whose owner and name have both changed needs two redirects.
 const REDIRECTS_MAX: usize = 3;
 
-/// The number of responses that are cached for conditional requests. All pages of one list fit.
+/// The number of responses that are cached for conditional requests. This is enough for all pages of one paginated
+/// list.
 const KEPT_MAX: usize = 128;
 
 /// What GitHub's secondary rate limit charges for a request that changes something. Any other costs one point.
@@ -157,7 +158,8 @@ impl Client {
         Err(error)
     }
 
-    /// The path to which a response redirects, if that is below the API's address. The token goes nowhere else.
+    /// Returns the path to which a response redirects. Returns `None` for a target outside the API's base URL, so that
+    /// the token is never sent elsewhere.
     fn redirect_target(&self, response: &Response) -> Option<String> {
         let location = response.headers.get(LOCATION).filter(|_| response.status.is_redirection())?;
         let target = Url::parse(&self.api).ok()?.join(location.to_str().ok()?).ok()?;

@@ -15,7 +15,7 @@ use crate::git::{Address, Remote};
 
 /// Access to one repository, both through git and through its host's API.
 pub struct Connection {
-    /// Where the repository was when the connection was made.
+    /// The repository's address at the time when the connection was created.
     address: Address,
     /// The password for a remote without an API.
     token: Option<SecretValue>,
@@ -49,7 +49,8 @@ impl Connection {
         Ok(Self { address, token: None, forge: Some(forge) })
     }
 
-    /// The remote for git commands, with our credentials. All hosts take a token as the password of any user.
+    /// The remote for git commands, with our credentials. The token is sent as the password, which all supported Git
+    /// hosts accept with any user name.
     pub async fn remote(&self) -> Result<Remote, ForgeError> {
         let token = match &self.forge {
             Some(forge) => Some(forge.token().await?),
@@ -64,7 +65,7 @@ impl Connection {
         Remote { address: self.address(), authorization: None }
     }
 
-    /// Where the repository was last seen.
+    /// The repository's last known address, which changes if the repository is renamed.
     pub fn address(&self) -> Address {
         self.forge.as_ref().map_or_else(|| self.address.clone(), Forge::address)
     }

@@ -66,7 +66,7 @@ struct Deletion {
 struct PullEvent {
     action: String,
     number: u64,
-    /// What an edit has changed, by the names of the fields.
+    /// For an `edited` event, the pull request's changed fields, keyed by field name.
     #[serde(default)]
     changes: serde_json::Value,
 }

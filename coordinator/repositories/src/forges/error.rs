@@ -17,13 +17,13 @@ pub enum ForgeError {
     /// The credentials do not allow the request.
     #[error("the forge refuses the token ({0}); it may be revoked, or lack a right")]
     Denied(String),
-    /// The subject of the request is missing or hidden.
+    /// The requested resource does not exist, or our token may not see it.
     #[error("the forge has no such repository, or hides it from the token")]
     NotFound,
     /// The request used the repository's old name, and can be retried.
     #[error("the repository has just been renamed")]
     Moved,
-    /// The name leads to a repository with another id.
+    /// The repository's name now belongs to a different repository, which has another id.
     #[error(
         "another repository has taken its name, and is ignored; the connected one is deleted, or hidden from the token"
     )]

@@ -64,8 +64,9 @@ pub(super) trait Host: Send + Sync {
     /// signed JSON. Each call creates another webhook, so the caller first removes the webhooks with this URL.
     fn create_hook<'a>(&'a self, forge: &'a Forge, url: &'a str, secret: &'a SecretValue) -> Answer<'a, ()>;
 
-    /// Configures the host to deliver clicks on Re-run buttons to `url`. Returns `false`, and changes nothing, if the
-    /// host has such buttons but their webhook is disabled, or points to neither `public_url` nor `url`.
+    /// Configures the Git host to send a webhook to `url` when somebody clicks a Re-run button. On a host with such
+    /// buttons, the existing webhook must be enabled and must point to `public_url` or `url`. Otherwise this changes
+    /// nothing and returns `false`.
     fn route_reruns<'a>(
         &'a self,
         _forge: &'a Forge,
@@ -83,8 +84,8 @@ pub struct Forge {
     pub(super) host: Box<dyn Host>,
     /// The repository's current address and identity. Only [`about`](Self::about) changes them.
     pub(super) location: watch::Sender<Location>,
-    /// The cached result of [`about`](Self::about). `None` if the last request failed without showing whether the
-    /// repository exists.
+    /// The cached result of the last request for the repository's metadata ([`about`](Self::about)). It is `None` if
+    /// that request failed in a way that does not tell whether the repository exists.
     pub(super) last_about: Mutex<Option<LastAbout>>,
     poller: Poller,
 }

@@ -49,7 +49,7 @@ impl Forge {
     }
 }
 
-/// Where and how a webhook delivers, in the form that all hosts take.
+/// Builds a webhook's `config` object, in the format that all supported Git hosts accept.
 pub(super) fn hook_config(url: &str, secret: &SecretValue) -> Value {
     json!({ "url": url, "content_type": "json", "secret": secret.0 })
 }

@@ -16,8 +16,8 @@ use crate::git::Address;
 const MISSING_AGE_MAX: Duration = Duration::from_mins(2);
 
 impl Forge {
-    /// Describes the repository, and never another one that has taken its name. If the repository was renamed or
-    /// transferred, all later requests go to its new address.
+    /// Requests the repository's metadata from the Git host. Never returns the metadata of a different repository that
+    /// has taken over the name. If the repository was renamed or transferred, all later requests go to its new address.
     pub async fn about(&self) -> Result<About, ForgeError> {
         let asked_at = Instant::now();
         let before = self.location();
@@ -28,7 +28,8 @@ impl Forge {
             if matches!(error, ForgeError::Denied(_) | ForgeError::NotFound | ForgeError::Replaced) {
                 self.host.forget_token();
             }
-            // An App's failure is not cached, because the App gets a new token that may succeed immediately.
+            // Cache that the repository is missing, unless we authenticate as a GitHub App. An App gets a new token for
+            // its next request, which may then succeed.
             if matches!(error, ForgeError::NotFound | ForgeError::Replaced) && !self.has_narrow_token() {
                 *self.last_about.lock() = Some(LastAbout { answer: Err(error.clone()), asked_at });
             }
@@ -41,8 +42,8 @@ impl Forge {
         Ok(about)
     }
 
-    /// Like [`about`](Self::about), but reuses a description that is younger than `age_max`, and a recent answer that
-    /// the repository is missing.
+    /// Like [`about`](Self::about), but returns cached metadata if it is younger than `age_max`. A recent "not found"
+    /// result is also returned from the cache.
     pub async fn about_within(&self, age_max: Duration) -> Result<About, ForgeError> {
         let last = self.last_about.lock().clone();
         let missing_age_max = self.idle_about_age().min(MISSING_AGE_MAX);
@@ -58,19 +59,20 @@ impl Forge {
         self.client.dialect.idle_about_age
     }
 
-    /// Fails unless the repository is still at `used`. Data that was read from an address can be trusted only after
-    /// this check.
+    /// Checks that the address `used` still belongs to this repository. Call this before trusting data that was read
+    /// from that address, because another repository could have taken over the name.
     pub async fn confirm(&self, used: &Address) -> Result<(), ForgeError> {
         self.about().await?;
         if self.address() == *used { Ok(()) } else { Err(ForgeError::Moved) }
     }
 
-    /// Where the repository was last seen.
+    /// The repository's last known address, which changes if the repository is renamed.
     pub fn address(&self) -> Address {
         self.location().address
     }
 
-    /// The repository's identity. If none was stored, this is `None` until the Git host has described the repository.
+    /// The repository's permanent identity at the Git host. Returns `None` if no identity was stored and the Git host
+    /// has not reported one yet.
     pub fn identity(&self) -> Option<Identity> {
         match self.location().expected {
             Expected::Known(identity) => Some(identity),

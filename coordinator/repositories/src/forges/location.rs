@@ -11,7 +11,7 @@ use super::client::Client;
 use super::error::ForgeError;
 use crate::git::Address;
 
-/// The last description of a repository, or the answer that the repository is missing.
+/// The cached result of the last request for a repository's metadata. It can be a "not found" error.
 #[derive(Clone)]
 pub(super) struct LastAbout {
     pub(super) answer: Result<About, ForgeError>,
@@ -49,18 +49,18 @@ pub(super) struct Permissions {
     pub(super) push: bool,
 }
 
-/// Which repository a connection is for.
+/// How to check that the repository at an address is the one that was originally connected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expected {
     /// Any repository at the address is accepted, because an admin is adding it.
     Any,
-    /// The repository was connected at this time, and stored without its identity. A repository that was created later
-    /// has only taken over the name.
+    /// The repository was connected at this time, but its id was not stored. A repository that was created after this
+    /// time must be a different one that has taken over the name.
     CreatedBefore(Millis),
     Known(Identity),
 }
 
-/// A repository, and where it was last seen.
+/// A repository's expected identity and its last known address.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Location {
     pub(super) address: Address,
@@ -68,7 +68,8 @@ pub(super) struct Location {
 }
 
 impl Location {
-    /// Asks for the repository by its name, and by its id if the name no longer leads to it.
+    /// Requests the repository's metadata by name. If the name no longer belongs to this repository, requests the
+    /// metadata by id.
     pub(super) async fn find(&self, client: &Client, token: &SecretValue) -> Result<About, ForgeError> {
         let error = match client.get_conditionally(&self.path(), token).await {
             Ok(about) if self.expected.fits(&about) => return Ok(about),
@@ -89,7 +90,8 @@ impl Location {
         format!("/repos/{}", self.address.on_forge().unwrap_or_default().1)
     }
 
-    /// The address under another `OWNER/NAME`. It stays on the same Git host, whatever `full_name` contains.
+    /// Returns the repository's address after a rename to `full_name` (`OWNER/NAME`). The result is always on the same
+    /// Git host, whatever `full_name` contains.
     pub(super) fn renamed(&self, full_name: &str) -> Result<Address, ForgeError> {
         let (root, name) = self.address.on_forge().unwrap_or_default();
         if name.eq_ignore_ascii_case(full_name) {

@@ -31,7 +31,8 @@ impl Forge {
         Ok(pull.and_then(|pull| self.location().renamed(&pull.head.repo?.full_name?).ok()))
     }
 
-    /// Whether the author may push to the repository. `false` for Apps, and if the Git host does not reveal it.
+    /// Whether the pull request's author may push to the repository. Returns `false` if the author is a GitHub App, or
+    /// if the Git host does not reveal the author's permissions.
     pub async fn author_may_write(&self, pull: &PullRequest) -> Result<bool, ForgeError> {
         let address = self.address();
         let may_write = self.host.author_may_write(self, pull).await?;
@@ -58,7 +59,8 @@ impl Forge {
         Ok(pulls)
     }
 
-    /// Whether a pull request says that it is for our repository, and not for one that has taken its name.
+    /// Whether a pull request targets our repository. Ids are compared, because another repository could have taken
+    /// over the name.
     fn is_base_of(&self, pull: &PullRequest) -> bool {
         pull.base.repo.as_ref().zip(self.identity()).is_some_and(|(base, ours)| base.id == ours.id)
     }

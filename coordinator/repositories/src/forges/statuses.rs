@@ -15,7 +15,8 @@ use super::text::cut;
 const DESCRIPTION_CHARS_MAX: usize = 140;
 pub(super) const CONTEXT_CHARS_MAX: usize = 255;
 
-/// Statuses that are sent within this time share one check that the repository still has its name.
+/// Before a status is sent, we check that the repository has not been renamed or replaced. The result of that check is
+/// reused for this long.
 const NAME_CHECK_AGE: Duration = Duration::from_secs(1);
 
 /// A commit id that no repository has. It is used to test permissions without changing anything.

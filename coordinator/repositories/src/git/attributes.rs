@@ -20,13 +20,15 @@ const PATHS_PER_CALL: usize = 4_000;
 /// nothing.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Conversion {
-    /// A hash of the values of [`CONVERTING`], if any is specified.
+    /// A hash of the file's values for the Git attributes in [`CONVERTING`]. `None` if the file has none of those
+    /// attributes.
     values: Option<blake3::Hash>,
     /// Whether a pointer in this file is replaced by its content from Git LFS.
     pub(super) is_lfs: bool,
 }
 
-/// The files that decide how other files are converted.
+/// Returns the commit's `.gitattributes` and `.lfsconfig` files, which determine how other files are converted on
+/// checkout.
 pub(super) fn rule_files(listing: &Listing) -> impl Iterator<Item = (&OsString, &Blob)> {
     let is_rule = |path: &OsStr| {
         path == ".lfsconfig" || path == ".gitattributes" || path.as_bytes().ends_with(b"/.gitattributes")

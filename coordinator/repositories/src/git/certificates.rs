@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 /// file's content.
 const DEFAULT_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
-/// The bytes that make one line of PEM.
+/// How many bytes are encoded on one line of a PEM file.
 const LINE_BYTES: usize = 48;
 
 /// Writes the trusted CA certificates to a file for `GIT_SSL_CAINFO`. The file is written for each call, because

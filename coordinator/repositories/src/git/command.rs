@@ -121,7 +121,7 @@ enum Peer {
     Remote {
         has_tls: bool,
     },
-    /// A program other than git, on the remote's host.
+    /// The command uses SSH to run a program other than git on the remote's host.
     SshCommand,
 }
 

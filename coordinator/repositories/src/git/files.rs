@@ -18,8 +18,9 @@ use super::lfs::pointer::Pointer;
 use super::listing::{Blob, Size};
 use super::submodules::Module;
 
-/// The approximate maximum factor by which `ident` and UTF-32 conversion enlarge a file. A batch of files is at most
-/// the size limit divided by this factor, and the real size is checked after each batch.
+/// The approximate maximum factor by which git's `ident` and UTF-32 conversions enlarge a file. Files are written in
+/// batches that would fit the checkout's size limit even after growing by this factor. The real size is checked after
+/// each batch.
 const GROWTH_MAX: u64 = 64;
 
 /// The files of a repository or submodule that are currently on disk.
@@ -27,7 +28,7 @@ const GROWTH_MAX: u64 = 64;
 pub(super) struct Files {
     /// The files by their paths within the module.
     pub(super) written: HashMap<OsString, File>,
-    /// The [`rule_files`] from which the conversions come.
+    /// The `.gitattributes` and `.lfsconfig` files ([`rule_files`]) that applied when the files were written.
     rules: Vec<(OsString, Blob)>,
 }
 
@@ -40,7 +41,7 @@ pub(super) struct File {
     pub(super) pointer: Option<Box<Pointer>>,
 }
 
-/// The difference between the disk and a commit.
+/// The changes that are needed to make the files on disk match a commit.
 pub(super) struct Update {
     kept: Files,
     /// The caller removes these files before it calls [`Update::write`].

@@ -1,4 +1,4 @@
-//! A temporary git index with some files of a commit, from which git writes them.
+//! A temporary git index that lists selected files of a commit, so that git can check out just those files.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -10,8 +10,8 @@ use super::mirror::Mirror;
 
 pub(super) struct Index {
     mirror: Mirror,
-    /// Holds the index file, and serves as the work tree. It has no `.gitattributes`, so git reads those from the
-    /// index, as it does for a clone.
+    /// The directory that holds the index file and serves as git's work tree. It contains no `.gitattributes` files, so
+    /// git reads the attributes from the index, as it does during a clone.
     dir: PathBuf,
 }
 
@@ -38,7 +38,8 @@ impl Index {
         self.mirror.git(args).env("GIT_WORK_TREE", &self.dir).env("GIT_INDEX_FILE", self.dir.join("index"))
     }
 
-    /// Writes files that do not exist yet below `target`. `blob_bytes` is their size before any conversion.
+    /// Checks out `paths` into the directory `target`, where they must not exist yet. `blob_bytes` is the size of their
+    /// blobs before any conversion.
     pub(super) async fn write(&self, paths: &[OsString], blob_bytes: u64, target: &Path) -> Result<(), GitError> {
         // `join("")` adds the trailing slash that `--prefix` needs.
         let write = self.git(&["checkout-index", "-z", "--stdin", "--prefix"]).args([target.join("")]);

@@ -83,7 +83,8 @@ impl Listing {
         Ok(Self { blobs: blobs.into_iter().collect(), gitlinks })
     }
 
-    /// The keys and values of a file in git's config format, in their order. Empty if the commit has no such file.
+    /// Parses the commit's file `name`, which is in git's config format, and returns its keys and values in order. The
+    /// result is empty if the commit has no such file.
     pub(super) async fn config(&self, mirror: &Mirror, name: &str) -> Result<Vec<(String, String)>, GitError> {
         let Some(blob) = self.blobs.get(OsStr::new(name)) else { return Ok(Vec::new()) };
         let read = mirror.git(&["config", "--no-includes", "--list", "-z", "--blob", &blob.id]);

@@ -153,8 +153,8 @@ impl Mirror {
                 Err(error)
             }
             _ => {
-                // If a single huge commit is the cause, delete only its packs. An untrusted user must not be able to
-                // wipe the mirror.
+                // The fetch exceeded the size limit. If a single huge commit is the cause, delete only the newly
+                // fetched packs. An untrusted user must not be able to get the whole mirror deleted.
                 let is_alone = specs.len() == 1 && before.values().sum::<u64>() <= self.bytes_max / 2;
                 let mut added = self.packs().await.into_keys().filter(move |pack| !before.contains_key(pack));
                 blocking(move || {
@@ -212,7 +212,7 @@ impl Mirror {
         refs_in(&list.text().await?)
     }
 
-    /// The commit with this id, or the one that the tag with this id names.
+    /// Looks up a commit by its id. If `id` identifies a tag object, returns the tagged commit.
     pub async fn commit(&self, id: &str) -> Result<Option<Commit>, GitError> {
         let show = self.git(&["log", "-1", "--format=%H%n%<(200,trunc)%an%n%B", &format!("{id}^{{commit}}"), "--"]);
         Ok(show.answer().await?.and_then(|text| {
@@ -257,7 +257,8 @@ impl Mirror {
         Ok(files.collect())
     }
 
-    /// The text of a pipeline file. The inner error is for its author.
+    /// Reads the text of a pipeline file by its blob id. The inner error is a message that tells the file's author what
+    /// is wrong with it.
     pub async fn text(&self, id: &str) -> Result<Result<String, String>, GitError> {
         // Allow twice the size limit plus two bytes, because a file in UTF-16 is twice as large and has a byte order
         // mark.

@@ -10,11 +10,13 @@ impl Git {
         Ok(String::from_utf8_lossy(&self.output().await?).into_owned())
     }
 
-    /// Runs a query. Returns `None` for [`GitError::Failed`], because git answers "no" with a failing exit code.
+    /// Runs a git command that may answer "no" or "not found" with a failing exit code. Such a failure
+    /// ([`GitError::Failed`]) is returned as `None`.
     pub(super) async fn answer(mut self) -> Result<Option<String>, GitError> {
         let mirror = self.mirror.take();
         match self.text().await {
-            // The damage check is slow, so skip it for an ordinary "no", which contains neither of these words.
+            // Check the mirror for damage only if git's message suggests corruption. The check is slow, and most
+            // failures just mean that the answer to the query is "no".
             Err(GitError::Failed(said)) if said.contains("error:") || said.contains("corrupt") => {
                 check_for_damage(mirror).await.map(|()| None)
             }

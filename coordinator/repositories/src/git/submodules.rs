@@ -31,7 +31,8 @@ pub(super) struct Module {
 }
 
 pub(super) struct Submodules<'a> {
-    /// The directory of the repository, where the mirrors of its submodules stay.
+    /// The coordinator's directory for the main repository. Submodule mirrors in this directory are kept between
+    /// checkouts.
     pub(super) home: &'a Path,
     /// The directory for mirrors that are removed with this checkout.
     pub(super) scratch: &'a Path,
@@ -49,7 +50,8 @@ struct Settings<'a> {
 }
 
 impl Submodules<'_> {
-    /// Appends the submodules of `modules`, each after its parent. Adds their entries and their mirrors to `size`.
+    /// Finds the submodules of `modules` recursively, and appends each to the list after its parent. Adds the number of
+    /// their files and the size of their mirrors to `size`.
     pub(super) async fn add_to(&self, modules: &mut Vec<Module>, size: &mut Size) -> Result<(), GitError> {
         let mut next = 0;
         while let Some(parent) = modules.get(next) {

@@ -1,5 +1,5 @@
-//! The checkout of a repository, for the planner. It has the files and bytes of `git clone --recursive`. From one
-//! commit to the next, a file that stays the same is not touched.
+//! The checkout of a repository, from which pipelines are planned. Its content is identical to the result of
+//! `git clone --recursive`. When it moves to another commit, unchanged files are not touched.
 
 use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStrExt as _;
@@ -42,7 +42,7 @@ pub struct Wanted<'a> {
     pub lfs_fork: Option<&'a Remote>,
     /// Chooses the credentials for submodules. `None` leaves submodules out.
     pub submodules: Option<&'a dyn SubmoduleAccess>,
-    /// Set if a `.git` is wanted.
+    /// If set, the checkout gets a `.git` directory with this history.
     pub history: Option<History<'a>>,
 }
 
@@ -61,8 +61,8 @@ pub struct CheckedOut {
 struct Disk {
     /// The checkout's canonical path, which contains no symbolic links.
     root: PathBuf,
-    /// The files of each module, by its path and its repository's name. The name is part of the key so that no module
-    /// inherits another repository's Git LFS content.
+    /// The files of the main repository and of each submodule, keyed by directory and repository name. The name is part
+    /// of the key so that Git LFS content is not reused when another repository takes over the directory.
     modules: BTreeMap<(PathBuf, String), Files>,
     /// The directories of submodules, which exist even if they are empty.
     gitlinks: Vec<PathBuf>,

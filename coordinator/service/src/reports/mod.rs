@@ -13,8 +13,8 @@ use tokio_util::io::StreamReader;
 pub use self::repository::repository_tests;
 pub use self::run::run_tests;
 
-/// The total size of the test lists that are read for one response: about a second of work, or a few hundred thousand
-/// tests.
+/// The maximum total size of the test reports that are read for one API response. It corresponds to a few hundred
+/// thousand tests, and takes about a second to read.
 const BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 /// Identifies a test by its suite and its name.
@@ -24,7 +24,7 @@ fn key(case: &TestCase) -> Key {
     (case.suite.clone(), case.name.clone())
 }
 
-/// Reads test lists within the byte budget of one response.
+/// Reads the lists of test cases in test reports, up to a total size limit for one API response.
 struct Lists<'a> {
     blobs: &'a Blobs,
     bytes_left: u64,

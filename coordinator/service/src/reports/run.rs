@@ -1,4 +1,4 @@
-//! The tests of one run, and which of its failures the default branch has too.
+//! Summarizes the tests of one run, and finds out which of its failed tests also fail on the default branch.
 
 use std::collections::HashSet;
 
@@ -65,7 +65,7 @@ fn report_of(step: &StepView) -> Option<&TestReport> {
     step.outputs.as_ref()?.tests.as_ref()
 }
 
-/// The runs of the same file for pushes to the default branch, newest first.
+/// Returns the runs of the same pipeline file that were started by pushes to the default branch, newest first.
 async fn earlier_pushes(store: &dyn Store, run: &RunSummary) -> Result<Vec<RunId>, StoreError> {
     let Some(id) = repository_of(run) else { return Ok(Vec::new()) };
     let Overview { default_branch, .. } = store.get::<Overviews>(&id).await?.unwrap_or_default();
@@ -76,7 +76,8 @@ async fn earlier_pushes(store: &dyn Store, run: &RunSummary) -> Result<Vec<RunId
     Ok(runs.into_iter().filter(|run| !run.labels.contains_key(REPEATS)).map(|run| run.run).collect())
 }
 
-/// Marks the cases that also failed in the newest of `pushes` in which the step reported tests.
+/// Marks the failed test cases that also fail on the default branch. `pushes` are that branch's runs. The comparison
+/// uses the newest of them in which the step reported tests.
 async fn compare(
     store: &dyn Store,
     lists: &mut Lists<'_>,

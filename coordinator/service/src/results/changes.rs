@@ -17,7 +17,8 @@ use longshore_wire::results::{Change, ChangeList, ChangedRow};
 use super::list::cut;
 use super::member::Member;
 
-/// How many failures of each run one page examines. This bounds the cost of a page when nothing has changed.
+/// The maximum number of failed rows per run that are examined for one page of changes. Without this limit, a
+/// comparison that finds no changes would scan all failed rows at once.
 pub(super) const EXAMINED_MAX: u32 = 500;
 
 /// A position in a list of changes.
@@ -25,7 +26,7 @@ pub(super) const EXAMINED_MAX: u32 = 500;
 pub struct ChangeCursor {
     /// The kind of change that is being listed.
     pub change: Change,
-    /// The last failure that was looked at.
+    /// The last failed row that was examined. The next page starts after it.
     pub after: RowId,
 }
 
@@ -78,7 +79,8 @@ pub async fn changes_of_one_kind(
     Ok(ChangeList { next_cursor: next.map(|next| next.to_string()), ..list })
 }
 
-/// Adds changes of one kind. Returns the position after which more may follow.
+/// Appends either the newly failing or the newly passing rows to `list`, as the cursor specifies. Returns the cursor
+/// for the next page, or `None` if there are no more rows to examine.
 async fn add_changes(
     now: &Member,
     before: &Member,

@@ -1,4 +1,5 @@
-//! Refuses a comparison that would pair different rows, or find "no change" because it has compared nothing.
+//! Checks that the results of two steps can be compared. A comparison is rejected if it would match unrelated data
+//! rows, or if the steps have no scored row in common and it would misleadingly report no changes.
 
 use longshore_core::journal::Entry;
 use longshore_core::view::{RowView, Verdict};
@@ -19,7 +20,8 @@ pub async fn check_comparable(now: &Member, before: &Member, blobs: &Blobs) -> R
     if lines(now) != lines(before) && !(has_key(now).await? && has_key(before).await?) {
         check_same_positions(now, before, blobs).await?;
     }
-    // Require a common scored row only once both steps have ended, because a running step can still produce one.
+    // Fail if no row has a score in both steps. Check this only after both steps have ended, because a running step can
+    // still produce such a row.
     if now.outcome.is_some() && before.outcome.is_some() && !share_scored_row(now, before).await? {
         return Err(ResultsError::NoCommonRow(now.step.clone()));
     }

@@ -1,4 +1,4 @@
-//! Records as CSV (RFC 4180), for spreadsheets and for pandas.
+//! Exports the results of data rows as CSV (RFC 4180), for spreadsheets and for pandas.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,11 +11,12 @@ use super::error::ResultsError;
 use super::member::Member;
 use super::records::Records;
 
-/// How many records determine the columns. The limit spares the header from waiting for a pass over millions of rows.
+/// The CSV columns are chosen from this many records at the start. Without a limit, the header could not be sent until
+/// millions of rows had been read.
 const SAMPLE: usize = 10_000;
 
-/// The limit on value columns, and separately on field columns. Without it, the file would grow quadratically if every
-/// row used a new name.
+/// The maximum number of CSV columns for output values. The same limit applies separately to input fields. Without it,
+/// the file would grow quadratically if every row used a new name.
 const COLUMNS_MAX: usize = 256;
 
 const HEADER: &str = "step,key,repeat,number,name,outcome,verdict,exit,reason,last_line,attempts,seconds,\
@@ -113,7 +114,8 @@ impl Columns {
         let values: BTreeMap<_, _> = values.map(|name| (name, record.written(name))).collect();
         let has_other = !(values.is_empty() && fields.is_empty());
         cell(&text(has_other.then(|| format!("{{\"values\":{},\"fields\":{{{fields}}}}}", json!(values)))), out);
-        // New columns come last. Only those of `HEADER` have fixed places: the others depend on the values and fields.
+        // Columns that are added to the format go at the end of the line. Readers can rely only on the positions of the
+        // columns in `HEADER`, because the later columns vary with the data.
         cell(&record.tried_again.to_string(), out);
         cell(&record.out_of_memory.to_string(), out);
         out.pop();
@@ -134,7 +136,7 @@ fn cell(text: &str, out: &mut String) {
     for c in text.chars() {
         match c {
             '"' => out.push_str("\"\""),
-            // pandas truncates a cell at a NUL character.
+            // Replace NUL characters, because pandas would truncate the cell at the first one.
             '\0' => out.push(char::REPLACEMENT_CHARACTER),
             c => out.push(c),
         }

@@ -18,7 +18,7 @@ pub(super) struct DataReader {
     /// The blobs that hold the step's rows. `None` if the step has not read its rows.
     data: Option<RowData>,
     page: VecDeque<RowLine>,
-    /// Where the next page begins, and how many lines are before it.
+    /// The byte offset at which the next page begins. `lines_read` is the number of lines before that offset.
     offset: u64,
     lines_read: u64,
 }

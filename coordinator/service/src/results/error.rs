@@ -21,10 +21,10 @@ pub enum ResultsError {
         /// The first row that differs.
         number: u64,
     },
-    /// Two steps have nothing to compare.
+    /// No data row has a score in both steps, so there is nothing to compare.
     #[error("no row of `{0}` has a score on both sides, so there is nothing to compare")]
     NoCommonRow(StepName),
-    /// A summary was asked for by a field that no row has.
+    /// The client asked to group a summary by a field that no row has.
     #[error("no row of `{step}` has a short field `{field}`; the first has {}", known.join(", "))]
     UnknownField {
         /// The step.

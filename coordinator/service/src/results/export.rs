@@ -1,4 +1,4 @@
-//! Writes the records of some steps as one file, piece by piece.
+//! Exports the results of data rows from one or more steps as a single streamed file.
 
 use std::collections::VecDeque;
 
@@ -15,7 +15,7 @@ use super::junit;
 use super::member::Member;
 use super::records::Records;
 
-/// The form of a file of records.
+/// The file format in which the results of data rows are exported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -59,7 +59,7 @@ struct Export {
     members: VecDeque<Member>,
     /// The writer for the chosen format. `None` until the file's header has been written.
     writer: Option<Writer>,
-    /// The records of the step that is being exported, and its `repeat`.
+    /// The reader for the step that is being exported, and how many times that step repeats each data row.
     step: Option<(Records, u32)>,
 }
 

@@ -1,4 +1,4 @@
-//! Records as the XML that CI systems show as test results.
+//! Exports the results of data rows as `JUnit` XML, which CI systems display as test results.
 
 use std::fmt::{self, Write as _};
 

@@ -1,4 +1,4 @@
-//! One page of a step's rows, filtered and in any order.
+//! Lists one page of a step's data rows, with filtering and sorting.
 
 use longshore_core::view::RowView;
 use longshore_storage::store::StoreError;
@@ -17,12 +17,12 @@ const EXAMINED_MAX: u32 = 1000;
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "RowOrder")]
 pub enum Order {
-    /// In the order of the rows' source.
+    /// In the order in which the rows appear in the data set.
     #[default]
     Number,
-    /// By the bytes of their keys.
+    /// Sorted by the rows' keys, compared as bytes.
     Key,
-    /// By how long their command ran.
+    /// Sorted by how long each row's command ran.
     Duration,
 }
 
@@ -33,7 +33,7 @@ pub struct RowFilter {
     pub state: Option<RowState>,
     /// Only the repeats of the row with this key, ordered by repeat number.
     pub key: Option<String>,
-    /// Without `key`: only rows whose key has this prefix. They are listed by key.
+    /// Selects only rows whose key has this prefix, and sorts them by key. This filter is ignored if `key` is set.
     pub prefix: Option<String>,
     /// The order if neither `key` nor `prefix` is set.
     pub order: Order,

@@ -1,4 +1,4 @@
-//! A step with rows, and access to its stored results.
+//! Gives access to the stored results of a step that runs once for each row of a data set.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use longshore_storage::store::results::{ResultQuery, RowCursor, Rows};
 use longshore_storage::store::{Store, StoreError};
 use longshore_wire::results::summary::Counts;
 
-/// A step with rows as of one moment, together with the store from which its rows are read.
+/// A point-in-time view of a step that runs once for each data row, together with the store that holds the rows'
+/// results.
 #[derive(Clone, Debug)]
 pub struct Member {
     /// The store that holds the step's run.
@@ -31,13 +32,14 @@ impl Member {
         Some(Self { store: Arc::clone(store), run, step: view.step.clone(), outcome: view.outcome.clone(), rows })
     }
 
-    /// The sample counts, if the step's rows are samples of tasks.
+    /// Returns how many samples the tasks have. Returns `None` unless the step treats rows with the same key as samples
+    /// of one task.
     pub fn samples(&self) -> Option<SampleCounts> {
         self.rows.data.as_ref()?.samples
     }
 
-    /// The number of rows that never started, and their verdict. `None` until the step is settled, and if there are
-    /// none.
+    /// Returns how many data rows had not started when the step ended, and the verdict that those rows get. Returns
+    /// `None` if the step has not ended yet, or if every row started.
     pub fn never_began(&self) -> Option<(u64, Verdict)> {
         let is_skipped = matches!(self.outcome.as_ref()?, Outcome::Skipped { .. });
         let count = self.rows.total?.saturating_sub(self.rows.counts.results());
@@ -64,7 +66,7 @@ impl Member {
         self.store.results(self.run, ResultQuery { after, ..ResultQuery::first(&self.step, rows, limit) }).await
     }
 
-    /// One row, if it has begun.
+    /// Reads the state of one data row. Returns `None` if the row has not started.
     pub async fn row(&self, id: RowId) -> Result<Option<RowView>, StoreError> {
         let before = RowCursor::at_id(RowId { repeat: id.repeat.saturating_sub(1), ..id });
         Ok(self.read(Rows::ByNumber(None), Some(&before), 1).await?.pop().filter(|row| row.id == id))

@@ -1,11 +1,11 @@
-//! The results of rows, as people and programs get them.
+//! Lists, exports, summarizes and compares the results of steps that run once for each data row.
 //!
 //! * [`records`] reads all of a step's results in order, and [`list`] reads one page of them in any order;
 //! * [`export`] writes them as JSON lines, [`csv`] or [`junit`];
 //! * [`summary`] adds them up, with the [`tally`] of each group and the formulas of [`statistics`];
 //! * [`changes`] compares two runs, if they are [`comparable`].
 //!
-//! Nothing here holds more than a page of rows, and two counts for each task with samples. Only an export, a summary
+//! Memory use is limited to one page of rows, plus two counters per task that has samples. Only an export, a summary
 //! and [`check_comparable`] read all rows.
 
 #![allow(rustdoc::private_intra_doc_links, reason = "this page is the map for readers of the source")]

@@ -1,4 +1,4 @@
-//! Reads all records of a step in order, a page at a time.
+//! Reads the result records of all of a step's data rows in order, a page at a time.
 
 use std::collections::VecDeque;
 
@@ -27,7 +27,7 @@ pub struct Records {
     after: Option<RowId>,
     /// The rows' input data. It is read only if whole rows are wanted, or if some rows never started.
     data: DataReader,
-    /// The data's next row, with the id of its next repeat.
+    /// The next row of the input data. The `RowId` says which repeat of that row comes next.
     line: Option<(RowId, RowLine)>,
     has_whole_rows: bool,
 }
@@ -82,8 +82,8 @@ impl Records {
                 whole_row = self.whole_row();
                 self.next_repeat();
             }
-            // A row of a settled step is unfinished if the run was retried during this read. The row must still be
-            // listed.
+            // If the step had ended when this read began, list the row even without a verdict. The verdict can be
+            // missing because the run was retried during the read.
             if row.verdict.is_some() || self.member.outcome.is_some() {
                 rows.push(Row::Begun { view: Box::new(row), whole_row });
             }
@@ -91,7 +91,8 @@ impl Records {
         Ok(Some(rows).filter(|rows| !rows.is_empty()))
     }
 
-    /// Refills the queues. Afterwards, a queue is empty only if its source is exhausted.
+    /// Refills the buffers of stored results and of input rows. Afterwards, a buffer is empty only if there is nothing
+    /// left to read for it.
     async fn fill(&mut self) -> Result<(), ResultsError> {
         if let Some(after) = self.after.filter(|_| self.begun.is_empty()) {
             let page = self.member.read(Rows::ByNumber(None), Some(&RowCursor::at_id(after)), PAGE).await?;

@@ -1,4 +1,4 @@
-//! The formulas of a summary.
+//! The statistical formulas for summarizing results: confidence intervals for pass rates, and pass@k.
 
 use longshore_wire::results::summary::PassRate;
 

@@ -22,11 +22,12 @@ const GROUPS_MAX: usize = 1000;
 /// The values of k for which papers usually report pass@k.
 const USUAL_K: [u32; 6] = [1, 2, 5, 10, 50, 100];
 
-/// A host needs this many infrastructure failures to be suspect, because one or two can happen to any host.
+/// A host is flagged as possibly faulty only after this many infrastructure failures, because one or two can happen on
+/// any host.
 const SUSPECT_INFRA_MIN: u64 = 3;
 
-/// A suspect host must fail this many times as often as the others. With many attempts, even an unimportant difference
-/// is statistically significant.
+/// A host is flagged as possibly faulty only if it fails this many times as often as the other hosts. Statistical
+/// significance alone is not enough, because with many attempts even a tiny difference is significant.
 const SUSPECT_FACTOR: f64 = 3.0;
 
 /// The optional parts of a summary.
@@ -34,8 +35,8 @@ const SUSPECT_FACTOR: f64 = 3.0;
 pub struct SummaryOptions {
     /// The field by which rows are grouped.
     pub by: Option<String>,
-    /// The values of k for pass@k, each at least 1. If empty, the summary uses the customary values, and the number of
-    /// results that every row or task has.
+    /// The values of k for pass@k, each at least 1. If the list is empty, the summary uses customary values, up to and
+    /// including the largest k for which every row or task has enough results.
     pub k: Vec<u32>,
 }
 
@@ -76,7 +77,8 @@ impl<'a> Sums<'a> {
         let fewest = samples.map_or(1, |samples| samples.fewest).saturating_mul(member.rows.repeat);
         let most = samples.map_or(1, |samples| samples.most).saturating_mul(member.rows.repeat);
         let mut ks = match options.k.as_slice() {
-            // A greater k would leave out some tasks, so it is given only on request.
+            // By default, report pass@k only up to `fewest`, the smallest number of results for any task. A larger k
+            // would have to exclude the tasks with too few results.
             [] if most > 1 => USUAL_K.into_iter().filter(|k| *k < fewest).chain([fewest]).collect(),
             ks => ks.to_vec(),
         };

@@ -1,4 +1,4 @@
-//! Adds up the records of a step, or of one group of its rows.
+//! Accumulates statistics over the results of a step's data rows, or of one group of those rows.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use longshore_wire::results::summary::{Counts, Mean, PassAtK, Scores};
 
 use super::statistics::{Clusters, pass_at_k};
 
-/// How many output values get a mean. The limit bounds memory if every row uses a new name.
+/// The maximum number of distinct output values for which a mean is computed. The limit bounds memory if every row uses
+/// a new name.
 const MEANS_MAX: usize = 256;
 
 pub(super) struct Tally {
@@ -18,11 +19,11 @@ pub(super) struct Tally {
     /// The pass@k estimate for each k. Each `rate` holds a sum until [`finish`](Self::finish) turns it into a mean.
     pass_at_k: Vec<PassAtK>,
     means: BTreeMap<String, Mean>,
-    /// The number of the last row, and its repeats so far.
+    /// The number of the data row that was added last. `row` accumulates the results of that row's repeats.
     row_number: u64,
     row: Trials,
-    /// The results of each task, if the rows are samples. This map replaces `row`, because a task's samples can come in
-    /// any order.
+    /// The results of each task, if several data rows are samples of the same task. This map is then used instead of
+    /// `row`, because a task's samples need not be consecutive.
     tasks: Option<BTreeMap<Digest, Trials>>,
 }
 

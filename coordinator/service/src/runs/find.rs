@@ -45,7 +45,7 @@ impl Service {
         found.filter(|found| caller.sees_run(&found.summary)).ok_or(ServiceError::NotFound("run"))
     }
 
-    /// Finds a run that the caller may see and that this coordinator writes. Call this before changing a run.
+    /// Finds a run that the caller may see, and fails if another process owns the run. Call this before changing a run.
     pub(crate) async fn own_run_of(&self, caller: &Caller, run: RunId) -> Result<FoundRun, ServiceError> {
         let found = self.run_of(caller, run).await?;
         if found.is_own { Ok(found) } else { Err(ServiceError::OtherProcess(run)) }
@@ -72,7 +72,8 @@ impl Service {
     }
 
     /// Subscribes to a run's changes. Call this before the first read of the store, so that no change is missed.
-    /// Returns `None` if there is no driver or the run was interrupted. A stream then ends after the existing data.
+    /// Returns `None` if the run cannot change, because the service is read-only or the run was interrupted. A stream
+    /// then ends after the existing data.
     pub fn wake(&self, run: &FoundRun) -> Option<Wake> {
         let live = self.live.as_ref().filter(|_| !run.summary.interrupted)?;
         let other = self.history.clone().filter(|_| !run.is_own);

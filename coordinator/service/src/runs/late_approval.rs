@@ -15,9 +15,9 @@ use crate::service::Service;
 const PAGE: u32 = 100;
 
 impl Service {
-    /// Refuses to approve `steps` if any of them was already approved in a later run of another commit. Runs are
-    /// compared within one pipeline file and one branch or pull request, and all tags count as one branch. A repeated
-    /// run counts as new from the time of its submission, so repeating an old run is the way to roll back.
+    /// Refuses to approve `steps` if any of them was already approved in a later run of another commit. Only runs of
+    /// the same pipeline file and the same branch or pull request are compared. All tags count as one branch. To roll
+    /// back on purpose, a user can repeat an old run, because the repeat counts as the latest run.
     pub(super) async fn check_not_superseded(&self, run: &RunSummary, steps: &[&StepName]) -> Result<(), ServiceError> {
         if !run.labels.contains_key(REPOSITORY) {
             return Ok(());

@@ -79,8 +79,8 @@ impl Service {
         Ok(RunList { runs, next, next_cursor, warnings: Vec::new() })
     }
 
-    /// Cancels a run. Attempts that a worker has claimed end when the worker confirms (P11). A settled run is
-    /// unchanged.
+    /// Cancels a run. If a worker has already taken a step, the step ends only when that worker confirms the
+    /// cancellation (P11). A finished run is not changed.
     pub async fn cancel(&self, caller: &Caller, run: RunId) -> Result<RunSummary, ServiceError> {
         self.own_run_of(caller, run).await?;
         let entry = Audited { action: Action::Cancel, run: Some(run), subject: String::new() };

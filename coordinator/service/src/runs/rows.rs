@@ -26,13 +26,14 @@ impl Service {
     }
 }
 
-/// Finds a step with rows by the name that the user typed.
+/// Finds a step by the name that the user typed. The step must be one that runs once for each data row.
 pub async fn member(found: &FoundRun, typed: StepName) -> Result<(Member, StepView), ServiceError> {
     let (_, view) = step_of(found, typed).await?;
     Ok((Member::of(&found.store, found.summary.run, &view).ok_or(ServiceError::NotFound("step with rows"))?, view))
 }
 
-/// The steps with rows that match a step name, a matrix name or a pattern. Fails if none match.
+/// Returns the steps that have data rows and match `typed`, which is a step name, a matrix name or a pattern. Fails if
+/// no step matches.
 pub async fn members(found: &FoundRun, typed: Option<&str>) -> Result<Vec<Member>, ServiceError> {
     let steps = found.view().await?.steps;
     let names = steps.iter().map(|step| step.step.as_str());

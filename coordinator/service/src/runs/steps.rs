@@ -22,8 +22,8 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
-/// The size limit for a stored step summary. It is three times the limit for the step, because a masked or non-UTF-8
-/// byte can be replaced by three bytes.
+/// The size limit for a stored step summary. It is three times the size that a step may write, because masking secrets
+/// and replacing invalid UTF-8 can turn one byte into three.
 const STORED_SUMMARY_BYTES_MAX: usize = 3 * SUMMARY_BYTES_MAX;
 
 /// A step as it was submitted. Environment values are hidden unless the caller has the scope `submit` or `debug`.
@@ -54,7 +54,8 @@ pub async fn step_definition(
     Ok(Some(StepDefinition { image, step: if may_see_values { step.clone() } else { without_values(step.clone()) } }))
 }
 
-/// Hides environment values and build settings, where people put passwords without declaring them as secrets.
+/// Hides a step's environment values and build settings, because people sometimes put passwords there without declaring
+/// them as secrets.
 fn without_values(mut step: PlannedStep) -> PlannedStep {
     let of_services = step.spec.features.services.iter_mut().flat_map(|service| service.env.values_mut());
     step.spec.env.values_mut().chain(of_services).for_each(|value| "…".clone_into(value));
@@ -127,7 +128,7 @@ impl Service {
     }
 }
 
-/// The stored name and the view of a step.
+/// Looks up a step by the name that the user typed. Returns the step's exact name and its current state.
 pub async fn step_of(run: &FoundRun, typed: StepName) -> Result<(StepName, StepView), ServiceError> {
     let step = known_name(&*run.store, run.summary.run, typed).await?;
     let view = run.store.step(run.summary.run, &step).await?.ok_or(ServiceError::NotFound("step"))?;

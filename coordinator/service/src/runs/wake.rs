@@ -26,8 +26,8 @@ pub(super) struct OtherProcess {
 }
 
 impl Wake {
-    /// Waits until the run may have changed. Returns `false` when this process or the run's writer exits. The client
-    /// then reconnects and resumes.
+    /// Waits until the run may have changed. Returns `false` when this process, or the process that executes the run,
+    /// exits. The client then reconnects and resumes.
     pub async fn wait(&mut self) -> bool {
         if let Some(other) = &mut self.other
             && !other.history.is_attended(other.run)

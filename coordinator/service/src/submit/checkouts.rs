@@ -11,8 +11,9 @@ use crate::error::ServiceError;
 use crate::service::Service;
 
 impl Service {
-    /// Packs a pipeline's sources. Returns the pipeline with its blob hashes, and the packs that still have to be
-    /// stored. The indexes for deltas are kept next to the checkout's directory, and are removed with it.
+    /// Packs a pipeline's source directories into archives. Returns the pipeline with the archives' hashes filled in,
+    /// and the archives that still have to be stored. The file indexes that allow incremental packing are kept next to
+    /// the checkout's directory, and are removed with it.
     pub async fn pack_checkout(
         &self,
         tenant: &str,

@@ -79,8 +79,8 @@ pub struct PlannedFile<'a> {
 }
 
 impl Service {
-    /// Plans a file and [submits](Self::submit) it. A repeated request is recognised by the hash of the request,
-    /// because planning it again could give a pipeline with another `run.id`.
+    /// Plans a pipeline file and [submits](Self::submit) it. A repeated request is recognised by hashing the request
+    /// instead of the planned pipeline. The planned pipeline can contain `run.id`, and so can differ each time.
     pub async fn submit_file(
         &self,
         ticket: Ticket,
@@ -107,7 +107,8 @@ impl Service {
         let named = file.options.archive.clone();
         let bytes_max = self.blobs.bytes_max();
         let (planned, sources) = blocking(move || {
-            // The permit moves into this task, because planning continues even if the client disconnects.
+            // Hold the semaphore permit inside this blocking task, because the task keeps running even if the client
+            // disconnects.
             let _turn = turn;
             let base = file.options.directory.as_deref().unwrap_or_default();
             let archive = archive.map(|tar| Archive::unpack(tar, base, &scratch, bytes_max));
@@ -133,7 +134,7 @@ impl Service {
         PlannedFile { pipeline, sources, name, text }: PlannedFile<'_>,
         request_hash: String,
     ) -> Result<(bool, RunSummary), ServiceError> {
-        // Check the pipeline before its packs take up space in the blob store.
+        // Check the pipeline before its source archives take up space in the blob store.
         validate(&pipeline).map_err(ServiceError::InvalidPipeline)?;
         self.admit(&ticket.tenant, Usage::of(&pipeline))?;
         let at_lines = |breaches: &[_]| format!("{:#}", locate(name, text, breaches));

@@ -40,7 +40,7 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// A ticket for the caller's own tenant. If `run` is `None`, an id is generated.
+    /// Identifies a new run that the caller submits for their own tenant. If `run` is `None`, a run id is generated.
     pub fn of(caller: Caller, run: Option<RunId>, key: Option<&[u8]>) -> Result<Self, ServiceError> {
         let tenant = caller.own_tenant()?;
         Self::for_tenant(caller, tenant, run, key)
@@ -130,8 +130,8 @@ impl Service {
         Ok((is_new, self.summary_if_same(&ticket, taken, pipeline_hash).await?))
     }
 
-    /// Rejects a run that exceeds its tenant's limits on its own. Waiting would not help, so the error is `TooLarge`
-    /// and not `OverLimit`.
+    /// Rejects a run that would exceed its tenant's limits even if the tenant had no other runs. Waiting would not
+    /// help, so the error is `TooLarge` and not `OverLimit`.
     pub(crate) fn admit(&self, tenant: &str, usage: Usage) -> Result<(), ServiceError> {
         let alone = |exceeded| ServiceError::TooLarge(format!("this run alone gives tenant {tenant} {exceeded}"));
         self.limits.of(tenant).check(usage).map_err(alone)
@@ -172,7 +172,7 @@ pub fn key_id(tenant: &str, key: &[u8]) -> Result<String, ServiceError> {
     Ok(blake3::keyed_hash(blake3::hash(tenant.as_bytes()).as_bytes(), key).to_string())
 }
 
-/// The hash of a parsed request: spaces and unknown keys make no difference.
+/// Hashes a request after it was parsed, so that whitespace and unknown fields do not affect the hash.
 pub fn hash(request: &impl serde::Serialize) -> Result<String, ServiceError> {
     let json = serde_json::to_vec(request).map_err(|error| ServiceError::BadRequest(error.to_string()))?;
     Ok(BlobHash::of(&json).to_string())

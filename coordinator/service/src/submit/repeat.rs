@@ -33,7 +33,8 @@ impl Service {
         if repository_of(&found.summary).is_some() {
             pipeline.labels.insert(REPEATS.to_owned(), old.to_string());
         }
-        // A repeat is not the newest work in its concurrency group, so it waits instead of cancelling other runs.
+        // A repeated run contains older work, so it must not cancel the other runs in its concurrency group. It waits
+        // for them instead.
         pipeline.concurrency.iter_mut().for_each(|group| group.cancel = false);
         pipeline.no_cache |= no_cache;
         let pipeline_hash = hash(&(old, no_cache))?;

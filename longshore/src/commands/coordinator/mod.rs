@@ -1,4 +1,4 @@
-//! `longshore coordinator`: plans the runs of a fleet.
+//! `longshore coordinator`: starts the daemon that schedules the runs of a fleet.
 
 mod tokens;
 
@@ -53,7 +53,7 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<u8, Failure> {
         Coordinator::open(config, Arc::new(broker.clone())).await.map_err(|error| coordinator_failure(&error))?;
     let address = coordinator.local_addr().unwrap_or(args.listen);
     screen::note(&format!("{NAME}: listens on {scheme}://{address}"));
-    // The API answers while the coordinator waits for the broker.
+    // Wait for the broker in the background, so that the API already responds in the meantime.
     let topology = Topology::new(args.fleet.prefix, Duration::from_secs(args.fleet.lease.into()));
     let ready = when_ready(coordinator.leading(), broker.clone(), topology, format!("on {scheme}://{address}"));
     let announce = daemon::announce(args.fleet.amqp, NAME, ready);
@@ -93,7 +93,8 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         sandboxes: Some(args.sandboxes.config(args.sandbox_pool.clone())),
         repositories: Some(args.repositories.config(&dir)),
         deliver_webhooks: !args.pause_webhooks,
-        // The lease is given in seconds, and one tick of the core lasts one second (P8).
+        // The lease in seconds can be used as a number of ticks, because the scheduler's clock ticks once per second
+        // (P8).
         core: CoreConfig { lease_ticks: args.fleet.lease, weights, ..CoreConfig::default() },
         metrics: Some(metrics),
         bucket,
@@ -140,8 +141,8 @@ async fn when_ready(
     if timeout(LEAD_SOON, leading.wait_for(|leading| *leading)).await.is_err() {
         screen::note(&format!("{NAME}: standby: another coordinator leads, or led a moment ago"));
     }
-    // Declaring the queues is idempotent, and any process may do it. The coordinator's consumers report refused queues
-    // and retry.
+    // Declare the queues to be sure that they exist. This is idempotent, so any process may do it. Errors are not
+    // printed here, because the coordinator's queue consumers report them and retry.
     while leading.wait_for(|leading| *leading).await.is_ok() {
         if broker.declare(&topology.of_coordinator(Shard(0))).await.is_ok() {
             return details;

@@ -1,4 +1,4 @@
-//! The state directory and its disk.
+//! Checks the state directory and the free space on its disk.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

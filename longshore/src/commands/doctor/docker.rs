@@ -1,4 +1,4 @@
-//! The Docker Engine: its version, its storage driver, and how it runs commands.
+//! Checks the Docker Engine's version and storage driver, and tests that it can run commands.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ fn storage_driver(info: &EngineInfo) -> Check {
         .hint("use overlay2 if the kernel supports it")
 }
 
-/// Checks whether a worker that runs as this user can reuse containers for sibling steps
+/// Checks whether a worker that runs as this user can reuse containers between steps that start from the same files
 /// (`docs/internals/decisions/siblings.md`).
 fn siblings(info: &EngineInfo) -> Check {
     if sees_layers(info) {

@@ -1,4 +1,4 @@
-//! The repositories of the fleet, or of `longshore up`.
+//! Checks the repositories that are connected to a fleet or to `longshore up`.
 
 use super::check::{Check, CheckState};
 use crate::cli::Remote;
@@ -8,8 +8,8 @@ use crate::runs;
 
 const NAME: &str = "repositories";
 
-/// Returns a check for each repository note, and nothing if there are no repositories. An unreachable coordinator is
-/// reported by the coordinator's own check.
+/// Reports each problem or warning that the coordinator has recorded for a repository. Returns nothing if there are no
+/// repositories. Also returns nothing if the coordinator is unreachable, because a separate check reports that.
 pub(super) async fn check(remote: &Remote) -> Vec<Check> {
     let Ok(Some(client)) = runs::fleet_if_any(remote) else { return Vec::new() };
     let all = client.repositories().await.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! RabbitMQ, Postgres and the coordinator. Checked only if an address is given.
+//! Checks RabbitMQ, Postgres and the coordinator. Each is checked only if its address is given.
 
 use longshore_core::view::WorkerView;
 use longshore_protocol::broker::amqp::{AmqpBroker, shown_address};

@@ -94,7 +94,8 @@ pub(super) async fn find(client: &Client, typed: &str) -> Result<RepositoryView,
     } else {
         all.retain(|view| view.repository.former_names.iter().any(fits));
     }
-    // A deleted repository and its successor have the same name.
+    // Show ids if two matches have the same name. This happens when a repository was deleted and a new one took its
+    // name.
     let has_namesakes = all.windows(2).any(|pair| pair[0].repository.name == pair[1].repository.name);
     let shown =
         |it: &Repository| if has_namesakes { format!("{} (id {})", it.label(), it.id) } else { it.name.clone() };

@@ -62,8 +62,8 @@ impl Host for Gitea {
     fn check_reporting<'a>(&'a self, forge: &'a Forge) -> Answer<'a, ()> {
         Box::pin(async move {
             match forge.set_status_of_no_commit().await {
-                // Count all these errors as success, because Gitea's versions use different errors for the missing test
-                // commit.
+                // This permission test sets a status on a commit that does not exist, so a "missing commit" error means
+                // success. Different Gitea versions report that error in different ways.
                 Err(ForgeError::Rejected(_) | ForgeError::NotFound | ForgeError::Failed(_)) => Ok(()),
                 answer => answer,
             }

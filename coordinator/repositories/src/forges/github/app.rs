@@ -24,7 +24,8 @@ use crate::forges::error::ForgeError;
 use crate::forges::forge::Forge;
 use crate::forges::hooks::{HookConfig, hook_config};
 
-/// How long an installation token is reused. It expires after an hour, so a fetch still has time to authenticate.
+/// How long an installation token is reused. Such a token expires after an hour, so a fetch that starts at the
+/// last moment still has time to authenticate.
 const TOKEN_USE: Duration = Duration::from_mins(45);
 
 pub(in crate::forges) struct App {

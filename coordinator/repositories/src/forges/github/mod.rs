@@ -30,7 +30,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     probe_path: "/meta",
     page_size_parameter: "per_page",
     full_page_min: 100,
-    // Request no scopes, because the token that an App gets for a person has none.
+    // Request no OAuth scopes, because the user access tokens of a GitHub App do not use scopes.
     sign_in_scopes: None,
     // The secondary rate limit, from which conditional requests are not exempt.
     points_per_minute: Some(900),
@@ -141,7 +141,8 @@ impl Host for GitHub {
     }
 }
 
-/// The host name in `root`, if GitHub itself operates that host. The API then has a host of its own.
+/// Returns the host name in the URL `root` if GitHub itself operates that server. Such servers have their API under a
+/// separate host name.
 pub(super) fn cloud_host(root: &str) -> Option<&str> {
     root.strip_prefix("https://")
         .filter(|host| *host == "github.com" || (host.ends_with(".ghe.com") && !host.contains('/')))

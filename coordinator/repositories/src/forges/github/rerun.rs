@@ -1,4 +1,5 @@
-//! A click on a Re-run button. GitHub delivers it only to the webhook of the App, never to that of a repository.
+//! Parses the event for a click on a Re-run button. GitHub sends this event only to the GitHub App's webhook, never to
+//! a repository's webhook.
 
 use longshore_protocol::RunId;
 use serde::Deserialize;
@@ -40,7 +41,7 @@ struct Sender {
 
 #[derive(Deserialize)]
 struct CheckRun {
-    /// The key of our status, which begins with the id of its run.
+    /// The id that Longshore gave the check. It begins with the id of the check's run.
     external_id: Option<String>,
     conclusion: Option<String>,
 }

@@ -22,13 +22,14 @@ const OUTAGE_MAX: Duration = Duration::from_mins(10);
 
 #[derive(Default)]
 pub(in crate::git) struct Lfs {
-    /// Since when downloads have failed, by the name of the remote.
+    /// For each remote whose downloads are currently failing, the time of the first failure. The key is the remote's
+    /// name.
     outages: BTreeMap<String, Instant>,
 }
 
 impl Lfs {
-    /// Replaces the pointers among `files`, which are in `dir`, and adds the new bytes to `size`. After an error,
-    /// `files` still describes the disk.
+    /// Replaces the Git LFS pointer files in `dir` with their content, and adds the new bytes to `size`. `files` lists
+    /// the directory's files, and stays accurate even after an error.
     pub(in crate::git) async fn replace_pointers(
         &mut self,
         mirror: &Mirror,

@@ -36,7 +36,7 @@ const SILENCE_MAX: Duration = Duration::from_mins(2);
 
 const NOT_THERE: &str = "the repository's own server does not have it";
 
-/// An address with the headers that it needs.
+/// A URL, and the HTTP headers that must be sent with a request to it.
 #[derive(Deserialize)]
 struct Link {
     href: String,

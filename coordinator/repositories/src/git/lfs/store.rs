@@ -1,4 +1,4 @@
-//! The objects that were downloaded for one mirror, so that a change of branch downloads nothing again.
+//! Caches the Git LFS objects of one mirror, so that switching branches does not download them again.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -28,7 +28,8 @@ impl Store {
         Self { dir: mirror.dir.join("lfs"), bytes_max: mirror.bytes_max }
     }
 
-    /// Returns the objects that must be downloaded. If they would not fit, removes all objects that are not wanted.
+    /// Returns the `wanted` objects that are not cached yet. If the cache has no room for them, first deletes all
+    /// objects that are not in `wanted`.
     pub(super) fn make_room_for(&self, wanted: &BTreeSet<Pointer>) -> io::Result<Vec<Pointer>> {
         fs::create_dir_all(&self.dir)?;
         let is_stored = |pointer: &Pointer| self.path(pointer).metadata().is_ok_and(|file| file.len() == pointer.size);
