@@ -3,7 +3,7 @@
 //!
 //! `contract/outage.rs` tests what can only go wrong on a network, `contract/rabbitmq.rs` what only RabbitMQ has.
 
-// The modules of a test have no users outside.
+// No other crate uses the modules of a test program.
 #![allow(unreachable_pub)]
 // A test fails by panicking, also in its helpers.
 #![allow(clippy::unwrap_used)]
@@ -41,7 +41,7 @@ fn amqp_broker() -> AmqpBroker {
     AmqpBroker::new(&amqp_uri(), "contract").unwrap()
 }
 
-/// Generates a test of each broker from every function.
+/// Turns every listed function into one test per broker.
 macro_rules! contract {
     ($($module:ident: $($name:ident),+;)+) => {
         mod memory {

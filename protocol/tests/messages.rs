@@ -141,7 +141,8 @@ fn every_message_has_an_example_that_can_be_read() {
     assert!(missing.is_empty(), "docs/internals/messages.md has no example of {missing:?}");
 }
 
-/// Adds a field to every object at any depth. Except where the names are the user's, or the only field selects a variant.
+/// Adds a field to every object at any depth. Skips objects whose keys the user chooses, and objects whose only field
+/// selects an enum variant.
 fn add(value: &mut serde_json::Value, name: &str) {
     match value {
         serde_json::Value::Object(fields) => {

@@ -396,7 +396,7 @@ fn as_local_run(fleet: &Fleet, run: RunId) -> History {
     history
 }
 
-/// `longshore ls`, `show` and `logs` need this once the run's process has ended.
+/// `longshore ls`, `show` and `logs` read the run's database file once the run's process has ended.
 #[tokio::test]
 async fn a_past_runs_file_can_be_read_and_not_written() {
     let mut fleet = Fleet::start().await;

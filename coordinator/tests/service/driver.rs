@@ -304,7 +304,8 @@ async fn p8_a_silent_worker_is_lost_and_its_step_runs_elsewhere() {
     let job = silent.next_job().await;
     silent.started(&job).await;
     drop(silent);
-    // The other worker is silent between its events too, so it joins after the first one's lease has ended.
+    // The second worker also sends no heartbeats between its events, so it joins only after the first worker's lease
+    // has expired.
     let mut events = fleet.events(&format!("/v1/runs/{run}/events"), None).await;
     while events.next().await.expect("the run has not ended").1["step"]["attempts"][0]["outcome"].is_null() {}
     let mut other = ScriptedWorker::join(&fleet, "w2").await;
@@ -421,7 +422,8 @@ async fn a_run_settles_although_its_coordinator_is_killed_repeatedly() {
             if fleet.is_down() {
                 fleet.restart().await;
             }
-            // A worker answers until it may forget the attempt (P9, P14).
+            // Like a real worker, answer the coordinator's commands until it allows the attempt to be forgotten (P9,
+            // P14).
             loop {
                 match worker.next_control().await.control {
                     // After a crash, messages may come in another order, which looks like a gap.

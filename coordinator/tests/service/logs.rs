@@ -148,14 +148,15 @@ async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
         }
     }
     assert_eq!((next, lost), (40_001, end - second), "each line is there or marked as lost");
-    // A message of 1,000 lines is a row, and a page has sixteen rows.
+    // Each message of 1,000 lines is stored as one database row, and the log is read in pages of sixteen rows.
     let gaps = events.iter().filter(|(_, event)| event["type"] == "gap").count();
     assert!(gaps <= 3, "lost lines of a page share a gap, but there are {gaps}");
     assert_eq!(events.last().unwrap().1["type"], "end");
     let from = fleet.events(&format!("/v1/runs/{run}/logs?step=build&from={}", second + 1), None).await.next().await;
     let text = from.unwrap().1["text"].as_str().unwrap().to_owned();
     assert!(text.starts_with(&format!("… lines {} to ", second + 1)), "{text}");
-    // Without the directory, a share is probably not mounted: the stream ends, and the client can try again later.
+    // If the whole directory is missing, a network share is probably not mounted. The stream ends, and the client can
+    // retry later.
     let logs = fleet.blob_dir().join("logs");
     std::fs::rename(&logs, fleet.blob_dir().join("away")).unwrap();
     let cut = fleet.events(&format!("/v1/runs/{run}/logs?step=build"), None).await.rest().await;

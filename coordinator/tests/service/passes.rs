@@ -1,4 +1,4 @@
-//! With `--strict-workers`, a worker gets the blobs of its own attempts (P33).
+//! With `--strict-workers`, a worker can download only the blobs of its own attempts (P33).
 
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode};

@@ -1,4 +1,4 @@
-//! What a cleanup deletes (P27), and what the blob directory does for it.
+//! Tests what a cleanup deletes (P27), and the blob directory's part in a cleanup.
 
 use std::convert::Infallible;
 use std::fs::{self, File};
@@ -23,7 +23,7 @@ struct Stored {
 }
 
 impl Stored {
-    /// Each blob with the time of its upload.
+    /// Creates the given blobs, each with its upload time.
     async fn with(blobs: impl IntoIterator<Item = (impl AsRef<str>, u64)>) -> Self {
         let mut stored = Self { dir: tempfile::tempdir().unwrap(), references: References::default() };
         for (name, uploaded_at_ms) in blobs {

@@ -181,7 +181,7 @@ impl Fleet {
         wait_for(path, response.into_body().collect()).await.unwrap().to_bytes().to_vec()
     }
 
-    /// A log in parts, after a position, until the stream ends.
+    /// Reads a log as a stream of parts, from after the position `last` to the end of the stream.
     pub async fn parts(&self, path: &str, last: Option<&str>) -> Vec<(String, LogPart)> {
         let mut request = Request::get(path).header("accept", format!("{MEDIA_TYPE}, text/event-stream"));
         if let Some(last) = last {
@@ -324,7 +324,7 @@ pub struct ScriptedWorker<B: Broker = MemoryBroker> {
     pool2: Consumer,
     own: Consumer,
     control: Consumer,
-    /// Control messages that came in one body with the last one.
+    /// Unread control messages that arrived in the same broker message as the last one that was read.
     unread: VecDeque<ControlMessage>,
 }
 
@@ -422,7 +422,7 @@ impl<B: Broker> ScriptedWorker<B> {
         self.output_with_partial(claim, lines, Vec::new()).await;
     }
 
-    /// Output with the beginning of lines that have not ended.
+    /// Sends complete lines, together with the beginnings of unfinished lines.
     pub async fn output_with_partial(&self, claim: &AttemptId, lines: Vec<Line>, partial: Vec<Segment>) {
         let runs = runs(lines);
         let message = OutputMessage {

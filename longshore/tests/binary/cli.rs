@@ -152,7 +152,7 @@ fn an_unreadable_source_file_is_named_with_the_line_that_ignores_it() {
         rules.extend([rule, "\n"]);
         sandbox.file("src/.longshoreignore", &rules);
     }
-    // The hint works: what is missing next is Docker.
+    // Following the hint fixes the error. The next error is that Docker is missing.
     assert!(stderr(&run()).contains("no Docker Engine answers"), "{}", stderr(&run()));
 }
 

@@ -1,4 +1,4 @@
-//! What becomes of tokens and secrets: when one is revoked under a worker, and when a backup is restored.
+//! Tests tokens and secrets in two situations: a token is revoked while a worker is using it, and a backup is restored.
 
 use std::process::Command;
 use std::time::Duration;
@@ -59,7 +59,7 @@ impl Site {
         Daemon::start(self.command(&format!("worker --slots 1 --state {state} --token {token}")))
     }
 
-    /// The token and its id.
+    /// Creates a token. Returns the token and its id.
     fn token(&self, name: &str, scopes: &str) -> (String, String) {
         let token = stdout(&finish(self.command(&format!("token add {name} --scopes {scopes}")))).trim().to_owned();
         let id = token.split('_').nth(1).unwrap().to_owned();
@@ -172,7 +172,7 @@ fn backup_and_restore(mut site: Site, empty_database: String) {
     check(&mut site, &leaked, 0, "11");
 }
 
-/// The runs of the backup are whole, and the old worker runs new ones.
+/// Checks that the runs in the backup are intact, and that the old worker can execute new runs.
 fn check(site: &mut Site, leaked: &str, code_with_it: i32, secret: &str) {
     let _coordinator = site.coordinator();
     let _worker = site.worker("worker", ADMIN);

@@ -52,7 +52,8 @@ fn podman_is_refused_by_name() {
     assert!(docker["found"].as_str().unwrap().contains("Podman is not supported"), "{docker}");
 }
 
-/// `docker run` does the same. A proxy's address may hold a password, and a snapshot would keep it for ever.
+/// `docker run` also passes Docker's proxy settings to containers. A proxy's address may hold a password, and a
+/// snapshot would keep it for ever.
 #[test]
 fn steps_get_dockers_proxies_and_snapshots_do_not() {
     let sandbox = Sandbox::new();

@@ -50,7 +50,7 @@ fn a_run_passes_and_can_be_read_afterwards() {
     assert!(last.starts_with(&format!("{run} passed in ")), "{last}");
     assert!(sandbox.containers().is_empty() && sandbox.snapshots().is_empty() && sandbox.locks().is_empty());
 
-    // This needs neither a Docker Engine nor a server.
+    // `longshore ls` needs neither a Docker Engine nor a server.
     let listed = stdout(&finish(sandbox.longshore(&["ls"])));
     assert!(listed.lines().nth(1).unwrap().starts_with(&run) && listed.contains("passed"), "{listed}");
     let shown = stdout(&finish(sandbox.longshore(&["show", &run[..13]])));
@@ -544,7 +544,7 @@ fn a_failed_run_can_be_retried_until_it_passes() {
 #[test]
 fn an_interrupted_run_is_resumed_where_it_was() {
     let sandbox = Sandbox::new();
-    // Longer than this test takes to kill and resume the run.
+    // The step sleeps for longer than this test takes to kill and resume the run.
     let script = "echo up $LONGSHORE_ATTEMPT\nsleep 30\necho over";
     let text = pipeline(&[("first", "timeout: 1m", "echo once"), ("long", "from: first", script)]);
     sandbox.file("p.yaml", &text);

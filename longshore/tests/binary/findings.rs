@@ -1,4 +1,4 @@
-//! `longshore run` finds out once how commands run on its Engine.
+//! `longshore run` probes only once how commands can run on its Docker Engine, and caches these findings.
 
 use rustix::process::Signal;
 use serde_json::Value;

@@ -15,7 +15,7 @@ const TOKEN: &str = "s3cret";
 struct Fleet {
     sandbox: Sandbox,
     address: String,
-    // Dropped first: the worker says goodbye to a coordinator that still runs.
+    // This field is dropped first, so that the coordinator is still running when the worker leaves.
     worker: Daemon,
     _coordinator: Daemon,
 }

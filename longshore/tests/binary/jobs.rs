@@ -1,4 +1,4 @@
-//! Parameters, outputs, secrets and builds, as the command line gives and shows them on this machine.
+//! Tests how the command line accepts and displays parameters, outputs, secrets and builds in local runs.
 
 use std::fs;
 use std::process::Command;

@@ -102,7 +102,7 @@ fn a_run_of_longshore_up_has_its_pin_its_output_and_its_log_in_its_own_blobs_and
 #[test]
 fn a_run_with_rows_has_its_results_and_the_journal_log_and_outputs_of_each_row() {
     let sandbox = opened("format-7");
-    // Only the packed journals of closed rows name their outputs.
+    // The outputs of finished rows are referenced only from those rows' packed journals.
     printed(&sandbox, &["pin", "last"]);
     assert!(printed(&sandbox, &["gc", "--keep", "0s"]).ends_with("nothing to delete\n"));
     let records = printed(&sandbox, &["results", "last", "check", "--format", "csv"]);

@@ -10,7 +10,7 @@ use crate::harness::{BUSYBOX, Process, Sandbox, ends_with, exit_code, finish, ob
 /// A CSV file as a spreadsheet saves it. One field would clear a terminal.
 const TASKS: &str = "\u{feff}id;kind;want\r\na;sum;1\r\nb;sum;2\r\nc;\u{1b}[2J;3\r\nd;\u{1b}[2J;4\r\n";
 
-/// Passes for numbers below `$1`.
+/// A script that passes for numbers below `$1`.
 const CHECK: &str = r#"echo "chatter"; echo "score=$WANT" >> "$LONGSHORE_OUTPUT"
 [ "$WANT" -lt "$1" ] || { printf 'too \033[31mlarge\n' >&2; exit 1; }"#;
 
@@ -133,7 +133,7 @@ steps:
         assert!(ends_with(0, sandbox.longshore(&[command])).contains("longshore retry"), "{command}");
     }
 
-    // As after a restart of the machine, its containers are gone.
+    // Remove the run's containers, to simulate a reboot of the machine.
     ends_with(0, sandbox.with_docker(&["gc"]));
     ends_with(0, sandbox.with_docker(&["retry"]));
     let after = records(&sandbox);

@@ -152,7 +152,7 @@ pub async fn every_call_fails_after_close<B: TestBroker>(fixture: &Fixture<B>) {
     broker.close().await;
 }
 
-/// Abandons the request at every moment: each attempt a little later than the one before.
+/// Abandons the consume request repeatedly, a little later each time, to cover every stage of the request.
 pub async fn p4_an_abandoned_consume_request_holds_no_message<B: TestBroker>(fixture: &Fixture<B>) {
     let events = fixture.events().await;
     fixture.publish(&events, &["1"]).await;

@@ -1,4 +1,4 @@
-//! The contract tests of [`Broker`]. The brokers of RabbitMQ, in memory and in the simulator pass the same ones.
+//! The contract tests of [`Broker`]. RabbitMQ, the in-memory broker and the simulator's broker must all pass them.
 
 pub mod consuming;
 pub mod publishing;

@@ -39,7 +39,7 @@ impl Outage {
     }
 
     async fn end(self) {
-        // First, because its consumers would declare the deleted queues again.
+        // Close this connection first, because its consumers would declare the deleted queues again.
         self.far.close().await;
         self.near.clear().await;
         self.near.broker.close().await;
@@ -88,7 +88,8 @@ async fn p8_a_consumer_continues_after_an_outage() {
 
         let tried = outage.proxy.tried();
         outage.proxy.set(ExecMode::Cut);
-        // When everything waits again, the broker has noticed the cut, and delivers nothing until the proxy opens.
+        // Once all messages are back in the queue, the broker has noticed the lost connection. It delivers nothing
+        // until the proxy reopens.
         outage.near.until_waiting(&events, 3).await;
         outage.proxy.until_tried(tried + 1).await;
         outage.near.publish(&events, &["4"]).await;
@@ -160,7 +161,7 @@ async fn p21_a_silent_connection_is_replaced() {
         outage.proxy.set(ExecMode::Frozen);
         // The broker closes the connection and requeues the unacked message.
         outage.near.until_waiting(&events, 1).await;
-        // The client notices it too, and reconnects.
+        // The client also notices the lost connection, and reconnects.
         outage.proxy.until_tried(tried + 1).await;
         outage.proxy.set(ExecMode::Open);
         let again = consumer.next().await.unwrap();
@@ -209,7 +210,7 @@ async fn p9_a_queue_without_a_leader_is_recreated_and_others_stay_usable() {
         let letters = fixture.topology.dead_letters();
         fixture.declare(letters.clone()).await;
         let mut beside = fixture.broker.consume(&letters, 1).await.unwrap();
-        // Its only member stops answering, like one that waits for a leader for ever.
+        // Suspend the queue's only member, so that it behaves like a member that waits for a leader for ever.
         member(&events, "suspend").await;
 
         let mut consumer = fixture.broker.consume(&events, 1).await.unwrap();
@@ -233,8 +234,8 @@ async fn p4_an_abandoned_consumer_of_a_slow_queue_takes_no_message() {
         member(&events, "suspend").await;
         let asked = tokio::time::timeout(Duration::from_secs(1), fixture.broker.consume(&events, 1)).await;
         assert!(asked.is_err(), "the queue does not answer");
-        // Longer than the client waits before it closes the channel. There is no event for that until the queue
-        // answers.
+        // Sleep for longer than the client waits before it closes the channel. The test cannot observe the closing
+        // until the queue responds.
         tokio::time::sleep(Duration::from_secs(3)).await;
         member(&events, "resume").await;
         let mut consumer = other.consume(&events, 10).await.unwrap();

@@ -37,7 +37,7 @@ pub async fn p1_garbage_is_dead_lettered_and_the_consumer_continues<B: TestBroke
     }
 }
 
-/// The reason quotes the message, which does not fit into a header.
+/// The rejection reason quotes the message, and a large message would not fit into a header.
 pub async fn p1_garbage_of_any_size_is_dead_lettered<B: TestBroker>(fixture: &Fixture<B>) {
     let events = fixture.events().await;
     let letters = fixture.dead_letters().await;
@@ -96,7 +96,7 @@ pub async fn a_job_that_was_returned_too_often_is_dead_lettered<B: TestBroker>(f
     assert_eq!(take(&mut consumer).await, "next");
 }
 
-/// More returns than 20, the default limit of newer brokers.
+/// Returns a message to its queue more than 20 times, which is the default delivery limit of newer brokers.
 pub async fn results_can_be_returned_without_limit<B: TestBroker>(fixture: &Fixture<B>) {
     let events = fixture.events().await;
     fixture.publish(&events, &["result"]).await;
@@ -182,7 +182,7 @@ pub async fn a_deleted_queue_accepts_no_messages<B: TestBroker>(fixture: &Fixtur
     assert!(matches!(published, Err(PublishError::Returned { index: 0, .. })), "{published:?}");
     assert_eq!(fixture.broker.message_count(&jobs).await.unwrap(), 0);
     fixture.broker.delete(&jobs).await.unwrap();
-    // It can be declared again.
+    // The queue can be declared again.
     let jobs = fixture.jobs().await;
     fixture.publish(&jobs, &["4"]).await;
 }
@@ -192,7 +192,7 @@ pub async fn a_consumer_recreates_a_queue_that_another_process_deleted<B: TestBr
     let mut consumer = fixture.broker.consume(&control, 1).await.unwrap();
     let other = fixture.broker.another();
     other.delete(&control).await.unwrap();
-    // There is no event for this, so publish until it works.
+    // There is no event to wait for, so retry until publishing succeeds.
     loop {
         match other.publish(messages(&control, &["hello"])).await {
             Ok(()) => break,

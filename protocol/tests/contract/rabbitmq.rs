@@ -51,7 +51,8 @@ async fn heartbeats_do_not_depend_on_the_default_queue_type() {
         let uri = format!("{}/{host}", amqp_uri());
         let ttl = i64::try_from(LEASE.as_millis()).unwrap();
         let mut expected = Vec::new();
-        // A queue from before the default became quorum; one of an earlier version after that; a new one.
+        // Three cases: a queue created before the default type became quorum, a queue that an earlier Longshore version
+        // created after that change, and no existing queue.
         for (existing, queue_type) in [(Some(Some("classic")), "classic"), (Some(None), "quorum"), (None, "classic")] {
             let fixture = Fixture::new(AmqpBroker::new(&uri, "contract").unwrap());
             let heartbeats = fixture.topology.heartbeats(Shard(0));
@@ -100,7 +101,7 @@ async fn the_suggested_command_grants_every_permission() {
     .await;
 }
 
-/// After an upgrade from RabbitMQ 3 to 4, queues have another delivery limit like this.
+/// This happens in practice: after an upgrade from RabbitMQ 3 to 4, the queues have a different delivery limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_suggested_command_deletes_queues_with_other_settings() {
     within(async {

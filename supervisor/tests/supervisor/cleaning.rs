@@ -1,4 +1,4 @@
-//! Between two commands the files stay, and nothing else does.
+//! Tests the cleanup between two commands in one container: files are kept, and all other state is removed.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -8,7 +8,7 @@ use rustix::fs::{CWD, FileType, Mode, OFlags};
 
 use crate::sandbox::{HOSTS, Sandbox, Worker, sh};
 
-/// Runs a script that may print nothing, and does not clean up after it.
+/// Runs a script that must not print anything, and does not clean up after it.
 fn mess(worker: &mut Worker, script: &str) {
     let result = worker.run(&sh("mess", script));
     let said = String::from_utf8_lossy(&result.stderr).into_owned();
@@ -38,7 +38,7 @@ line\"
 fn a_tree_of_any_depth_is_removed() {
     let sandbox = Sandbox::start();
     let (mut worker, _) = sandbox.accept();
-    // Far longer than one path may be, and more entries than are listed at once.
+    // Create a tree whose paths far exceed the maximum path length, and more entries than one directory read returns.
     mess(&mut worker, "cd /scratch; seq 2000 | xargs touch; mkdir -p d/$(seq -s / 100); touch .longshore-removed-1");
     let open = |at: &std::os::fd::OwnedFd| {
         rustix::fs::openat(at, "dddddddddd", OFlags::DIRECTORY | OFlags::RDONLY, Mode::empty()).unwrap()
@@ -60,7 +60,7 @@ fn a_volume_that_had_content_makes_the_container_unfit() {
     mess(&mut worker, "rm /volume/of-the-image");
     let unfit = worker.clean().expect("a new container would have the file again");
     assert!(unfit.contains("/volume"), "{unfit}");
-    // It stays unfit, whatever is cleaned afterwards.
+    // The container remains unfit for reuse, even after another cleanup.
     assert!(worker.clean().is_some());
 }
 
@@ -118,7 +118,7 @@ fn the_engines_files_are_restored_in_place() {
         "echo 6.6.6.6 evil >>/etc/hosts; chmod 600 /etc/hosts; chown 1000 /etc/hosts; echo own >/etc/hostname",
     );
     assert_eq!(worker.clean(), None);
-    // The image's own file, where the Engine mounts none, is a file like any other.
+    // If the Docker Engine does not mount a file at such a path, the image's own file is treated like any other file.
     let look = "cat /etc/hosts /etc/hostname; stat -c '%a %u' /etc/hosts";
     assert_eq!(worker.script(look), format!("{HOSTS}own\n644 0\n"));
     mess(&mut worker, ": >/etc/hosts");
@@ -178,7 +178,7 @@ fn a_search_of_all_files_finds_what_a_commit_would_run_into() {
     let contents = cleaned.contents.expect("it searched them");
     assert_eq!(contents.reserved, ["/tmp/a/.wh.b"]);
     assert_eq!(contents.sparse, [SparseFile { path: "/tmp/a/disk".to_owned(), bytes: 100 << 20, stored: 0 }]);
-    // Not what was there before.
+    // Files that existed before the command are not counted.
     let beyond = contents.bytes - (100 << 20);
     assert!((4..1 << 20).contains(&beyond), "{beyond}");
     assert!(contents.free.is_some());

@@ -1,4 +1,4 @@
-//! What a command finds, and how it ends.
+//! Tests the environment in which a command starts, and how the command ends.
 
 use longshore_supervisor::wire::{CommandState, EndedBy, StartCommand, Status, ToSupervisor};
 
@@ -60,7 +60,7 @@ fn environment_and_directory_are_as_docker_makes_them() {
 fn a_new_working_directory_belongs_to_the_user() {
     let sandbox = Sandbox::start();
     let (mut worker, _) = sandbox.accept();
-    // One that is there keeps its owner.
+    // A working directory that already exists keeps its owner.
     for (workdir, script, code) in [("/made/for/it", "touch here ../here", 0), ("/etc", "touch here 2>/dev/null", 1)] {
         let start = StartCommand { workdir: Some(workdir.to_owned()), user: Some("me".to_owned()), ..sh("1", script) };
         assert_eq!(worker.run(&start).exit.status, Status::Code(code), "{workdir}");
@@ -68,7 +68,7 @@ fn a_new_working_directory_belongs_to_the_user() {
     }
 }
 
-/// `/dev/stdout` and `/dev/stderr` are links to these.
+/// `/dev/stdout` and `/dev/stderr` are links into `/proc/self/fd`.
 #[test]
 fn a_command_that_is_not_root_opens_its_streams_by_name() {
     let sandbox = Sandbox::start();
@@ -101,8 +101,8 @@ fn a_command_runs_as_its_user_without_capabilities() {
         assert_eq!(caps, ["0000000000000000"; 4], "{said}");
         assert_eq!(worker.clean(), None);
     }
-    // Root has what the container has: chown, dac_override, fowner, fsetid, kill, setgid, setuid, net_bind_service,
-    // sys_chroot, audit_write, setfcap.
+    // Root has the container's capabilities: chown, dac_override, fowner, fsetid, kill, setgid, setuid,
+    // net_bind_service, sys_chroot, audit_write, setfcap.
     let said = worker.script("echo $(id -u) $HOME; grep -E 'Cap(Prm|Eff|Bnd)' /proc/self/status");
     let words: Vec<&str> = said.split_whitespace().collect();
     let set = "00000000a00404fb";
@@ -113,7 +113,8 @@ fn a_command_runs_as_its_user_without_capabilities() {
 fn processes_left_behind_are_killed_and_the_first_one_gives_the_exit() {
     let sandbox = Sandbox::start();
     let (mut worker, _) = sandbox.accept();
-    // A daemon of two forks that holds both streams open and does not listen to TERM, and an orphan of its own group.
+    // The script leaves behind a double-forked daemon that holds both streams open and ignores SIGTERM, and an orphan
+    // in its own process group.
     let script = "
         (setsid sh -c \"trap '' TERM HUP; sleep 1000 & wait; sleep 1000\" & )
         (sleep 1000 &)
@@ -130,8 +131,8 @@ fn processes_left_behind_are_killed_and_the_first_one_gives_the_exit() {
 fn zombies_are_reaped_while_a_command_runs() {
     let sandbox = Sandbox::start();
     let (mut worker, _) = sandbox.accept();
-    // These orphans end at once. Their parent is gone, so they are the supervisor's children: not reaped, they would
-    // fill a process limit. The last look waits until they are all gone.
+    // These orphans exit at once. They become the supervisor's children, and would use up the process limit if it did
+    // not reap them. The final check waits until they are all gone.
     let script = "
         for i in $(seq 50); do (true & true); done
         while grep -lsE '^State:.Z' /proc/[0-9]*/status; do :; done >/dev/null
@@ -147,7 +148,7 @@ fn a_command_that_closes_its_streams_ends_with_its_exit() {
     let (mut worker, _) = sandbox.accept();
     worker.start(&sh("1", "exec >&- 2>&-; echo >/tmp/closed; read x </tmp/go; exit 5"));
     assert_eq!(sandbox.hear("/tmp/closed"), "\n");
-    // A new connection hears that it runs; no more output follows.
+    // On a new connection, the supervisor reports that the command is running, and sends no more output.
     drop(worker);
     let (mut worker, hello) = sandbox.accept();
     assert!(matches!(hello.state, CommandState::Running(_)), "{hello:?}");

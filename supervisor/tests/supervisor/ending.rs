@@ -13,7 +13,7 @@ use crate::sandbox::{Sandbox, Worker, sh};
 /// Longer than any test.
 const HOUR_MS: u64 = 3_600_000;
 
-/// Until TERM: enough for a shell to have set its trap.
+/// The time until SIGTERM is sent. It is long enough for a shell to set its trap.
 const AWAY_MS: u64 = 5_000;
 
 /// How long the worker may be silent: enough for a command to be ended, and for the worker to hear of it.
@@ -83,7 +83,7 @@ fn a_second_stop_shortens_the_grace_and_never_lengthens_it() {
     stop(&mut worker, "1", HOUR_MS);
     assert_eq!(exited(&mut worker), (Status::Signal(9), EndedBy::Stopped));
     assert_eq!(worker.clean(), None);
-    // Without any grace there is no TERM, whatever it would have done.
+    // With a grace period of zero, no SIGTERM is sent, so the trap never runs.
     worker.start(&sh("2", "trap 'exit 0' TERM; echo ready; while :; do sleep 1000; done"));
     ready(&mut worker);
     stop(&mut worker, "2", 0);
@@ -126,7 +126,7 @@ fn p17_without_a_worker_everything_is_killed() {
     sandbox.fifo("/tmp/alive");
     let (mut worker, _) = sandbox.accept_for(Duration::from_millis(200));
     let (says, up) = std::sync::mpsc::channel();
-    // The pipe's end is heard when the last process that holds it is gone.
+    // The pipe reaches end of file once the last process that holds it open is gone.
     worker
         .start(&sh("1", "exec 3>/tmp/alive; trap '' TERM; (sleep 1000 &); echo up >&3; while :; do sleep 1000; done"));
     let path = sandbox.path("/tmp/alive");
@@ -135,7 +135,7 @@ fn p17_without_a_worker_everything_is_killed() {
         says.send(lines.next()).unwrap();
         lines.count()
     });
-    // Not earlier: it would be killed before it has written anything.
+    // Wait for the command to write first. Otherwise it would be killed before it has written anything.
     assert_eq!(up.recv().unwrap().as_deref(), Some("up"));
     drop(worker);
     sandbox.unbind();
@@ -154,7 +154,7 @@ fn p17_a_connection_without_a_hello_does_not_count_as_a_worker() {
     assert_eq!(sandbox.exit_status().code(), Some(75));
 }
 
-/// The host's, which is the container's.
+/// Milliseconds since the host booted. The container uses the same clock.
 fn boot_ms() -> u64 {
     let now = clock_gettime(ClockId::Boottime);
     u64::try_from(now.tv_sec).unwrap() * 1000 + u64::try_from(now.tv_nsec).unwrap() / 1_000_000
@@ -200,8 +200,8 @@ fn p18_a_lease_is_extended_and_never_shortened() {
     extend(&mut worker, "1", dead_by_ms);
     extend(&mut worker, "1", 0);
     ready(&mut worker);
-    // The supervisor reports no deadline that passes without effect. But it refuses a second command only while the
-    // first one runs.
+    // The supervisor sends nothing when a deadline passes without effect. The test can still tell that the first
+    // command is running, because the supervisor then refuses a second one.
     while boot_ms() < dead_by_ms + 100 {
         worker.send(&ToSupervisor::Start(sh("2", "true")));
         assert!(matches!(worker.next(), FromSupervisor::CannotStart(_)), "it was ended");
@@ -216,7 +216,7 @@ fn p18_a_command_that_is_being_ended_is_not_extended() {
     sandbox.fifo("/tmp/heard");
     let (mut worker, _) = sandbox.accept();
     let script = "trap 'echo >/tmp/heard' TERM; echo ready; while :; do sleep 1000 & wait; done";
-    // Its trap must run within the grace.
+    // The command's trap must run within the grace period.
     worker.start(&leased("1", script, boot_ms() + 2 * AWAY_MS, AWAY_MS));
     ready(&mut worker);
     assert_eq!(sandbox.hear("/tmp/heard"), "\n");
@@ -246,7 +246,7 @@ fn p18_a_lease_ends_without_a_worker_too() {
     worker.start(&leased("1", "trap '' TERM; echo ready; while :; do sleep 1000; done", dead_by_ms, 100));
     ready(&mut worker);
     drop(worker);
-    // The next worker hears how it ended, and did not change when.
+    // The next worker is told how the command ended. Its connecting has not changed the end time.
     let (mut next, _) = sandbox.accept();
     assert_eq!(exited(&mut next), (Status::Signal(9), EndedBy::Lease));
     assert!(boot_ms() >= dead_by_ms);
@@ -280,7 +280,7 @@ fn it_refuses_to_run_unless_it_is_process_1() {
     assert_eq!(status.unwrap().code(), Some(64));
 }
 
-/// A memory cgroup of the test's own, of either version; removed when dropped.
+/// A memory cgroup (v1 or v2) for this test alone. It is removed when dropped.
 struct Memory(PathBuf);
 
 impl Memory {
@@ -295,7 +295,7 @@ impl Memory {
         fs::create_dir(&own).unwrap();
         let limit = if is_v1 { "memory.limit_in_bytes" } else { "memory.max" };
         fs::write(own.join(limit), bytes.to_string()).unwrap();
-        // Without swap, or the hog would only be slow.
+        // Disable swap, or the memory hog would slow down instead of being killed.
         let swap = if is_v1 { ("memory.memsw.limit_in_bytes", bytes) } else { ("memory.swap.max", 0) };
         let _ = fs::write(own.join(swap.0), swap.1.to_string());
         Self(own)
@@ -313,16 +313,16 @@ fn an_oom_kill_is_reported_for_its_own_command_only() {
     let memory = Memory::limited(48 << 20);
     let mut sandbox = Sandbox::start_with(&[format!("cgroup={}", memory.0.display())]);
     let (mut worker, _) = sandbox.accept();
-    // `tail` keeps its last line, which has no end here.
+    // `tail` buffers its last line in memory, and this input has no newline.
     let hog = "head -c 500000000 /dev/zero | tail -n 1 >/dev/null";
     let own = worker.run(&sh("1", &format!("exec sh -c '{hog}'")));
     assert!(own.exit.oom_killed && own.exit.status != Status::Code(0), "{own:?}");
     assert_eq!(worker.clean(), None);
-    // A kill that the command survived is no failure.
+    // An OOM kill does not count as a failure if the command itself survives it.
     let survived = worker.run(&sh("2", &format!("{hog}; exit 0")));
     assert!(!survived.exit.oom_killed, "{survived:?}");
     assert_eq!(worker.clean(), None);
-    // Nor does it count for the next command.
+    // The earlier OOM kill does not count against the next command either.
     let next = worker.run(&sh("3", "exit 1"));
     assert!(!next.exit.oom_killed, "{next:?}");
     worker.send(&ToSupervisor::End);

@@ -11,7 +11,7 @@ use tar::{Builder, EntryType, Header};
 
 use crate::sandbox::{Sandbox, Worker, sh};
 
-/// Name, kind, content or where a link points.
+/// A tar entry: its name, its type, and its content or link target.
 type Raw<'a> = (&'a str, EntryType, &'a str);
 
 const FILE: EntryType = EntryType::Regular;
@@ -41,7 +41,7 @@ fn tar_of(entries: &[Raw<'_>]) -> Vec<u8> {
     builder.into_inner().unwrap()
 }
 
-/// Sends it in uneven pieces.
+/// Sends the tar to the supervisor in uneven pieces.
 fn inject(worker: &mut Worker, target: &str, user: &str, tar: &[u8]) -> Result<(), InjectFailed> {
     let mut bytes = Vec::new();
     let user = (!user.is_empty()).then(|| user.to_owned());
@@ -117,7 +117,7 @@ fn files_are_replaced_and_directories_are_merged() {
     inject(&mut worker, "/w", "", &tar).unwrap();
     let script = "cd /w; cat dir/kept dir/new file other-name link dirlink/passwd tree becomes/file | tr '\\n' ' '; \
                   echo; stat -c %a /w; find link dirlink -printf %y; cat /etc/passwd";
-    // The other name of a file that is replaced is the old file's; the target keeps its mode.
+    // When a file is replaced, its other hard link keeps the old content. The target directory keeps its mode.
     let passwd = crate::sandbox::PASSWD;
     assert_eq!(worker.script(script), format!("old newnewold newnewnewnew\n700\nfl{passwd}"));
     // A link on the way to the target is followed, in the container.

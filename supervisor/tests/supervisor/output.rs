@@ -6,7 +6,7 @@ use longshore_supervisor::wire::{Acked, Exit, FromSupervisor, Offsets, Output, S
 
 use crate::sandbox::{Sandbox, Worker, command, progress, sh};
 
-/// As in `src/ring.rs`.
+/// The size of the output buffer. Must match `src/ring.rs`.
 const RING_BYTES_MAX: usize = 1 << 20;
 
 fn ack(worker: &mut Worker, id: &str, stdout: usize) {
@@ -14,7 +14,8 @@ fn ack(worker: &mut Worker, id: &str, stdout: usize) {
     worker.send(&ToSupervisor::Acked(Acked { id: id.to_owned(), upto }));
 }
 
-/// Takes all output that is on its way. To know its end, this sends a request that is refused at once.
+/// Reads all output that is in transit. To find where that output ends, sends a request that the supervisor refuses at
+/// once.
 fn drain(worker: &mut Worker, taken: &mut Vec<Output>) {
     worker.send(&ToSupervisor::Start(sh("ping", "true")));
     loop {
@@ -73,8 +74,8 @@ fn p16_a_command_blocks_while_its_buffer_is_full() {
 fn the_exit_does_not_wait_for_acknowledgements() {
     let sandbox = Sandbox::start();
     let (mut worker, _) = sandbox.accept();
-    // More than the buffer holds, and no more than it and a pipe: the command is not kept from its end, and a worker
-    // that acknowledges lines waits for the end of this one.
+    // The output is larger than the buffer, but fits into the buffer plus the pipe, so the command can exit. A worker
+    // that acknowledges only whole lines is still waiting for the end of this line.
     let size = RING_BYTES_MAX + 60_000;
     worker.start(&sh("1", &format!("head -c {size} /dev/zero; exit 6")));
     let mut taken = 0;
@@ -88,7 +89,7 @@ fn the_exit_does_not_wait_for_acknowledgements() {
     assert_eq!((taken, exit.offsets.stdout, exit.status), (size, size as u64, Status::Code(6)));
 }
 
-/// `SplitMix64`: enough to choose by.
+/// A `SplitMix64` generator, which is random enough for these tests.
 struct Random(u64);
 
 impl Random {
@@ -119,7 +120,7 @@ fn p16_a_worker_that_reconnects_gets_every_byte_once() {
                     let bytes = &mut on_disk[usize::from(output.stream == Stream::Stderr)];
                     assert_eq!(output.offset, bytes.len() as u64, "connection {connections}");
                     bytes.extend(output.bytes);
-                    // Not after every piece: a worker writes several before it flushes.
+                    // Do not acknowledge every piece, because a real worker writes several pieces before it flushes.
                     if random.below(3) == 0 {
                         let upto = Offsets { stdout: on_disk[0].len() as u64, stderr: on_disk[1].len() as u64 };
                         worker.send(&ToSupervisor::Acked(Acked { id: "1".to_owned(), upto }));
@@ -138,7 +139,7 @@ fn p16_a_worker_that_reconnects_gets_every_byte_once() {
         connections += 1;
         let progress = progress(&hello.state);
         assert!(progress.from.stdout <= on_disk[0].len() as u64, "bytes are lost");
-        // What the supervisor did not hear an acknowledgement for comes again.
+        // The supervisor resends all output for which it has received no acknowledgement.
         on_disk[0].truncate(usize::try_from(progress.from.stdout).unwrap());
         on_disk[1].truncate(usize::try_from(progress.from.stderr).unwrap());
     };
@@ -194,7 +195,8 @@ fn a_worker_that_stops_reading_loses_nothing() {
     let sandbox = Sandbox::start();
     sandbox.fifo("/tmp/blocked");
     let (mut worker, _) = sandbox.accept();
-    // Less than the buffer, so that the command can go on; more than the socket holds, so that the supervisor cannot.
+    // The output fits into the supervisor's buffer, so the command does not block. It does not fit into the socket, so
+    // the supervisor cannot send all of it.
     worker.start(&sh("1", "head -c 1000000 /dev/zero; echo >/tmp/blocked; exit 6"));
     assert_eq!(sandbox.hear("/tmp/blocked"), "\n");
     let result = worker.finish();
@@ -214,7 +216,7 @@ fn a_worker_that_does_not_read_its_answers_is_not_read_either() {
     let mut asked = 0_usize;
     let mut rest = batch.as_slice();
     let mut refusals = 0;
-    // Until the supervisor takes nothing for a second and a half.
+    // Keep writing until the supervisor has read nothing for a second and a half.
     while refusals < 3 {
         let Ok(written) = worker.stream.write(rest) else {
             refusals += 1;

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 /// How long to wait for an answer. Only a test that fails waits so long.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// As in `worker/docker/src/containers/create.rs`.
+/// The container's capabilities. Must match `worker/docker/src/containers/create.rs`.
 const CAPABILITIES: &str = "-all,+audit_write,+chown,+dac_override,+fowner,+fsetid,+kill,+net_bind_service,\
                             +setfcap,+setgid,+setuid,+sys_chroot";
 
@@ -92,12 +92,12 @@ impl Sandbox {
         fs::read_to_string(self.path(inside)).unwrap()
     }
 
-    /// Waits until a command opens the pipe for reading; it then sees its end.
+    /// Waits until a command opens the pipe for reading. The command then sees end of file.
     pub(crate) fn tell(&self, inside: &str) {
         drop(OpenOptions::new().write(true).open(self.path(inside)).unwrap());
     }
 
-    /// The next connection, before any hello.
+    /// Accepts the next connection without exchanging hello messages.
     pub(crate) fn accept_silent(&self) -> Worker {
         let (stream, _) = self.listener.as_ref().unwrap().accept().unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -105,7 +105,7 @@ impl Sandbox {
         Worker { stream, decoder: Decoder::new(), waiting: VecDeque::new() }
     }
 
-    /// The next connection, with both hellos.
+    /// Accepts the next connection and exchanges hello messages.
     pub(crate) fn accept(&self) -> (Worker, SupervisorHello) {
         self.accept_for(PATIENCE)
     }
@@ -141,7 +141,8 @@ impl Sandbox {
 
 impl Drop for Sandbox {
     fn drop(&mut self) {
-        // `--kill-child` takes process 1 with it, and that everything else. It may have ended before.
+        // Because of `--kill-child`, this also kills process 1, and therefore every process in the container. The child
+        // may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -245,7 +246,7 @@ impl Worker {
         result.text()
     }
 
-    /// Cleans a container, which has one volume. Returns why it is unfit.
+    /// Cleans a container, which has one volume. Returns the reason if the container cannot be reused.
     pub(crate) fn clean(&mut self) -> Option<String> {
         self.clean_with(Clean { volumes: vec!["/volume".to_owned()], ..Clean::default() }).unfit
     }

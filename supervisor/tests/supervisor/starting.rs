@@ -48,7 +48,8 @@ fn a_program_that_cannot_be_executed_gets_a_shells_exit_code() {
         assert_eq!((cannot.exit, cannot.fault), (Some(exit), Fault::Request), "{argv:.40?}: {cannot:?}");
         assert!(!cannot.reason.is_empty() && cannot.reason.len() < 10_000);
     }
-    // As in a shell: a file without permission is skipped, and gives the exit code if nothing better is found.
+    // As in a shell, the `PATH` search skips a file without execute permission. If it finds no other match, that file
+    // determines the exit code.
     let path = |path: &str| vec![("PATH".to_owned(), path.to_owned())];
     let start = StartCommand { env: path("/tmp:/none"), ..command("1", &["plain"]) };
     assert_eq!(refused(&mut worker, &start).exit, Some(126));

@@ -1,4 +1,4 @@
-//! Which steps share cached files: those with the same name for them.
+//! Tests which steps share cached files. Two steps share them if their snapshots get the same cache name.
 
 use longshore_pipeline::{PlannedStep, SourceDir};
 use longshore_protocol::job::{Command, Handover, StepSpec};

@@ -1,4 +1,4 @@
-//! A step whose key has a record passes without a worker (P24, P25).
+//! A step passes without running on a worker if the cache has a record for its key (P24, P25).
 
 use longshore_core::journal::{Input, RunOutcome};
 use longshore_pipeline::{CacheRule, Pipeline, PlannedStep};

@@ -1,4 +1,4 @@
-//! Steps go where their memory, processors and devices are free.
+//! Steps are sent to hosts that have enough free memory, CPUs and devices for them.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -6,7 +6,7 @@ use longshore_protocol::{Outcome, RunId};
 
 use crate::harness::{FAILED, ReadDecision, TestCore, names, orders, outputs};
 
-/// Returns what the end of `find` led to.
+/// Returns the run, and what the core decided when the step `find` ended.
 fn compute(core: &mut TestCore, dirs: &str) -> (RunId, Decision) {
     let (run, submitted) = core.submit_file(
         "steps:

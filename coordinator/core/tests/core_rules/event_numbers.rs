@@ -1,4 +1,5 @@
-//! Events are numbered: repeats are ignored, and a gap is closed by the worker's records (P9).
+//! A worker numbers its events. The core ignores duplicates, and recovers from missing events by reading the worker's
+//! records of its attempts (P9).
 
 use longshore_core::journal::{End, Entry, Input};
 use longshore_protocol::control::Control;

@@ -87,7 +87,7 @@ fn p18_a_go_is_repeated_until_the_command_starts_unless_it_would_come_too_late()
     assert_eq!(answers(&mut core, "a", 5, vec![preparing(&s)]), [go("a", &s), confirm_lease("a", 5, &s)]);
     core.ticks(1);
     assert_eq!(answers(&mut core, "a", 6, vec![preparing(&s)]), [confirm_lease("a", 6, &s)], "too late");
-    // A new incarnation has time again, counted from its hello.
+    // After the worker restarts, the time limit starts again from its `hello`.
     assert_eq!(core.restart_worker("a", vec![preparing(&s)]).commands(), [go("a", &s)]);
     core.start_in("a", &s, "c");
     assert_eq!(answers(&mut core, "a", 7, vec![preparing(&s)]), [confirm_lease("a", 7, &s)], "it has started");

@@ -61,7 +61,7 @@ fn tenants_receive_slot_time_by_weight_however_long_their_steps_are() {
         fleet.join(8);
         fleet.submit("one", roots(10_000));
         fleet.submit("three", roots(10_000));
-        // Both have steps waiting all the time.
+        // Both tenants always have steps waiting.
         let start = fleet.now;
         let end = fleet.now + 600_000;
         fleet.run_until(end);

@@ -1,4 +1,4 @@
-//! Equal steps run once (P26).
+//! Identical steps run only once. The duplicates, called followers, wait for that result (P26).
 
 use longshore_core::journal::{Entry, Input, LogGap, RunOutcome};
 use longshore_protocol::event::Event;
@@ -11,7 +11,7 @@ use crate::harness::{
     FAILED, ReadDecision, TestCore, cached, cancel, claim, finished_with_output, image, running, step,
 };
 
-/// `a` runs a job, and a step of the returned run follows it.
+/// Sets up a job that is running on worker `a`. An identical step of the returned run is waiting for its result.
 fn followed() -> (TestCore, Job, RunId) {
     let mut core = TestCore::with_two_hosts(1);
     let (leader, resolved) = core.submit_resolved(vec![cached(step("s"))]);

@@ -1,4 +1,5 @@
-//! Starts of a worker: the latest one speaks for it, and adopts what the one before it ran (P10).
+//! Worker restarts: only the most recently started process represents the worker, and it adopts the attempts of the
+//! previous process (P10).
 
 use longshore_core::Fenced;
 use longshore_core::journal::Input;

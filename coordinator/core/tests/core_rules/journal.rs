@@ -19,7 +19,7 @@ fn an_entry_that_cannot_follow_the_others_is_rejected_and_changes_nothing() {
         let error = replayed.replay(entry, *at).unwrap_err();
         assert!(error.to_string().contains(entry.word()), "{error}");
         assert_eq!(replayed.state(), core.state());
-        // Only these two can be the first.
+        // Only these two kinds of entry can begin a journal.
         let may_be_first = matches!(entry, Entry::Submitted { .. } | Entry::Joined { .. });
         let mut empty = Core::new(CoreConfig::default());
         assert_eq!(empty.replay(entry, *at).is_ok(), may_be_first, "{entry:?}");
@@ -63,7 +63,7 @@ fn journal_of_0_1_0(run: RunId) -> Vec<Entry> {
     entries.into_iter().map(|entry| serde_json::from_value(entry).unwrap()).collect()
 }
 
-/// The core as it continues with that journal.
+/// A core that has started from the journal that `journal_of_0_1_0` returns.
 fn core_of_0_1_0(run: RunId) -> TestCore {
     let entries = journal_of_0_1_0(run);
     let mut core = TestCore::from_journal(entries.into_iter().map(|entry| (entry, 1)).collect());

@@ -1,4 +1,5 @@
-//! When a log is complete, what is requested until then (P14), and what workers are told of it (P15).
+//! Tests when a log counts as complete, how the core requests missing output (P14), and how it tells workers how much
+//! is stored (P15).
 
 use longshore_core::journal::{Entry, Input, LogGap};
 use longshore_protocol::control::Control;
@@ -34,7 +35,7 @@ fn with_claimed_attempt() -> (TestCore, RunId, AttemptId) {
     (core, run, s)
 }
 
-/// The same after the attempt has passed with ten bytes of output. None of them is stored.
+/// Like `with_claimed_attempt`, but the attempt has passed with ten bytes of output, none of which is stored yet.
 fn with_incomplete_log() -> (TestCore, RunId, AttemptId) {
     let (mut core, run, s) = with_claimed_attempt();
     let end = core.event("a", Event::Finished(finished_with_output(&s, Outcome::Passed, 10)));
@@ -133,7 +134,8 @@ fn p15_a_worker_is_told_how_much_is_stored_at_intervals_and_after_each_restart()
     assert_eq!(store(&mut core, &s, every - 1), []);
     assert_eq!(store(&mut core, &s, every), [stored(every)]);
     assert_eq!(store(&mut core, &s, every + 5), []);
-    // The worker sends stored output again, so the command may be lost. It is repeated at most once a tick.
+    // The worker resends output that is already stored, so the core's acknowledgement may have been lost. The core
+    // repeats it at most once per tick.
     assert_eq!(store(&mut core, &s, 5), []);
     core.ticks(1);
     assert_eq!(store(&mut core, &s, 5), [stored(every + 5)]);
@@ -142,7 +144,7 @@ fn p15_a_worker_is_told_how_much_is_stored_at_intervals_and_after_each_restart()
     // A restarted coordinator does not know what it told the worker.
     core.restart();
     assert_eq!(store(&mut core, &s, 3 * every), [stored(3 * every)]);
-    // A restarted worker knows nothing, so it is told at once.
+    // A restarted worker does not know how much output is stored, so the core tells it at once.
     assert_eq!(store(&mut core, &s, 3 * every + 7), []);
     assert!(core.restart_worker("a", vec![running(&s)]).commands().contains(&stored(3 * every + 7)));
 }

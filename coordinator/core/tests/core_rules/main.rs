@@ -1,7 +1,7 @@
 //! The rules of the core, one by one. The simulator (`tests/sim`) shows that they hold together under faults.
 //!
-//! A test sends a [`TestCore`](harness::TestCore) one message at a time, and checks what the core decides. A rule of
-//! `docs/internals/protocol.md` begins the name of its tests: `p5_…`.
+//! A test sends a [`TestCore`](harness::TestCore) one message at a time, and checks what the core decides. The number
+//! of a rule in `docs/internals/protocol.md` begins the name of its tests: `p5_…`.
 
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
@@ -53,7 +53,7 @@ mod cache_records;
 mod followers;
 mod shared_faults;
 
-// Whose turn it is.
+// Scheduling: which step runs next, and where.
 mod capacity;
 mod concurrency_groups;
 mod fair_share;
@@ -61,7 +61,7 @@ mod mixed_fleets;
 mod run_groups;
 mod slots;
 
-// What is kept and shown.
+// What the core stores, and what it shows to users.
 mod journal;
 mod logs;
 mod waiting;

@@ -1,4 +1,5 @@
-//! P28: a worker of 0.1.0 would ignore a step's inputs, and pass it.
+//! Fleets with workers of different versions (P28). For example, a 0.1.0 worker would ignore a step's inputs and still
+//! report a pass.
 
 use longshore_core::journal::JobQueue;
 use longshore_protocol::capabilities::{Capabilities, Capability};

@@ -1,4 +1,5 @@
-//! Parked containers: which step continues in one, and when it is removed (P19).
+//! A parked container is one that is kept after its step ends. Tests which step continues in it, and when it is removed
+//! (P19).
 
 use longshore_core::journal::{Input, JobQueue};
 use longshore_protocol::control::Control;
@@ -72,7 +73,7 @@ fn p19_a_container_that_no_child_took_is_released_after_its_last_child() {
     // The container did not fit the child, so the worker committed it and restored the snapshot into another one.
     let last = core.run_in("a", &claim(run, "t", 1), "c-t", Outcome::Passed);
     assert_eq!(last.released(), [("a".to_owned(), s.clone())]);
-    // The snapshot's name follows from the fence.
+    // The snapshot's name is derived from the attempt's `Fence`.
     let fence = Fence { execution: s.execution, attempt: s.attempt, owner: worker_id("a") };
     let snapshot = SnapshotId::ephemeral(&fence);
     assert!(last.commands().contains(&to("a", Control::RemoveSnapshot { snapshot })));
@@ -124,7 +125,8 @@ fn p7_every_heartbeat_releases_the_parked_containers_that_no_step_needs() {
     let slow = claim(run, "slow", 1);
     core.park("a", &s, "c-s");
     core.accept("a", &slow);
-    // `t` needs the first one, and the second attempt has not ended. Nobody knows the run of the third.
+    // Step `t` needs the first container. The second container's attempt has not ended. The third container belongs to
+    // an unknown run.
     let unknown = claim(RunId::new(), "s", 1);
     core.has_parked("a", vec![s.clone(), slow.clone(), unknown.clone()]);
     assert_eq!(core.heartbeat("a", vec![running(&slow)]).released(), [("a".to_owned(), unknown)]);

@@ -31,7 +31,7 @@ fn a_step_with_a_cache_key_goes_to_a_worker_that_has_the_files_on_the_same_image
     let first = core.submit(vec![cached()]).1;
     assert_eq!(first.queues(), [pool_queue()]);
     let Handover::Cached { id } = first.first_job().handover else { panic!("{:?}", first.first_job().handover) };
-    // The worker completes the snapshot's name by the image.
+    // The worker derives the snapshot's full name from this id and the image.
     core.has_snapshot("b", id.on_image(ImageHash::of(b"image")));
     core.heartbeat("b", Vec::new());
     let (run, second) = core.submit(vec![cached()]);

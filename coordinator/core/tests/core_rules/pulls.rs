@@ -23,7 +23,7 @@ fn fleet(policy: PullPolicy) -> TestCore {
     core
 }
 
-/// The registry refuses the pull of `a` for a question.
+/// The registry refuses the pull that worker `a` makes to resolve an image for the core.
 fn refuse_question(core: &mut TestCore, run: RunId) -> Decision {
     core.event(
         "a",
@@ -31,7 +31,7 @@ fn refuse_question(core: &mut TestCore, run: RunId) -> Decision {
     )
 }
 
-/// The registry refuses the pull of `a` for a job.
+/// The registry refuses the pull that worker `a` makes to run a job.
 fn refuse_job(core: &mut TestCore, job: &Job) {
     let outcome = Outcome::infra(InfraStage::Prepare, InfraCause::RateLimited);
     let result = AttemptResult { rate_limited_image: Some("base".into()), ..AttemptResult::bare(outcome) };

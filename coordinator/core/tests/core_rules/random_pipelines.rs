@@ -129,7 +129,7 @@ impl World {
         self.does(|core| core.hand_out(&job, outcome, values));
     }
 
-    /// Returns whether one was closed.
+    /// Returns whether a log was closed.
     fn copy_a_log(&mut self) -> bool {
         self.core.logs_to_copy().into_iter().any(|(claim, _)| {
             let decision = self.core.input(&Input::LogCopied { claim, stored: Offsets::default(), whole: true });
@@ -154,7 +154,8 @@ impl World {
                 _ if !asking.is_empty() => {
                     self.does(|core| core.input(&Input::Approve { run, steps: asking, by: String::new() }));
                 }
-                // A row closes only with the logs of its followers, which the driver copies.
+                // A row cannot close until the driver has copied the logs for its followers (steps that reuse an
+                // identical step's result).
                 _ if self.copy_a_log() => {}
                 _ => {
                     assert!(self.core.next_wakeup().is_some(), "stuck: {file}{:#?}", self.core.run_view(run));

@@ -17,7 +17,8 @@ fn lineage() -> Outcome {
     Outcome::infra(InfraStage::Prepare, InfraCause::Lineage)
 }
 
-/// Worker `a`, and a chain that ran there in one container `c`, up to its last step: that one is dispatched.
+/// Sets up a chain of steps on worker `a`. All but the last step have run in container `c`, and the last step has been
+/// dispatched.
 fn parked_chain(steps: Vec<PlannedStep>) -> (TestCore, RunId) {
     let mut core = TestCore::new();
     core.join("a", "e", 1);
@@ -156,7 +157,8 @@ fn p20_files_in_a_parked_container_are_rebuilt_elsewhere_once_its_worker_is_lost
     let ready = core.finish("b", &slow, Outcome::Passed);
     assert_eq!(ready.dispatched(), [rebuild(run, "s", 1, 1)]);
     assert_eq!(core.retry_causes(), [], "nobody is charged");
-    // If the owner returns, it must remove the container. It is told again as long as it reports it.
+    // If the owner returns, it must remove the container. The core repeats that command for as long as the owner
+    // reports the container.
     assert_eq!(ready.released(), [("a".to_owned(), s.clone())]);
     core.has_parked("a", vec![s.clone()]);
     assert_eq!(core.heartbeat("a", vec![]).released(), [("a".to_owned(), s)]);
@@ -238,7 +240,7 @@ fn p20_a_rebuild_is_cancelled_when_no_step_waits_for_it_any_more() {
     let failed = core.finish("a", &claim(run, "bad", 1), FAILED);
     let command = cancel("a", &rebuild, CancelledBy::Sibling("bad".to_owned()));
     assert!(failed.commands().contains(&command), "{:?}", failed.commands());
-    // If it passes all the same, its container is removed at once.
+    // If the rebuild passes anyway, its container is removed at once.
     assert_eq!(core.finish_parked("a", &rebuild).released(), [("a".to_owned(), rebuild)]);
     assert_eq!(core.run_outcome(run), Some(RunOutcome::Failed));
 }

@@ -74,7 +74,7 @@ fn a_retried_run_continues_its_attempt_numbers_forgives_earlier_charges_and_sett
     assert_eq!(retried.dispatched(), [claim(run, "failed", 2), claim(run, "broken", 5)]);
     assert_eq!(core.run_summary(run).unwrap().retries, 1);
     assert_eq!((core.run_outcome(run), core.retryable(run, &[], &[])), (None, Err(NotRetried::Open)));
-    // The fleet has all of its own retries again.
+    // The budget for infrastructure retries is full again.
     for attempt in 5..=7 {
         assert!(core.run("a", &claim(run, "broken", attempt), engine_failure()).has("retried"));
         core.wake();
@@ -131,7 +131,7 @@ fn p20_a_retry_rebuilds_the_files_that_were_removed_when_the_run_settled() {
     let end = core.run("a", &claim(run, "test", 1), FAILED);
     assert!(end.has("released") && end.has("run_settled"), "{:?}", end.entry_types());
     let mut retried = core.retry(run, &[NotPassed::Failed]);
-    // Once more than a step can be rebuilt: each retry of the run starts that count again.
+    // Loop once more than the limit on a step's rebuilds, to show that each retry of the run resets the count.
     for n in 1..=4 {
         let rebuilds = retried.entry_types().iter().filter(|entry_type| **entry_type == "remake_begun").count();
         assert_eq!(rebuilds, 2, "{:?}", retried.entry_types());
@@ -160,7 +160,7 @@ fn a_forgotten_run_is_recalled_from_its_journal_though_its_worker_has_restarted(
     let entries: Vec<_> = core.journal.iter().filter_map(of_run).collect();
     core.recall(run, entries.clone());
     assert_eq!(core.retry(run, &[NotPassed::Failed]).dispatched(), [claim(run, "failed", 2)]);
-    // A second recall changes nothing: the run in memory is newer than these entries.
+    // Loading the run's entries a second time changes nothing, because the run in memory is newer than they are.
     core.recall(run, entries);
     assert!(core.finish("a", &claim(run, "failed", 2), Outcome::Passed).has("settled"));
     assert!(core.run_outcome(other).is_none());

@@ -38,7 +38,7 @@ fn an_attempt_that_a_stopping_worker_hands_back_is_charged_to_nobody() {
         let retried = core.run("a", &claim(run, "s", attempt), handed_back);
         assert_eq!(retried.jobs().len(), 1, "it waits for a free slot, not for a backoff");
     }
-    // The fleet still has all of its own retries.
+    // The budget for infrastructure retries is still full.
     for attempt in 11..=13 {
         core.run("a", &claim(run, "s", attempt), engine_failure());
         assert_eq!(core.wake().jobs().len(), 1);
@@ -95,7 +95,8 @@ fn a_step_that_lost_three_workers_is_poison() {
     let outcome = core.outcome_text(run, "s");
     assert!(outcome.starts_with("infra{lease, poison: 3 workers were lost"), "{outcome}");
     assert!(outcome.contains(": a, b, c;") && outcome.contains("longshore retry --only infra"), "{outcome}");
-    // The user retries it. The workers that were lost before are forgiven, and not named again.
+    // The user retries the run. Workers that were lost earlier no longer count against the step, and are not listed
+    // again.
     core.retry(run, &[]);
     for attempt in 4..=6 {
         core.restart_worker("c", Vec::new());

@@ -1,4 +1,4 @@
-//! P32: rows with images of their own. A host pulls each once, ahead of its turn.
+//! P32: rows that name their own images. A host pulls each image once, before the row is due to run.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,9 +15,9 @@ const HOSTS: [&str; 2] = ["a", "b"];
 #[derive(Default)]
 struct Host {
     jobs: VecDeque<Job>,
-    /// The images that it was told to pull.
+    /// The images that the host was told to pull.
     told: BTreeSet<String>,
-    /// Those of its jobs, in their order, and whether it was told before.
+    /// The image of each job that the host ran, in order, and whether the host was told to pull it in advance.
     ran: Vec<(String, bool)>,
 }
 

@@ -1,5 +1,5 @@
-//! P32: rows pass through a window, and each gets one result. After every input the harness replays a journal without the
-//! closed rows, and must get the same state.
+//! P32: only a limited number of rows is open at a time, and each row gets one result. After every input the harness
+//! replays a journal without the closed rows, and must get the same state.
 
 use std::collections::VecDeque;
 
@@ -79,7 +79,7 @@ impl Batch {
     }
 }
 
-/// The jobs with these names end so, and all others pass.
+/// Returns a function that gives the named jobs the listed outcomes, and lets all other jobs pass.
 fn ending<const N: usize>(ends: [(&'static str, Outcome); N]) -> impl Fn(&Job) -> Outcome {
     move |job| ends.iter().find(|(name, _)| job.step.as_str() == *name).map_or(Outcome::Passed, |(_, end)| end.clone())
 }
@@ -247,7 +247,7 @@ fn p25_only_edited_rows_run_again() {
     let mut batch = Batch::new();
     let run = batch.submit(file);
     assert_eq!(batch.finish(run, ending([("s#2.2", FAILED)])).len(), 8);
-    // The first and the last change places.
+    // The first row and the last row swap places.
     batch.core.rows.edited = [(1, r#"{"n":4}"#.into()), (3, r#"{"n":33}"#.into()), (4, r#"{"n":1}"#.into())].into();
     let run = batch.submit(file);
     let mut ran = batch.finish(run, |_| Outcome::Passed);

@@ -15,7 +15,7 @@ const ORPHAN_SECS: u32 = 600;
 
 const HOST: Capacity = Capacity { memory_bytes: Some(3 << 30), millicpus: Some(8000), gpus: 0 };
 
-/// It counts for a GiB, a quarter of its limit.
+/// A sandbox that reserves 1 GiB, a quarter of its memory limit.
 fn sandbox(files: Option<KeptFiles>) -> Vec<PlannedStep> {
     let mut step = step("s");
     step.spec.timeout_ms = 1_000_000_000;
@@ -24,7 +24,7 @@ fn sandbox(files: Option<KeptFiles>) -> Vec<PlannedStep> {
     vec![step]
 }
 
-/// With a worker `a` that has one slot.
+/// A core with a worker `a` that has one slot.
 fn fleet() -> TestCore {
     let mut core = TestCore::new();
     let capabilities = Capabilities::of_worker(HOST);

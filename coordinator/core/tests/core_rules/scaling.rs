@@ -1,5 +1,5 @@
-//! An input costs what it changes, even in a run of ten thousand steps. If each looked at the whole run, these tests
-//! would take minutes.
+//! The cost of an input depends only on what it changes, even in a run of ten thousand steps. If the core scanned the
+//! whole run for each input, these tests would take minutes.
 
 use longshore_core::journal::RunOutcome;
 use longshore_protocol::Outcome;

@@ -21,7 +21,7 @@ fn image_missing() -> Outcome {
     Outcome::infra(InfraStage::Prepare, InfraCause::ImageMissing)
 }
 
-/// A run whose step `s` missed its image on one host, which `home` then resolved.
+/// A run whose step `s` could not get its image on the host `lacks`. The host `home` has since resolved the image.
 fn run_with_scarce_image(core: &mut TestCore, lacks: &'static str, home: &'static str) -> (RunId, Decision) {
     let (run, _) = core.submit(vec![step("s")]);
     core.run(lacks, &claim(run, "s", 1), image_missing());

@@ -50,7 +50,7 @@ fn nothing_is_dispatched_while_no_worker_is_alive() {
 fn a_worker_that_takes_no_steps_gets_no_jobs() {
     let mut core = TestCore::new();
     core.join("a", "e", 2);
-    // It drains, or its disk is full.
+    // The worker reports no free slot, as it does when it is draining or its disk is full.
     let closed = Heartbeat { slots_free: 0, ..core.new_heartbeat("a", Vec::new()) };
     core.input(&Input::Heartbeat(closed));
     assert!(core.submit(steps(1)).1.jobs().is_empty());

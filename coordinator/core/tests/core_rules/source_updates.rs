@@ -1,4 +1,4 @@
-//! A cached snapshot that was made with other sources is updated, or it is a miss (P36).
+//! If a cached snapshot was made from different source files, it is either updated or treated as a cache miss (P36).
 
 use longshore_core::Decision;
 use longshore_core::journal::Input;

@@ -28,7 +28,7 @@ fn cancelling_a_step_skips_those_that_wait_for_it_and_nothing_else() {
     let gone = claim(run, "gone", 1);
     core.accept("a", &gone);
     let requested = cancel_steps(&mut core, run, &["gone"]);
-    // P11: a worker owns it, so it ends when that worker reports so.
+    // P11: a worker owns the step, so the step ends only when that worker reports its end.
     assert_eq!(requested.entry_types(), ["step_cancel_asked"]);
     assert_eq!(requested.commands(), [cancel("a", &gone, CancelledBy::User)]);
     assert!(core.view(run, "gone").cancelling);
@@ -105,7 +105,7 @@ fn a_cancelled_step_is_not_retried_and_stays_passed_if_it_passed() {
     }
     cancel_steps(&mut core, run, &["fails", "passes", "breaks"]);
     core.finish("a", &claim(run, "fails", 1), Outcome::Failed { exit: 3 });
-    // Promise 2: it passed before the request to cancel it arrived.
+    // Promise 2: the step passed before the cancel request reached the worker.
     core.finish("a", &claim(run, "passes", 1), Outcome::Passed);
     core.finish("a", &claim(run, "breaks", 1), engine_failure());
     assert_eq!((core.outcome(run, "fails"), core.outcome(run, "breaks")), (Some(BY_USER), Some(BY_USER)));

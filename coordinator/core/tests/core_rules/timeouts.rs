@@ -17,7 +17,7 @@ fn submit_with_timeout(core: &mut TestCore, steps: Vec<PlannedStep>) -> RunId {
     run
 }
 
-/// With a `queue_timeout` of a minute.
+/// Gives the step a `queue_timeout` of a minute.
 fn with_queue_timeout(step: PlannedStep) -> PlannedStep {
     PlannedStep { queue_timeout_ms: Some(60_000), ..step }
 }

@@ -1,4 +1,4 @@
-//! Snapshots and images move to other hosts (P23, P24), and go when a host needs room (P27).
+//! Snapshots and images move to other hosts (P23, P24), and are deleted when a host needs disk space (P27).
 
 use longshore_core::Decision;
 use longshore_core::journal::{Input, RunOutcome};
@@ -11,7 +11,7 @@ use crate::harness::{
     NOTHING, ReadDecision, TestCore, cached, child, claim, image, orders, own_queue, pool_queue, step, to,
 };
 
-/// `a` has run a step with so many children and bytes.
+/// Runs a step on host `a` that has the given number of children and a snapshot of `bytes` bytes.
 fn fork(core: &mut TestCore, children: usize, bytes: u64) -> (RunId, SnapshotId, Decision) {
     let children = (0..children).map(|n| child(&format!("c{n}"), "s"));
     let (run, submitted) = core.submit([step("s")].into_iter().chain(children).collect());

@@ -23,13 +23,13 @@ fn with_job_in_pool_queue() -> TestCore {
     core
 }
 
-/// Seconds in which worker `a` reports that all its slots are free. Returns the types of the entries.
+/// Lets `count` seconds pass in which worker `a` reports that all its slots are free. Returns the types of the entries.
 fn free_ticks(core: &mut TestCore, count: u32) -> Vec<&'static str> {
     let heartbeat = core.new_heartbeat("a", Vec::new());
     ticks_with(core, count, &heartbeat)
 }
 
-/// The same while it reports that no slot is free.
+/// Like `free_ticks`, but the worker reports that no slot is free.
 fn busy_ticks(core: &mut TestCore, count: u32) -> Vec<&'static str> {
     let heartbeat = Heartbeat { slots_free: 0, ..core.new_heartbeat("a", Vec::new()) };
     ticks_with(core, count, &heartbeat)

@@ -1,4 +1,4 @@
-//! What an unclaimed step waits for, as people are shown it.
+//! The reason that users are shown when no worker has claimed a step yet.
 
 use longshore_core::view::WaitsFor;
 use longshore_pipeline::PlannedStep;

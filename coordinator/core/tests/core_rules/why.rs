@@ -12,7 +12,7 @@ use crate::harness::{
     with_retries,
 };
 
-/// The answer of a coordinator that leads.
+/// The response of the leading coordinator to `longshore why`.
 fn explain(core: &TestCore, run: RunId, step: &str) -> Why {
     let present = core.present(run, ExecutionId::of_step(run, &step.into()), core.now);
     let entries: Vec<(Millis, Entry)> = core.journal.iter().map(|(entry, at)| (*at, entry.clone())).collect();

@@ -9,7 +9,7 @@ mod measure;
 
 use crate::measure::{Measured, measure};
 
-/// For one open step, without its journal entries. Includes what the allocator keeps for itself.
+/// The most memory that one open step may use, not counting its journal entries. Includes the allocator's overhead.
 const BYTES_MAX: f64 = 1024.0;
 
 /// How many times as long an event may take with five times as many steps. The goal is 1.2 on a quiet machine, but

@@ -1,4 +1,4 @@
-//! Measures the core with many open steps: memory, processor time, and how fairly the slots are shared. The workers are
+//! Measures the core with many open steps: memory, CPU time, and how fairly the slots are shared. The workers are
 //! simulated, the core is the real one, and every tenant has steps waiting. `make bench` includes this file.
 
 #![allow(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "in a test a panic is the message")]
@@ -20,19 +20,19 @@ use longshore_protocol::job::{Command, Job, StepSpec};
 use self::simulated_fleet::{SimulatedFleet, jain_index};
 use self::steps::step;
 
-/// Tenants with large runs.
+/// The number of tenants that have large runs.
 const TENANTS: usize = 100;
 
-/// Small runs that are submitted meanwhile, each by a tenant of its own.
+/// The number of small runs that are submitted during the measurement, each by a different tenant.
 const VISITORS: usize = 200;
 
-/// Steps of a small run.
+/// The number of steps in each small run.
 const VISITORS_STEPS: usize = 3;
 
 pub(crate) struct Measured {
-    /// Resident memory.
+    /// Resident memory per step.
     pub(crate) bytes_of_a_step: f64,
-    /// Processor time in the core, without that of the simulated workers.
+    /// CPU time per event in the core, not counting the simulated workers.
     pub(crate) micros_of_an_event: f64,
     /// How fair the shares of the tenants are: see [`jain_index`].
     pub(crate) jain: f64,
@@ -40,8 +40,8 @@ pub(crate) struct Measured {
     pub(crate) delay: [f64; 2],
 }
 
-/// Measures this many steps on this many workers. Few steps take too little time for a good measurement: several rounds
-/// time their events.
+/// Measures `steps` steps on `workers` workers. A small run is too short to time accurately, so events are timed over
+/// `rounds` rounds.
 pub(crate) fn measure(workers: usize, steps: usize, rounds: usize) -> Measured {
     let mut first = None;
     let mut secs = 0.0;
@@ -58,7 +58,7 @@ pub(crate) fn measure(workers: usize, steps: usize, rounds: usize) -> Measured {
 
 struct Round {
     bytes_of_a_step: f64,
-    /// Processor time in the core.
+    /// CPU time spent in the core.
     secs: f64,
     events: f64,
     jain: f64,
@@ -78,7 +78,7 @@ impl Round {
         let inputs = fleet.inputs;
         let in_core = fleet.time_in_core;
         let visits = run_half(&mut fleet, steps);
-        // Of the processor time, the core has the same share as of the time on the clock.
+        // Assume that the core's share of the CPU time equals its share of the wall-clock time.
         let share = fleet.time_in_core.saturating_sub(in_core).as_secs_f64() / clock.elapsed().as_secs_f64();
         Self {
             bytes_of_a_step,
@@ -126,7 +126,7 @@ fn delay(fleet: &SimulatedFleet, visits: &[(RunId, Millis)]) -> [f64; 2] {
     for step in &fleet.started {
         first_start.entry(step.run).or_insert(step.at);
     }
-    // A run that still waits has waited until now.
+    // For a run that is still waiting, count the time until now.
     let waited = |(run, at): &(RunId, Millis)| first_start.get(run).unwrap_or(&fleet.now).saturating_sub(*at);
     let mut waited: Vec<Millis> = visits.iter().map(waited).collect();
     waited.sort_unstable();
@@ -151,7 +151,7 @@ fn case(n: usize) -> PlannedStep {
     }
 }
 
-/// One to ten seconds, ms.
+/// The job's duration in milliseconds: between one and ten seconds.
 fn duration(job: &Job) -> Millis {
     1_000 + u64::try_from(job.execution.0.as_u128() % 9_000).unwrap()
 }
@@ -162,7 +162,7 @@ fn resident_bytes() -> f64 {
     resident.trim().trim_end_matches(" kB").trim().parse::<f64>().unwrap() * 1024.0
 }
 
-/// The processor time of this process, so that other processes do not count. The kernel counts it in ticks of 10 ms.
+/// The CPU time of this process, so that other processes do not count. The kernel counts it in ticks of 10 ms.
 fn processor_secs() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     // The second field is the program's name in parentheses. User and system time are the 14th and 15th.

@@ -1,4 +1,5 @@
-//! The keys of a CI job: what they resolve to, and how what was deferred is evaluated.
+//! Tests the pipeline keys for CI jobs: what they resolve to, and how expressions that are deferred to run time are
+//! evaluated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ fn needs(step: &PlannedStep) -> Vec<&str> {
     step.needs.iter().map(longshore_protocol::StepName::as_str).collect()
 }
 
-/// Evaluates a step as if all that it names had passed with these values.
+/// Evaluates a step as if all the steps that it refers to had passed with these values.
 fn evaluate<T>(step: &PlannedStep, values: &[(&str, &str)], ask: impl FnOnce(Scope<'_>) -> T) -> T {
     let values: BTreeMap<_, _> = values.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     ask(Scope::new(step.deferred.as_ref().unwrap(), |_| StepResult { outcome: "passed", values: Some(&values) }))

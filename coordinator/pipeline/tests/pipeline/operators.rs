@@ -1,4 +1,5 @@
-//! Values are texts: each operator gives what a reader expects, or the file is refused with its line.
+//! Values in expressions are strings. Each operator must either give the result that a reader expects, or reject the
+//! file and name the line.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ const VALUES: [(&str, &str); 12] = [
     ("dirs", r#"["api-docs", "web"]"#),
 ];
 
-/// Where a value can come from. `V.` in an expression stands for each.
+/// The prefixes from which a value can come. The tests replace `V.` in an expression with each prefix in turn.
 const SOURCES: [&str; 2] = ["steps.a.", "parameters."];
 
 fn planned(keys: &str) -> Result<Pipeline, String> {

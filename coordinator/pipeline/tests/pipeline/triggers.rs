@@ -1,4 +1,5 @@
-//! `on`: which events a file wants, when its schedules are due, and what may not become code.
+//! The `on` key: which events trigger a pipeline, when its schedules are due, and which values may not be inserted into
+//! code.
 
 use longshore_pipeline::{Event, EventName, Schedule, Submission, parse_for, triggers_of};
 
@@ -46,11 +47,11 @@ fn paths_choose_runs() {
     assert!(wants(on, &push("heads/main", None)) && wants(on, &push("tags/v1", Some(&[]))));
 }
 
-/// The times in UTC at which it is due on the day that begins then.
+/// The UTC times at which the schedule `cron` is due during the day that starts at `day`.
 fn due(cron: &str, day: &str) -> Vec<String> {
     let schedule = Schedule { cron: cron.to_owned(), timezone: "Europe/Berlin".to_owned() };
     let start = u64::try_from(format!("{day}T00:00Z").parse::<jiff::Timestamp>().unwrap().as_millisecond()).unwrap();
-    // A coordinator looks a moment late.
+    // A real coordinator checks the schedule slightly after it is due.
     let times = std::iter::successors(schedule.next_after(start - 1), |last| schedule.next_after(last + 1_500));
     let minutes = times.map(|ms| (ms - start) / 60_000).take_while(|minute| *minute < 24 * 60);
     minutes.map(|minute| format!("{:02}:{:02}", minute / 60, minute % 60)).collect()

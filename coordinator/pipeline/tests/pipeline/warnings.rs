@@ -1,8 +1,8 @@
-//! What is allowed, and still gets a warning.
+//! Pipelines that are valid but get a warning.
 
 use longshore_pipeline::{self as pipeline, Submission};
 
-/// For the steps `a` and `b` with these keys.
+/// The warnings for a pipeline that has the steps `a` and `b` with these keys.
 fn warnings(a: &str, b: &str) -> Vec<String> {
     let text = format!("name: p\ndefaults: {{image: i}}\nsteps:\n- {{name: a, run: x, {a}}}\n- {{name: b, {b}}}");
     pipeline::parse_for(&Submission::default(), "p.yaml", &text).unwrap().warnings

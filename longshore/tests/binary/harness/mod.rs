@@ -53,7 +53,7 @@ impl Sandbox {
         path
     }
 
-    /// The binary without a Docker Engine, a fleet or the developer's own settings.
+    /// A command that runs the binary without a Docker Engine, a fleet or the developer's own settings.
     pub fn longshore(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_longshore"));
         for (name, _) in std::env::vars() {
@@ -67,7 +67,7 @@ impl Sandbox {
         command
     }
 
-    /// The binary with the first Engine of the tests.
+    /// A command that runs the binary against the first test Docker Engine.
     pub fn with_docker(&self, args: &[&str]) -> Command {
         let mut command = self.longshore(args);
         command.env("DOCKER_HOST", services::env("LONGSHORE_TEST_DOCKER_1"));
@@ -203,7 +203,7 @@ impl Process {
         kill_process(pid, signal).unwrap();
     }
 
-    /// Waits for its end. Returns the exit status, all of stdout and all of stderr.
+    /// Waits for the process to exit. Returns the exit status, all of stdout and all of stderr.
     pub fn end(mut self) -> (ExitStatus, String, String) {
         self.lines.read_to_string(&mut self.printed).unwrap();
         let mut errors = String::new();

@@ -1,4 +1,4 @@
-//! Reads what the core decided, in forms that tests compare.
+//! Helpers that turn the core's decisions into values that are easy to compare in tests.
 
 use longshore_core::Decision;
 use longshore_core::journal::{Effect, Entry, JobQueue};
@@ -8,7 +8,7 @@ use longshore_protocol::job::Job;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{ExecutionId, Outcome};
 
-/// No journal entry, or no step: to compare with a list of names.
+/// An empty list, for comparing with a list of journal entry types or step names.
 pub(crate) const NOTHING: [&str; 0] = [];
 
 pub(crate) trait ReadDecision {
@@ -97,7 +97,7 @@ pub(crate) fn cancel(worker: &str, claim: &AttemptId, by: CancelledBy) -> (Strin
     to(worker, Control::Cancel { claim: claim.clone(), by, at_once: false })
 }
 
-/// A cancel after which nothing is collected.
+/// The command that cancels an attempt without collecting its outputs.
 pub(crate) fn cancel_at_once(worker: &str, claim: &AttemptId) -> (String, Control) {
     to(worker, Control::Cancel { claim: claim.clone(), by: CancelledBy::User, at_once: true })
 }

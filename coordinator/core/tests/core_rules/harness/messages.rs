@@ -8,10 +8,10 @@ use longshore_protocol::job::Base;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, EngineId, ExecutionId, InfraStage, Outcome, PoolName, RunId, SnapshotId, WorkerId};
 
-/// The user's fault.
+/// A failure that is the user's fault.
 pub(crate) const FAILED: Outcome = Outcome::Failed { exit: 1 };
 
-/// The fleet's fault.
+/// A failure that is the infrastructure's fault.
 pub(crate) fn engine_failure() -> Outcome {
     Outcome::infra(InfraStage::Exec, "the Engine went away")
 }

@@ -1,4 +1,4 @@
-//! Pipelines as people write them, and attempts that hand out files and values.
+//! Helpers that submit pipelines as YAML, and that run attempts which produce output files and values.
 
 use longshore_core::Decision;
 use longshore_pipeline::parse;
@@ -68,7 +68,7 @@ impl TestCore {
         self.event("a", Event::Finished(Finished { claim: claim_of(job), result }))
     }
 
-    /// The same without files and values.
+    /// Like `hand_out`, but the job produces no output files or values.
     pub(crate) fn end(&mut self, job: &Job, outcome: Outcome) -> Decision {
         self.hand_out(job, outcome, Outputs::default())
     }

@@ -9,9 +9,9 @@ use longshore_protocol::{BlobHash, ExecutionId, RunId, StepName};
 
 #[derive(Default)]
 pub(crate) struct RowStore {
-    /// Rows of a range are `{"n": number}`, except for these.
+    /// The content of rows that a test has edited, by row number. All other rows of a range are `{"n": number}`.
     pub(crate) edited: BTreeMap<u64, String>,
-    /// Replaces the next answer.
+    /// If set, the core's next request for rows gets this response instead of the real one.
     pub(crate) fault: Option<RowsAnswer>,
     pub(crate) results: BTreeMap<(RunId, StepName, RowId), RowView>,
     counts: BTreeMap<BlobHash, u64>,

@@ -19,7 +19,7 @@ pub(crate) fn location() -> Location {
     Location::Blobs { manifest: BlobHash::of(b"manifest"), parts: vec![BlobHash::of(b"layer")] }
 }
 
-/// The orders about images and snapshots, as `a: push`.
+/// The decision's commands about images and snapshots, formatted like `a: push`.
 pub(crate) fn orders(decision: &Decision) -> Vec<String> {
     let word = |control: &Control| match control {
         Control::Push(push) => Some(if push.whole { "push whole" } else { "push" }),
@@ -32,7 +32,7 @@ pub(crate) fn orders(decision: &Decision) -> Vec<String> {
 }
 
 impl TestCore {
-    /// A core with the hosts `a` and `b`, each with so many slots.
+    /// A core with the hosts `a` and `b`, each with the given number of slots.
     pub(crate) fn with_two_hosts(slots: u32) -> Self {
         let mut core = Self::new();
         core.join_host("a", slots, "default");
@@ -55,14 +55,14 @@ impl TestCore {
         self.event(worker, Event::Resolved { run, reference, image, digest: None, id: None, rate_limited: false })
     }
 
-    /// Submits a run a moment later, and `a` resolves its image. Returns what that led to.
+    /// Submits a run a moment later, and lets worker `a` resolve its image. Returns the run and the core's decision.
     pub(crate) fn submit_resolved(&mut self, steps: Vec<PlannedStep>) -> (RunId, Decision) {
         self.now += 1;
         let (run, _) = self.submit(steps);
         (run, self.resolve("a", run, Some(image())))
     }
 
-    /// Runs a job, and commits a layer of so many bytes if it passed and the job asks for files.
+    /// Runs a job, and commits a layer of the given size if it passed and the job asks for files.
     pub(crate) fn run_job(&mut self, worker: &'static str, job: &Job, outcome: Outcome, bytes: u64) -> Decision {
         let claim = AttemptId { run: job.run, execution: job.execution, attempt: job.attempt };
         let snapshot = match &job.handover {

@@ -28,7 +28,7 @@ pub(crate) struct SimulatedFleet {
     pub(crate) queued_max: usize,
     /// The number of inputs to the core.
     pub(crate) inputs: u64,
-    /// The time that the core took for them.
+    /// The time that the core spent handling its inputs.
     pub(crate) time_in_core: Duration,
     queues: BTreeMap<JobQueue, VecDeque<QueuedJob>>,
     /// The number of jobs in all queues.
@@ -40,7 +40,7 @@ pub(crate) struct SimulatedFleet {
     indices: BTreeMap<WorkerId, usize>,
     /// Workers with a free slot.
     free: BTreeSet<usize>,
-    /// Running attempts by their end. The number tells apart those that end at the same moment.
+    /// The running attempts, ordered by end time. The `usize` distinguishes attempts that end at the same moment.
     running: BTreeMap<(Millis, usize), Running>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Started {
     pub(crate) tenant: String,
     pub(crate) run: RunId,
     pub(crate) step: String,
-    /// Whether it continues with a step's files.
+    /// Whether the attempt starts from the files of a parent step.
     pub(crate) is_child: bool,
 }
 
@@ -68,7 +68,7 @@ struct QueuedJob {
 struct Running {
     worker: usize,
     claim: AttemptId,
-    /// Whether its container is parked at its end.
+    /// Whether the job's container is kept for a child step when the job ends.
     parks: bool,
 }
 
@@ -76,7 +76,7 @@ struct Worker {
     id: WorkerId,
     slots: usize,
     busy: usize,
-    /// The number of its last event.
+    /// The sequence number of the worker's last event.
     number: u64,
 }
 
@@ -115,7 +115,7 @@ impl SimulatedFleet {
         self.free.insert(index);
         self.workers.push(Worker { id, slots, busy: 0, number: 0 });
         let hello = Hello {
-            // As long as a real one, for the core's memory is measured.
+            // The id is as long as a real Docker Engine id, because tests measure the core's memory use.
             engine: EngineId::from(format!("f0c5b3d2-7a41-4e0c-9d55-{index:012}")),
             pool: PoolName::default(),
             slots: u32::try_from(slots).unwrap(),

@@ -67,7 +67,7 @@ pub(crate) fn keep_going(step: PlannedStep) -> PlannedStep {
     PlannedStep { keep_going: true, ..step }
 }
 
-/// With a `retry` rule that covers every failure and does not wait.
+/// Adds a `retry` rule that retries every failure without a delay.
 pub(crate) fn with_retries(max: u32, step: PlannedStep) -> PlannedStep {
     PlannedStep { retry: Retry::times(max), ..step }
 }
@@ -76,18 +76,18 @@ pub(crate) fn with_cache_key(step: PlannedStep) -> PlannedStep {
     PlannedStep { cache_key: Some("k".to_owned()), ..step }
 }
 
-/// In concurrency group `g`, of which at most `max` steps run at a time.
+/// Puts the step in concurrency group `g`, of which at most `max` steps run at a time.
 pub(crate) fn grouped(max: u32, step: PlannedStep) -> PlannedStep {
     PlannedStep { concurrency: Some(Concurrency { group: "g".to_owned(), max }), ..step }
 }
 
-/// Its image begins with another built one, so it needs a worker of 0.3.0.
+/// Gives the step an image that is built on top of another built image, which needs a worker of version 0.3.0.
 pub(crate) fn on_chained_build(mut step: PlannedStep) -> PlannedStep {
     step.spec.features.build = Some(Box::new(Build { from: vec![Build::default()], ..Build::default() }));
     step
 }
 
-/// With `cache: true`.
+/// Sets `cache: true` on the step.
 pub(crate) fn cached(step: PlannedStep) -> PlannedStep {
     PlannedStep { cache: Some(CacheRule::default()), ..step }
 }

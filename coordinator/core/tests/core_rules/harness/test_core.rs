@@ -19,8 +19,8 @@ pub(crate) const EPOCH: Epoch = Epoch(7);
 
 /// A core that leads. After every input it replays the journal and compares the states.
 ///
-/// A method that sends the core a message returns what the core decided. `workers.rs` has those of the workers. Tests
-/// read what the core shows from it directly: it derefs to [`Core`].
+/// Each method that sends the core a message returns the core's decision. The methods for workers' messages are in
+/// `workers.rs`. This type derefs to [`Core`], so tests can query the core directly.
 pub(crate) struct TestCore {
     core: Core,
     pub(crate) now: Millis,
@@ -70,7 +70,7 @@ impl TestCore {
         core
     }
 
-    /// Answers lookups of cache records and reads rows too, as the driver does.
+    /// Sends the core an input. Like the real driver, also answers the core's requests for cache records and rows.
     pub(crate) fn input(&mut self, input: &Input) -> Decision {
         let mut decision = self.core.apply(input, self.now);
         self.journal.extend(decision.entries.iter().map(|entry| (entry.clone(), self.now)));
@@ -125,7 +125,7 @@ impl TestCore {
         self.input(&Input::Lead { epoch: EPOCH })
     }
 
-    /// Lets so many seconds pass. Returns the entries and effects of all of them.
+    /// Advances the clock by `count` seconds. Returns the journal entries and effects of all those ticks.
     pub(crate) fn ticks(&mut self, count: u32) -> Decision {
         let mut all = Decision::default();
         for _ in 0..count {
@@ -163,7 +163,8 @@ impl TestCore {
         self.input(&Input::Cancel { run, by: CancelledBy::User })
     }
 
-    /// Retries the steps of a settled run that ended like this; if `only` is empty, all that did not pass.
+    /// Retries the steps of a settled run whose outcome is in `only`. If `only` is empty, retries all steps that did
+    /// not pass.
     pub(crate) fn retry(&mut self, run: RunId, only: &[NotPassed]) -> Decision {
         self.input(&Input::Retry { run, only: only.to_vec(), named: Vec::new() })
     }
@@ -189,7 +190,7 @@ impl TestCore {
         self.view(run, step).outcome
     }
 
-    /// As people read it; empty while the step is not settled.
+    /// The step's outcome as it is displayed to users. Empty until the step has settled.
     pub(crate) fn outcome_text(&self, run: RunId, step: &str) -> String {
         self.outcome(run, step).map(|outcome| outcome.to_string()).unwrap_or_default()
     }

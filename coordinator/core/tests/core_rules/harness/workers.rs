@@ -23,7 +23,7 @@ pub(super) struct Sender {
     engine: &'static str,
     slots: u32,
     incarnation: Incarnation,
-    /// The number of its last event.
+    /// The sequence number of the worker's last event.
     number: u64,
     snapshots: Vec<SnapshotId>,
     parked: Vec<AttemptId>,
@@ -35,7 +35,7 @@ impl Sender {
     }
 }
 
-/// Starts of workers.
+/// Methods that start and restart workers.
 impl TestCore {
     pub(crate) fn join(&mut self, worker: &'static str, engine: &'static str, slots: u32) -> Decision {
         self.senders.insert(worker, Sender::new(engine, slots, FIRST_START));
@@ -56,7 +56,7 @@ impl TestCore {
         self.event(worker, Event::Hello(Hello { capabilities, ..hello(worker, slots, Vec::new()) }))
     }
 
-    /// The same with a capacity.
+    /// Like `join_newest`, but the worker also reports a capacity.
     pub(crate) fn join_sized(&mut self, worker: &'static str, slots: u32, capacity: Capacity) -> Decision {
         self.senders.insert(worker, Sender::new(worker, slots, FIRST_START));
         let capabilities = Capabilities::of_worker(capacity);
@@ -99,7 +99,7 @@ impl TestCore {
     }
 }
 
-/// Single messages.
+/// Methods that deal with one worker message at a time.
 impl TestCore {
     pub(crate) fn event(&mut self, worker: &'static str, event: Event) -> Decision {
         let sender = self.senders.get_mut(worker).unwrap();
@@ -172,24 +172,25 @@ impl TestCore {
         self.event(worker, Event::Accepted(claim.clone()))
     }
 
-    /// Its command starts in this container.
+    /// The attempt's command starts in this container.
     pub(crate) fn start_in(&mut self, worker: &'static str, claim: &AttemptId, container: &str) -> Decision {
         let claim = claim.clone();
         let container = container.to_owned();
         self.event(worker, Event::Started(Started { claim, prepare_ms: 1, queue_to_start_ms: 1, container }))
     }
 
-    /// It ends, and its files are not kept.
+    /// The attempt ends, and its files are not kept.
     pub(crate) fn finish(&mut self, worker: &'static str, claim: &AttemptId, outcome: Outcome) -> Decision {
         self.event(worker, Event::Finished(finished(claim, outcome)))
     }
 
-    /// It passes, and its container is parked.
+    /// The attempt passes, and its container is parked (kept for a child step).
     pub(crate) fn finish_parked(&mut self, worker: &'static str, claim: &AttemptId) -> Decision {
         self.pass(worker, claim, None, true)
     }
 
-    /// It passes, its container is parked, and its files are committed too.
+    /// The attempt passes. Its container is parked (kept for a child step), and its files are also committed to a
+    /// snapshot.
     pub(crate) fn finish_parked_and_committed(&mut self, worker: &'static str, claim: &AttemptId) -> Decision {
         self.pass(worker, claim, Some(snapshot(claim)), true)
     }
@@ -206,15 +207,15 @@ impl TestCore {
     }
 }
 
-/// Whole attempts. Each method returns what the end of the attempt led to.
+/// Methods that run an attempt from start to finish. Each returns what the core decided when the attempt ended.
 impl TestCore {
-    /// Claimed, and ended like this.
+    /// The worker claims the attempt and ends it with `outcome`.
     pub(crate) fn run(&mut self, worker: &'static str, claim: &AttemptId, outcome: Outcome) -> Decision {
         self.accept(worker, claim);
         self.finish(worker, claim, outcome)
     }
 
-    /// The same in a container that the core knows by name.
+    /// Like `run`, but the worker also tells the core the name of the container.
     pub(crate) fn run_in(
         &mut self,
         worker: &'static str,
@@ -227,27 +228,27 @@ impl TestCore {
         self.finish(worker, claim, outcome)
     }
 
-    /// Passed, with its files committed.
+    /// Runs an attempt that passes and commits its files to a snapshot.
     pub(crate) fn commit(&mut self, worker: &'static str, claim: &AttemptId) -> Decision {
         self.accept(worker, claim);
         self.pass(worker, claim, Some(snapshot(claim)), false)
     }
 
-    /// Passed in this container, which is parked.
+    /// Runs an attempt that passes in this container. The container is then kept for a child step.
     pub(crate) fn park(&mut self, worker: &'static str, claim: &AttemptId, container: &str) -> Decision {
         self.accept(worker, claim);
         self.start_in(worker, claim, container);
         self.finish_parked(worker, claim)
     }
 
-    /// Passed in this container, which is parked and committed.
+    /// Like `park`, but the attempt's files are also committed to a snapshot.
     pub(crate) fn park_and_commit(&mut self, worker: &'static str, claim: &AttemptId, container: &str) -> Decision {
         self.accept(worker, claim);
         self.start_in(worker, claim, container);
         self.finish_parked_and_committed(worker, claim)
     }
 
-    /// Failed, because the worker did not find the parent's files.
+    /// Runs an attempt that fails because the worker did not find the parent's files.
     pub(crate) fn files_not_found(&mut self, worker: &'static str, claim: &AttemptId) -> Decision {
         self.run(worker, claim, Outcome::infra(InfraStage::Prepare, InfraCause::SnapshotLost))
     }
