@@ -133,8 +133,8 @@ impl Diagnostics {
         }
     }
 
-    /// Marks the end of the schema check. If that check found errors, any error about something missing is dropped, now
-    /// and later, because it may be a mere consequence of those errors.
+    /// Marks the end of the schema check. An error about something missing may be a mere consequence of another error.
+    /// So if the check found an error of any other kind, all errors about something missing are dropped, now and later.
     pub(super) fn end_of_shape(&mut self) {
         self.incomplete = self.found.iter().any(|diagnostic| !diagnostic.may_follow);
         if self.incomplete {

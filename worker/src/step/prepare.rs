@@ -200,8 +200,8 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
     Ok(())
 }
 
-/// Handles an image or snapshot that is missing or damaged. If Longshore created the image, whatever is left of it is
-/// removed, so that it will be fetched or rebuilt.
+/// Handles an image or snapshot that is missing or damaged. If the image is stored under one of Longshore's own names,
+/// whatever is left of it is removed, so that it will be fetched or rebuilt.
 async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: String, error: EngineError) -> End {
     context.host_disk.image_lost.send_replace(());
     let image = SnapshotId(image);

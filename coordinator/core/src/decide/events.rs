@@ -310,8 +310,8 @@ impl Core {
         self.close_complete_log(key, now, out);
     }
 
-    /// Acknowledges again (with `settled`) a result that is already in the journal. This waits until the log is closed
-    /// too, because the worker then deletes its record of the attempt.
+    /// Acknowledges again (with `settled`) a result that is already in the journal. Does nothing while the log is still
+    /// open, because `settled` makes the worker delete its record of the attempt.
     fn repeat_settled(&self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         if self.state.attempt(key).log.is_some() {
             Self::reply(sender, Control::Settled { claim: self.state.attempt_id(key) }, out);

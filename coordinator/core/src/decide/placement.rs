@@ -276,8 +276,9 @@ impl Core {
         Some(owner.unwrap_or(freest))
     }
 
-    /// Decides what to do when no live worker of the pool can get the parent's files. If a live worker could rebuild
-    /// the files, they are declared lost. Otherwise the step waits, because an offline worker may return with them.
+    /// Decides what to do when no live worker of the pool can get the parent's files. If both this pool and the
+    /// parent's pool have a live worker, the files are declared lost. Otherwise the step waits, because an offline
+    /// worker may return with them.
     fn out_of_reach(&self, run: &Run, parent: usize, pool: &PoolName, start: Option<&StartSnapshot>) -> Placement {
         let engines_of = |pool: &PoolName| -> BTreeSet<&EngineId> {
             let workers = self.state.workers.values();

@@ -114,8 +114,8 @@ impl Queues {
                 queue.suspect(number, tick);
             }
         } else if messages as usize >= queue.jobs.len() {
-            // Stop suspecting that jobs are lost, because the queue is long enough to hold all of them. They may have
-            // been requeued or published late.
+            // Stop suspecting that jobs are lost, because the queue has at least as many messages as there are waiting
+            // jobs. The jobs may have been requeued or published late.
             queue.suspects.clear();
             for job in queue.jobs.values_mut() {
                 job.suspect = None;

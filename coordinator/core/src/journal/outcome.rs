@@ -63,7 +63,7 @@ pub enum NotPassed {
 
 impl NotPassed {
     /// Converts the outcomes that a user wants retried (`only`) to the matching verdicts of data set rows. An empty
-    /// list selects every category.
+    /// list selects `Failed`, `Infra`, `Unscored` and `Cancelled`.
     pub(crate) fn verdicts(only: &[Self]) -> Vec<Verdict> {
         let all = [
             (Self::Failed, Verdict::Failed),

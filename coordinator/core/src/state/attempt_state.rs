@@ -82,7 +82,8 @@ impl AttemptState {
         self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageMissing))
     }
 
-    /// Whether the attempt ended because an image on its host did not match what the run had resolved that name to.
+    /// Whether the attempt ended because its host could not get a pinned service image or build base image, or had an
+    /// image that the run had failed to resolve.
     pub(crate) fn had_differing_image(&self) -> bool {
         self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageDiffers))
     }

@@ -42,7 +42,7 @@ impl Run {
             && self.rows.set_of(step).is_some_and(|set| set.retries_failures)
     }
 
-    /// Whether this step, or an earlier step for the same data set row, was retried after a failure. Retries after
+    /// Whether this step, or one of its ancestors in the same data set row, was retried after a failure. Retries after
     /// infrastructure failures do not count.
     pub(crate) fn was_tried_again(&self, step: usize) -> bool {
         let lineage = std::iter::successors(Some(self.original(step)), |step| self.parent(*step));

@@ -198,7 +198,8 @@ impl Core {
         (keeper.is_some() || fits_nowhere).then(|| WaitsFor::Room { size, kept_by: keeper.filter(is_own).cloned() })
     }
 
-    /// Explains the wait of a step that is ready but has not been dispatched yet. `None` for any other step.
+    /// Explains the wait of a step that is in line for its concurrency group or for dispatch. `None` for any other
+    /// step.
     fn waits_for_turn(&self, id: RunId, index: usize) -> Option<WaitsFor> {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);

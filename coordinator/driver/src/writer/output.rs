@@ -10,7 +10,7 @@ use super::{Writer, count_fenced};
 
 /// An attempt's output can arrive before the event that says which worker claimed the attempt. The writer remembers up
 /// to this many such attempts, to request their output again at once. The output of any further attempts arrives a few
-/// ticks later, with the worker's regular resend.
+/// ticks later, when the core notices that output is missing and requests it.
 const EARLY_MAX: usize = 1_024;
 
 impl Writer {

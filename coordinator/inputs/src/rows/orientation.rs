@@ -28,8 +28,8 @@ pub(super) fn find(object: &str, for_each: &ForEach) -> Option<Entries> {
     };
     let outer = names(object);
     if !entries.iter().all(|(_, value)| value.starts_with('{')) {
-        // Treat the entry names as row keys only if they all look like ids. Names such as `x1` and `x2` may be the
-        // fields of a single row.
+        // Treat the entry names as row keys if they all look like ids, or if the pipeline uses `samples` or the field
+        // `value`. Names such as `x1` and `x2` may be the fields of a single row.
         let is_keyed = outer.len() > 1 && outer.iter().all(|name| is_id(name));
         let is_expected = for_each.layout.samples || for_each.fields.iter().any(|field| field == VALUE_FIELD);
         return ((is_keyed || (is_expected && outer.len() > 1)) && !has_wanted(object)).then_some(Entries::Rows);

@@ -39,7 +39,7 @@ const ULIMITS: [&str; 15] = [
     "stack",
 ];
 
-/// A container's resource limits. By default, a container is limited only by its host.
+/// A container's resource limits. A limit that is not set gets the host's default.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawResources {

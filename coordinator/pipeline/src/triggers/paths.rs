@@ -128,7 +128,8 @@ fn passed_at<'b>(step: &PlannedStep, mut baselines: impl Iterator<Item = &'b Bas
     passed.then_some(&baseline.commit)
 }
 
-/// The dependencies that must pass for this step to run. The step's other dependencies only have to finish.
+/// The dependencies that cannot be skipped without skipping this step too. The step's other dependencies only have to
+/// finish.
 fn prerequisites(step: &PlannedStep) -> impl Iterator<Item = &StepName> {
     step.waits_for().filter(|name| {
         let is_parent = matches!(&step.parent, Parent::Step(parent) if parent == *name);

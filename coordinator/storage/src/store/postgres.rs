@@ -30,8 +30,9 @@ const BEGIN_READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY";
 /// The error code `lock_not_available`. It means that another process has locked the epoch's row, and so is the leader.
 const LOCKED: &str = "55P03";
 
-/// How long a leader or a standby waits for the database to respond to a write. The timeout covers the 3 s after which
-/// another coordinator can take over (P21), plus ample time to write the largest run, which takes two seconds.
+/// How long a leader or a standby waits for the database to respond to a write, or to one of the writer's own reads.
+/// The timeout covers the 3 s after which another coordinator can take over (P21), plus ample time to write the largest
+/// run, which takes two seconds.
 const WRITE_MAX: Option<Duration> = Some(Duration::from_secs(10));
 
 /// The timeout for a read. Reading the journal of a million steps takes a fraction of this time. A timeout is needed

@@ -76,8 +76,9 @@ impl Builds {
         for base in &context.bases {
             if let Err(error) = self.images.ensure(&dockerfile::on_this_platform(base)).await {
                 let _ = progress.send(error.to_string()).await; // the receiver may be gone
-                // After a power cut, while new images must be verified, a failed pull fails the build. Otherwise
-                // `BuildKit` would pull the damaged base image by itself, and reuse the damaged layers.
+                // After a power cut, while new images must be verified, a failed pull fails the build, unless the
+                // request itself was at fault. Without this check, `BuildKit` would pull the damaged base image by
+                // itself, and reuse the damaged layers.
                 if self.images.verification.is_on() && error.class() != ErrorClass::Request {
                     return Err(error);
                 }
