@@ -1,4 +1,4 @@
-//! Actions whose traces a child could see. Each returns a word for the log.
+//! Actions that leave traces which a child step could see. Each action returns a word to print in the log.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -15,7 +15,7 @@ use crate::sys;
 pub const PORT: u16 = 8080;
 pub const ABSTRACT: &str = "left-by-a-step";
 
-/// `None`: there is no such verb with this number of arguments.
+/// Performs an action. Returns `None` if no such verb takes this number of arguments.
 pub fn run(verb: &str, args: &[&str]) -> Option<io::Result<String>> {
     let done = |result: io::Result<()>| Some(result.map(|()| "done".to_owned()));
     match (verb, args) {
@@ -147,7 +147,8 @@ fn same(one: &Path, other: &Path) -> io::Result<String> {
     Ok(if one.ino() == other.ino() { "one file" } else { "two files" }.to_owned())
 }
 
-/// Leaves directories alone: renaming them is a documented difference, which `rename-dir` shows.
+/// Renames a file, but skips directories. Renaming a directory is a documented special case, which the verb
+/// `rename-dir` tests.
 fn rename(from: &Path, to: &Path) -> io::Result<String> {
     if fs::symlink_metadata(from)?.is_dir() {
         return Ok("left alone: a directory".to_owned());
@@ -188,7 +189,7 @@ fn names(dir: &Path) -> io::Result<()> {
 }
 
 fn sysv(uid: u32) -> io::Result<()> {
-    // A child makes them, so that this process keeps its user.
+    // A child process creates the objects, so that this process does not have to change its user.
     let (mut reader, writer) = io::pipe()?;
     if sys::forked()? == sys::Side::Child {
         let made =
@@ -203,8 +204,8 @@ fn sysv(uid: u32) -> io::Result<()> {
     if word == "done" { Ok(()) } else { Err(io::Error::other(word)) }
 }
 
-/// Leaves a daemon in a session of its own. It ignores TERM and holds a port, an abstract socket and the step's output.
-/// Returns when it holds them.
+/// Starts a daemon in a new session. The daemon ignores SIGTERM, and holds a port, an abstract socket and the step's
+/// output open. Returns once the daemon holds all three.
 fn daemon(mark: &str) -> io::Result<()> {
     let (mut reader, writer) = io::pipe()?;
     if sys::forked()? == sys::Side::Child {

@@ -1,5 +1,5 @@
-//! Prints everything that a step can see of its parent. Two containers with the same contents give the same lines: the
-//! names of container and run are replaced, and today's times are "recent".
+//! Prints everything that a step can see of its parent step. Two containers with the same contents print the same
+//! lines, because the container's and the run's names are replaced, and today's times are printed as "recent".
 
 use std::fs;
 use std::net::TcpListener;
@@ -37,7 +37,7 @@ fn process(host: &str) {
     let mut env: Vec<_> = std::env::vars().collect();
     env.sort();
     for (name, value) in env {
-        // Only the run and the container may differ.
+        // Mask the names of the run and the container, which are the only values that may differ.
         let value = if name == "LONGSHORE_RUN" { "RUN".to_owned() } else { value.replace(host, "HOST") };
         println!("env {name}={value}");
     }
@@ -58,7 +58,7 @@ fn process(host: &str) {
         println!("status {line}");
     }
     for fd in numbers("/proc/self/fd") {
-        // The descriptor by which the directory was read is closed again.
+        // Skip the descriptor that was used to list this directory. It is closed by now.
         let Ok(target) = fs::read_link(format!("/proc/self/fd/{fd}")) else { continue };
         println!("fd {fd} {}", target.to_string_lossy().split(':').next().unwrap_or_default());
     }
@@ -79,7 +79,7 @@ fn leftovers() {
     println!("abstract {}", name.map_or_else(|error| sys::name(&error), |()| "free".to_owned()));
     println!("tcp {}", read("/proc/net/tcp").lines().count().saturating_sub(1));
     let sockets = read("/proc/net/unix");
-    // The supervisor's sockets have no name, or at their other end the name that the worker bound.
+    // Ignore the supervisor's sockets. They are either unnamed or show the name that the worker bound at the other end.
     let named = sockets.lines().skip(1).filter_map(|line| line.split_whitespace().nth(7));
     let named = named.filter(|name| !(name.starts_with("/proc/self/fd/") && name.ends_with("/sock")));
     println!("unix {:?}", named.collect::<Vec<_>>());
@@ -103,7 +103,7 @@ fn limits() {
     }
 }
 
-/// The Engine cannot remove a limit again. An exbibyte of memory, or all processors, count as none.
+/// The Docker Engine cannot remove a limit once it is set, so an exbibyte of memory or all CPUs count as no limit.
 fn limits_nothing(file: &str, limit: &str) -> bool {
     let processors = read("/proc/cpuinfo").lines().filter(|line| line.starts_with("processor")).count() as i64;
     match limit.split(' ').next().unwrap_or_default().parse::<i64>() {
@@ -127,15 +127,16 @@ fn mounts() {
     println!("{}", mounts.join("\n"));
 }
 
-/// Times of this step and its parent: half a day around now. No test sets a file to such a time.
+/// The range of timestamps that this step or its parent could have produced: half a day around now. No test explicitly
+/// sets a file's time within this range.
 fn recent() -> std::ops::Range<i64> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
     let now = i64::try_from(now).expect("before the year 292277026596");
     now - 43_200..now + 43_200
 }
 
-/// Prints every entry below a directory, in order. `files`: with times, as `docs/containers.md` promises them.
-/// `/dev` is new in every container, so its times do not count.
+/// Prints every entry below a directory, in order. If `files` is set, also prints the times that `docs/containers.md`
+/// promises to keep. The times in `/dev` are ignored, because every container gets a new `/dev`.
 fn walk(dir: &Path, recent: &std::ops::Range<i64>, files: bool) {
     for name in entries(dir) {
         let path = dir.join(&name);
@@ -183,7 +184,7 @@ fn made_by_docker(path: &str) -> bool {
         || path.starts_with("/volume") && !path[1..].contains('/')
 }
 
-/// A short text itself, or the length and a hash (FNV-1a).
+/// Returns a file's content if it is a short text, and otherwise its length and FNV-1a hash.
 fn content(path: &Path) -> String {
     if ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"].contains(&path.to_string_lossy().as_ref()) {
         return "mounted".to_owned();

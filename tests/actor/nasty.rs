@@ -1,11 +1,11 @@
-//! Commands that refuse to end or take too much.
+//! Commands that refuse to end or use too many resources.
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 use crate::sys;
 
-/// The exit code. `None`: there is no such verb.
+/// Runs a verb and returns its exit code, or `None` if there is no such verb.
 pub fn run(verb: &str, args: &[&str]) -> Option<u8> {
     let number = |at: usize| args[at].parse::<u64>().expect("a number");
     let code = |at: usize| args[at].parse::<u8>().expect("an exit code");
@@ -37,13 +37,13 @@ pub fn run(verb: &str, args: &[&str]) -> Option<u8> {
     Some(0)
 }
 
-/// Prints its process id and a number from 1 to `last` at this interval.
+/// Prints one line per interval, with the process id and a counter that goes from 1 to `last`.
 fn count(last: u64, every: Duration) {
     let began = Instant::now();
     let pid = sys::pid();
     let mut out = std::io::stdout();
     for number in 1..=last {
-        // By the clock: a step that was blocked on its pipe catches up.
+        // Schedule each line from the start time, so that a step that was blocked on its pipe catches up.
         let due = every * u32::try_from(number).expect("a test counts to thousands");
         std::thread::sleep(due.saturating_sub(began.elapsed()));
         writeln!(out, "{pid} {number}").expect("standard output");
@@ -66,7 +66,7 @@ fn wait_for_a_child() {
     unsafe { wait(&raw mut status) };
 }
 
-/// Starts children that stay, until the kernel refuses. Returns their number.
+/// Forks long-lived children until the kernel refuses. Returns how many were started.
 fn forks() -> u32 {
     let mut made = 0;
     loop {
@@ -83,13 +83,13 @@ fn bomb() -> ! {
     sys::ignore(sys::SIGTERM);
     loop {
         if sys::forked().is_err() {
-            // Somebody may be killed and make room.
+            // Try again soon, because another process may be killed and make room.
             std::thread::sleep(Duration::from_millis(1));
         }
     }
 }
 
-/// Stays with children in other sessions. All ignore TERM.
+/// Keeps running, with children in other sessions. All of these processes ignore SIGTERM.
 fn stubborn() -> ! {
     sys::ignore(sys::SIGTERM);
     println!("stubborn");

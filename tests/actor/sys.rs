@@ -58,7 +58,7 @@ pub enum Side {
     Child,
 }
 
-/// There is only one thread, so the child may do anything.
+/// Forks the process. This program has only one thread, so the child may safely call any function.
 pub fn forked() -> io::Result<Side> {
     match unsafe { fork() } {
         -1 => Err(io::Error::last_os_error()),

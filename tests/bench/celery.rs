@@ -13,10 +13,10 @@ use uuid::Uuid;
 use crate::failure::{Failure, Result};
 use crate::testbed::{IMAGE, Testbed, output_of, path_str};
 
-/// Celery starts within a second on an idle machine.
+/// The time limit for Celery's start. On an idle machine, Celery starts within a second.
 const START: Duration = Duration::from_mins(1);
 
-/// The settings of all its workers, for the report.
+/// The settings of all Celery workers, for the report.
 pub(crate) const SETTINGS: &str = "Celery uses a durable queue and persistent messages, with `confirm_publish`, \
     `acks_late` and `reject_on_worker_lost`. It stores results on disk in SQLite, through SQLAlchemy (WAL, \
     `synchronous=FULL`). It uses the prefork pool, with gossip, mingle and heartbeats turned off.";
@@ -24,7 +24,7 @@ pub(crate) const SETTINGS: &str = "Celery uses a durable queue and persistent me
 /// A Celery worker with its own queue and database.
 pub(crate) struct Celery {
     child: Child,
-    /// How long its process took until it was ready.
+    /// How long the worker process took to become ready.
     pub(crate) ready: Duration,
     environment: Vec<(&'static str, String)>,
     python: PathBuf,
@@ -60,7 +60,7 @@ impl Celery {
             .args(["--concurrency", &processes, "--prefetch-multiplier", &prefetch])
             .args(["--without-gossip", "--without-mingle", "--without-heartbeat"])
             .envs(environment.iter().map(|(name, value)| (name, value)))
-            // The benchmark runs as root, of which Celery would warn.
+            // Suppress Celery's warning about running as root, which the benchmark does.
             .env("C_FORCE_ROOT", "1")
             .current_dir(&dir)
             .stdin(Stdio::null())
@@ -84,7 +84,7 @@ impl Celery {
             return Err(Failure::new(format!("celery does not start:\n{}", log.join("\n"))));
         }
         let ready = began.elapsed();
-        // Keeps reading its log: a full pipe would block it.
+        // Keep reading Celery's log, because a full pipe would block Celery.
         let log = tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
         Ok(Self { child, ready, environment, python: testbed.venv.join("bin/python"), log })
     }
@@ -94,7 +94,8 @@ impl Celery {
         self.child.id().ok_or_else(|| Failure::new("celery has ended"))
     }
 
-    /// Submits tasks of this kind. Returns how many a second it ran, from the first publish to the last stored result.
+    /// Submits tasks of this kind. Returns the tasks per second, measured from the first publish to the last stored
+    /// result.
     pub(crate) async fn rate(&self, kind: &str, tasks: usize) -> Result<f64> {
         let mut submit = Command::new(&self.python);
         submit.arg(Testbed::sources().join("celery_submit.py")).args([kind, &tasks.to_string()]);

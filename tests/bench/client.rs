@@ -1,5 +1,5 @@
-//! Submits runs and waits for them by the coordinator's events: so the time of the end is exact, and no polling
-//! disturbs the measurement.
+//! Submits runs and waits for them on the coordinator's event stream. This gives an exact end time, and avoids polling
+//! that would disturb the measurement.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -24,8 +24,8 @@ pub(crate) fn now_ms() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64() * 1e3)
 }
 
-/// Polls at this interval until `look` returns something. For what has no event, and for runs of thousands of steps,
-/// whose events would cost the measured coordinator time.
+/// Polls at this interval until `look` returns something. Used when there is no event to wait for, and for runs of
+/// thousands of steps, where streaming the events would slow down the coordinator being measured.
 pub(crate) async fn until<T>(
     what: &str,
     every: Duration,
@@ -48,9 +48,9 @@ pub(crate) async fn until<T>(
 /// A run that has passed.
 pub(crate) struct PassedRun {
     pub(crate) view: RunView,
-    /// From the submission until this client knew that it is settled.
+    /// The time from submission until this client learned that the run had settled.
     pub(crate) settled: Duration,
-    /// From the submission until the store had every byte of its logs.
+    /// The time from submission until the store had every byte of the run's logs.
     pub(crate) closed: Duration,
 }
 
@@ -77,7 +77,7 @@ pub(crate) async fn view(fleet: &Fleet, run: RunId) -> Result<RunView> {
     Ok(http.get(fleet.url(&format!("/v1/runs/{run}"))).send().await?.json().await?)
 }
 
-/// A parsed pipeline as the body of a request: the coordinator does the rest.
+/// A request body with an already parsed pipeline, so that all remaining work is the coordinator's.
 pub(crate) struct Request {
     pub(crate) run: RunId,
     path: &'static str,
@@ -103,7 +103,7 @@ impl Request {
         if status.is_success() { Ok(run) } else { Err(Failure::new(format!("submit: {status}: {text}"))) }
     }
 
-    /// Returns the answer, whatever its status.
+    /// Sends the request and returns the response, whatever its status.
     pub(crate) async fn post(self, http: &Client, fleet: &Fleet) -> Result<reqwest::Response> {
         Ok(http.post(fleet.url(self.path)).header("content-type", "application/json").body(self.body).send().await?)
     }

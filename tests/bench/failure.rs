@@ -1,8 +1,8 @@
-//! The reason why a row could not be measured.
+//! The reason why a benchmark could not be measured.
 
 use std::fmt;
 
-/// A text for the user. Nothing branches on it.
+/// An error message for the user. No code depends on its content.
 #[derive(Debug)]
 pub(crate) struct Failure(String);
 
@@ -13,7 +13,7 @@ impl Failure {
         Self(message.into())
     }
 
-    /// Adds what was being done.
+    /// Adds context to the message: what was being done when the failure occurred.
     pub(crate) fn during(self, what: &str) -> Self {
         Self(format!("{what}: {}", self.0))
     }

@@ -9,30 +9,30 @@ use crate::options::RUNS_MIN;
 pub(crate) struct Figure {
     /// The id in `report.json`. It never changes, so that old and new reports can be compared.
     pub(crate) name: &'static str,
-    /// What it is, in words.
+    /// A description of the figure, for the report.
     pub(crate) title: &'static str,
     pub(crate) unit: &'static str,
-    /// What it is compared with, in words.
+    /// A description of the baseline that the figure is compared with.
     pub(crate) baseline: &'static str,
     pub(crate) goal: Goal,
-    /// Why it may miss its goal, if that is known. Printed with a profile of the same run.
+    /// Why the figure may miss its goal, if that is known. Printed with a profile of the same run.
     pub(crate) limit: Option<&'static str>,
 }
 
 /// The goal of a figure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Goal {
-    /// Of the ratio to the baseline.
+    /// An upper limit on the ratio of the figure to its baseline.
     RatioAtMost(f64),
     RatioAtLeast(f64),
-    /// Of the figure itself, in its unit.
+    /// An upper limit on the figure itself, in its own unit.
     AtMost(f64),
     AtLeast(f64),
-    /// None: the figure explains another one that has a goal.
+    /// No goal. The figure explains another one that has a goal.
     Shown,
 }
 
-/// What the report has instead of a goal.
+/// The text that the report prints in place of the goal if a figure has none.
 const SHOWN: &str = "shown";
 
 impl Goal {
@@ -64,7 +64,7 @@ pub(crate) struct Pair {
     pub(crate) baseline: f64,
 }
 
-/// A measured figure: an element of `report.json`, whose keys stay.
+/// A measured figure, as stored in `report.json`. The JSON keys must not change.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Entry {
     pub(crate) name: String,
@@ -73,19 +73,19 @@ pub(crate) struct Entry {
     /// The median of the runs.
     pub(crate) value: f64,
     pub(crate) unit: String,
-    /// What it is compared with, and how that was set up.
+    /// A description of the baseline and how it was set up.
     pub(crate) baseline: String,
-    /// The median of its runs.
+    /// The median of the baseline's runs.
     pub(crate) baseline_value: f64,
     /// `value / baseline_value`.
     pub(crate) ratio: f64,
     pub(crate) goal: String,
     pub(crate) holds: bool,
     pub(crate) runs: Vec<Pair>,
-    /// Whether one run is enough.
+    /// Whether the benchmark is so long that it is run only once.
     #[serde(skip)]
     pub(crate) is_long: bool,
-    /// Why it missed its goal.
+    /// Why the figure missed its goal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) limit: Option<String>,
     /// The profile of a figure that missed its goal.

@@ -65,7 +65,8 @@ async fn results(events: &mut Events) -> Result<BTreeMap<String, f64>> {
     Ok(settled)
 }
 
-/// The step of each line `STEP | TIME`, when it was printed, and when it arrived.
+/// Parses log lines of the form `STEP | TIME`. For each, returns the step, when the line was printed, and when it
+/// arrived.
 async fn lines(mut logs: reqwest::Response) -> Result<Vec<(String, f64, f64)>> {
     let mut lines = Vec::new();
     let mut unread = Vec::new();

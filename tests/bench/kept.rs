@@ -1,4 +1,5 @@
-//! The rows that a run of all rows has finished. Such a run takes hours, so `--rows rest` can continue it.
+//! Saves the result of each finished benchmark during a full run. A full run takes hours, and `--rows rest` uses these
+//! results to resume it.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -8,14 +9,14 @@ use crate::measure::Measurement;
 use crate::rows::Name;
 use crate::testbed::make_empty;
 
-/// The file with all that must be equal between the rows of one page.
+/// The file that records the conditions which must be the same for all benchmarks in one published report.
 const CONDITIONS: &str = "conditions";
 
-/// A directory with a file for each finished row.
+/// A directory with a file for each finished benchmark.
 pub(crate) struct Kept(PathBuf);
 
 impl Kept {
-    /// Forgets the rows of an earlier run.
+    /// Starts a new run, and deletes the saved results of an earlier one.
     pub(crate) fn begin(dir: &Path, conditions: &str) -> Result<Self> {
         make_empty(dir)?;
         std::fs::write(dir.join(CONDITIONS), conditions)?;
@@ -33,14 +34,15 @@ impl Kept {
         }
     }
 
-    /// None also if the row has other figures by now.
+    /// Returns a benchmark's saved result. Returns `None` if there is none, or if the benchmark's list of figures has
+    /// changed since.
     pub(crate) fn get(&self, row: Name) -> Result<Option<Measurement>> {
         let kept: Option<Measurement> = read(&self.file(row))?.map(|text| serde_json::from_str(&text)).transpose()?;
         Ok(kept.filter(|kept| kept.is_of(row.figures())))
     }
 
     pub(crate) fn put(&self, row: Name, measurement: &Measurement) -> Result<()> {
-        // An interrupted write must not look like a finished row.
+        // Write to a temporary file first, so that an interrupted write does not look like a finished benchmark.
         let new = self.0.join("new");
         std::fs::write(&new, serde_json::to_string_pretty(measurement)?)?;
         Ok(std::fs::rename(new, self.file(row))?)

@@ -79,7 +79,7 @@ fn exit_code(problems: Result<Vec<String>>) -> ExitCode {
     if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Measures these rows. Returns the problems of the report.
+/// Measures the selected benchmarks. Returns the problems of the report.
 async fn run(rows: &Rows, runs: usize) -> Result<Vec<String>> {
     let began = Instant::now();
     let testbed = Testbed::find().await?;
@@ -107,7 +107,7 @@ async fn run(rows: &Rows, runs: usize) -> Result<Vec<String>> {
     report::write_json(&file, &entries)?;
     println!("\n{}", report::table(&entries));
     println!("{machine}");
-    // The page needs all rows, without a problem.
+    // Write the documentation pages only if all benchmarks were measured without a problem.
     if kept.is_some() && problems.is_empty() {
         report::write_pages(&entries, &machine, runs)?;
         eprintln!("wrote docs/reference/benchmarks.md and docs/internals/benchmarks.md");
@@ -128,7 +128,8 @@ async fn kept_or_measured(row: Name, kept: Option<&Kept>, testbed: &Testbed, run
     Ok(measured)
 }
 
-/// What the rows of one page share. It has the program's digest: a version would not show uncommitted changes.
+/// Describes the conditions that all benchmarks in one report must share. Includes the program's digest, because a
+/// version number would not reveal uncommitted changes.
 async fn conditions(machine: &str, runs: usize) -> Result<String> {
     let program = output_of(Command::new("sha256sum").arg(binary::longshore())).await?;
     Ok(format!("{machine}- {runs} runs of {program}"))

@@ -1,4 +1,4 @@
-//! Measures a row: sets both sides up once, then alternates runs of Longshore and of the baseline.
+//! Measures one benchmark, called a row. Sets up Longshore and the baseline once, then runs them alternately.
 
 use std::fmt::Write as _;
 use std::panic::AssertUnwindSafe;
@@ -15,7 +15,7 @@ use crate::figure::{Entry, Figure, Pair};
 use crate::profile::Profile;
 use crate::testbed::Testbed;
 
-/// Longshore and its baseline. A row may have several figures, a rate and a size for example.
+/// One benchmark, which compares Longshore with a baseline. It may produce several figures, such as a rate and a size.
 ///
 /// Both sides are set up before the first run, and each is idle while the other one is measured. So a change of the
 /// machine's speed affects both.
@@ -23,8 +23,8 @@ pub(crate) trait Row: Sized {
     /// The figures that [`ours`](Self::ours) and [`baseline`](Self::baseline) return, in this order.
     const FIGURES: &'static [Figure];
 
-    /// Whether a run takes so many minutes that it evens out its own noise. Then there is one, without a warm-up,
-    /// and it is profiled in case it misses a goal.
+    /// Whether a run takes so many minutes that its noise averages out. Such a benchmark runs only once, without a
+    /// warm-up, and is always profiled in case it misses a goal.
     const IS_LONG: bool = false;
 
     async fn set_up(testbed: &Testbed) -> Result<Self>;
@@ -47,12 +47,13 @@ pub(crate) trait Row: Sized {
     async fn finish(self) -> Result<()>;
 }
 
-/// What a row has measured. It has no goals or reasons, so a kept one is judged by today's.
+/// The raw results of a benchmark. Goals and reasons for missing them are not included, so a saved result is judged by
+/// the current goals.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Measurement {
     /// The names of the figures.
     pub(crate) names: Vec<String>,
-    /// Of each figure.
+    /// The results of all runs, with one list per figure.
     pub(crate) runs: Vec<Vec<Pair>>,
     pub(crate) settings: String,
     pub(crate) is_long: bool,
@@ -66,7 +67,7 @@ impl Measurement {
         Self { names, runs: vec![Vec::new(); figures.len()], settings: String::new(), is_long, profile: None }
     }
 
-    /// Whether it has exactly these figures, in this order.
+    /// Whether the measurement has exactly these figures, in this order.
     pub(crate) fn is_of(&self, figures: &[Figure]) -> bool {
         self.names.iter().map(String::as_str).eq(figures.iter().map(|figure| figure.name))
     }
@@ -93,7 +94,8 @@ impl Measurement {
     }
 }
 
-/// Measures a row. The test harness panics if something does not answer; that fails only this row.
+/// Measures a benchmark. The test harness panics if a service does not respond, and such a panic fails only this
+/// benchmark.
 pub(crate) async fn measure<R: Row>(testbed: &Testbed, runs: usize) -> Result<Measurement> {
     let measured = AssertUnwindSafe(alternate::<R>(testbed, runs)).catch_unwind().await;
     measured.unwrap_or_else(|panic| {
@@ -110,7 +112,7 @@ async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Measurement
     if R::IS_LONG {
         let (values, profile) = profiled(&mut row, testbed).await?;
         measured.profile = Some(profile);
-        // So that both sides pay for `perf`.
+        // Profile the baseline too, so that both sides bear the overhead of `perf`.
         let beside = Profile::begin(testbed, R::FIGURES[0].name)?;
         let baselines = row.baseline().await;
         beside.discard();
@@ -142,8 +144,8 @@ async fn profiled<R: Row>(row: &mut R, testbed: &Testbed) -> Result<(Vec<f64>, S
     Ok((ran?, file.display().to_string()))
 }
 
-/// The numbers that a program prints. For what is measured in a new process, since freed memory is not returned to the
-/// system.
+/// Runs a program and returns the numbers that it prints. Memory is measured in a new process, because a process does
+/// not return freed memory to the system.
 pub(crate) async fn numbers_of<const N: usize>(program: &Path, args: &[&str]) -> Result<[f64; N]> {
     let output = Command::new(program).args(args).stderr(Stdio::inherit()).kill_on_drop(true).output().await?;
     let text = String::from_utf8_lossy(&output.stdout);

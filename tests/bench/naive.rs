@@ -1,4 +1,5 @@
-//! The simplest alternative to Longshore: a loop over the Engine's API. Also single calls of that API.
+//! The simplest alternative to Longshore: a loop over the Engine's API. This module also wraps individual calls of that
+//! API.
 
 use bollard::container::LogOutput;
 use bollard::exec::StartExecResults;
@@ -24,7 +25,7 @@ pub(crate) struct Naive {
 
 impl Naive {
     pub(crate) fn connect(testbed: &Testbed) -> Result<Self> {
-        // Both sides use 1.41 with the oldest supported Engine.
+        // Use API version 1.41, as Longshore does with the oldest supported Docker Engine.
         let version = ClientVersion { major_version: 1, minor_version: 41 };
         Ok(Self { docker: Docker::connect_with_unix(&testbed.engine, TIMEOUT_SECS, &version)? })
     }
@@ -93,7 +94,7 @@ impl Naive {
             image = self.commit(&name).await?;
             self.remove(&name).await?;
         }
-        // Its parents have no names and are removed with it.
+        // The image's parent images are untagged, so they are removed with it.
         self.remove_image(&image).await?;
         Ok(logs)
     }

@@ -24,7 +24,7 @@ pub(crate) enum Options {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Rows {
     All,
-    /// What the last run of all rows has not finished.
+    /// The benchmarks that the last full run did not finish.
     Rest,
     Named(Vec<Name>),
 }

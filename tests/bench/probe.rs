@@ -25,10 +25,10 @@ const STEP: &str =
 /// Ten heartbeats a second: a hundred samples in ten seconds, and hardly a load.
 const EVERY: Duration = Duration::from_millis(100);
 
-/// An answer that takes longer is lost.
+/// A response that takes longer than this counts as lost.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// See the [module](self).
+/// A fake worker that times the coordinator's responses to heartbeats. See the [module](self).
 pub(crate) struct Probe {
     broker: AmqpBroker,
     topology: Topology,
@@ -41,8 +41,8 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
-    /// Joins the fleet for the `start`th time and claims its step. It keeps the step for a lease after its last
-    /// heartbeat.
+    /// Joins the fleet for the `start`th time and claims the probe's step. The probe owns the step until one lease
+    /// period after its last heartbeat.
     pub(crate) async fn join(fleet: &Fleet, lease: Duration, start: u64) -> Result<Self> {
         let broker = AmqpBroker::new(fleet.amqp(), "probe")?;
         let topology = Topology::new(fleet.prefix(), lease);

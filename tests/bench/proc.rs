@@ -22,7 +22,7 @@ pub(crate) fn peak_mib(pid: u32) -> Result<f64> {
 
 /// Sets the peak to the current resident set.
 pub(crate) fn reset_peak(pid: u32) -> Result<()> {
-    // 5: see proc(5).
+    // Writing 5 resets the peak resident set size. See proc(5).
     fs::write(format!("/proc/{pid}/clear_refs"), "5").map_err(|e| Failure::from(e).during("resetting the peak"))
 }
 
@@ -50,7 +50,7 @@ fn tree(pid: u32) -> Vec<u32> {
     std::iter::once(pid).chain(children.flat_map(tree).collect::<Vec<_>>()).collect()
 }
 
-/// The command and processor seconds of every process, by id and start time: ids are used again.
+/// The command name and CPU seconds of every process. The key includes the start time, because process ids are reused.
 pub(crate) fn cpu_seconds() -> BTreeMap<(u32, u64), (String, f64)> {
     let mut all = BTreeMap::new();
     let Ok(entries) = fs::read_dir("/proc") else { return all };
@@ -60,7 +60,7 @@ pub(crate) fn cpu_seconds() -> BTreeMap<(u32, u64), (String, f64)> {
         // The command may contain anything. The last bracket ends it.
         let Some((head, tail)) = stat.rsplit_once(')') else { continue };
         let fields: Vec<u64> = tail.split_whitespace().map(|field| field.parse().unwrap_or(0)).collect();
-        // See proc(5): utime and stime are fields 14 and 15, starttime 22. These fields begin with the third one.
+        // See proc(5): utime and stime are fields 14 and 15, starttime 22. `fields` starts at field 3.
         let (Some(times), Some(started)) = (fields.get(11..13), fields.get(19)) else { continue };
         let command = head.split_once('(').map_or("", |(_, command)| command);
         // The names of kernel workers change with their work.

@@ -14,10 +14,10 @@ use crate::failure::{Failure, Result};
 use crate::proc;
 use crate::testbed::Testbed;
 
-/// Samples a second on each processor. A prime number, so that periodic work does not hide between them.
+/// Samples per second on each CPU. A prime number, so that periodic work does not always fall between samples.
 const FREQUENCY: &str = "199";
 
-/// Functions below this share explain nothing.
+/// Functions with a smaller percentage of the samples are left out of the profile.
 const PERCENT_MIN: &str = "0.5";
 
 /// The result of [`proc::cpu_seconds`].
@@ -39,8 +39,8 @@ impl Profile {
         let dir = testbed.dir.join("profiles");
         std::fs::create_dir_all(&dir)?;
         let samples = dir.join(format!("{name}.perf"));
-        // The whole machine: dockerd, containerd, runc and the broker are part of every result. Without perf, the
-        // profile has only the processor time of commands.
+        // Profile the whole machine, because dockerd, containerd, runc and the broker are part of every result. Without
+        // perf, the profile has only the processor time of commands.
         let perf = Command::new("perf")
             .args(["record", "--quiet", "--all-cpus", "--freq", FREQUENCY, "--output"])
             .arg(&samples)
@@ -62,7 +62,7 @@ impl Profile {
         })
     }
 
-    /// Writes the file. `breakdown` is the row's own account of its time.
+    /// Writes the profile to a file. `breakdown` is the benchmark's own description of where its time went.
     pub(crate) async fn end(self, breakdown: &str) -> Result<PathBuf> {
         let wall = self.began.elapsed().as_secs_f64();
         let after = proc::cpu_seconds();
@@ -82,16 +82,16 @@ impl Profile {
         Ok(self.file)
     }
 
-    /// Writes no file.
+    /// Discards the profile without writing a file.
     pub(crate) fn discard(self) {
         drop(self.perf);
-        // Without perf, there are none.
+        // The file does not exist if perf is not installed.
         let _ = std::fs::remove_file(self.samples);
     }
 }
 
-/// One line for each command, the busiest first. The rest of `busy`, the time of all processors, belongs to processes
-/// that started and ended meanwhile, mostly runc and the Engine's helpers.
+/// Formats one line per command, the busiest first. `busy` is the total time of all CPUs. The part of it that no
+/// command accounts for belongs to short-lived processes, mostly runc and the Docker Engine's helpers.
 fn commands(before: &Times, after: &Times, busy: f64) -> String {
     let mut spent: BTreeMap<&str, f64> = BTreeMap::new();
     for (process, (command, seconds)) in after {

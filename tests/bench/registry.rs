@@ -1,7 +1,7 @@
 //! A registry that both Engines reach at one address.
 //!
-//! Each Engine has its own network namespace, and trusts only its loopback without TLS. So each gets a process there, and
-//! both serve one directory.
+//! Each Docker Engine has its own network namespace, and accepts a registry without TLS only on loopback. So one
+//! registry process runs in each namespace, and both serve the same directory.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::testbed::{IMAGE, Testbed};
 /// Nothing else listens in the Engines' namespaces.
 const ADDRESS: &str = "127.0.0.1:5000";
 
-/// It stops when it is dropped.
+/// A running registry, which stops when it is dropped.
 pub(crate) struct Registry {
     _servers: Vec<Child>,
 }
 
 impl Registry {
-    /// Starts it with the base image, so that no later push or pull moves that.
+    /// Starts the registry and pushes the base image, so that later pushes and pulls do not transfer it.
     pub(crate) async fn start(engines: [&Testbed; 2]) -> Result<Self> {
         let dir = engines[0].work_dir("registry")?;
         let config = dir.join("config.yml");
@@ -48,7 +48,7 @@ impl Registry {
         Ok(Self { _servers: servers })
     }
 
-    /// The name of an image in it.
+    /// The full name of an image in this registry.
     pub(crate) fn name(tag: &str) -> String {
         format!("{ADDRESS}/bench:{tag}")
     }

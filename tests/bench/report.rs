@@ -161,7 +161,7 @@ fn markdown(lines: &[Line<'_>]) -> String {
     text
 }
 
-/// The numbers of the figures that have one run.
+/// Lists the table numbers of the figures that were measured only once.
 fn long_rows(lines: &[Line<'_>]) -> String {
     let numbers = lines.iter().filter(|line| line.entry.is_long).map(|line| line.number.to_string());
     numbers.collect::<Vec<_>>().join(", ")

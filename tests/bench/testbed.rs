@@ -1,4 +1,4 @@
-//! What every row uses: the services that `scripts/bench.sh` started, a directory, and the image of the steps.
+//! What every benchmark uses: the services that `scripts/bench.sh` started, a directory, and the image of the steps.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -11,7 +11,7 @@ use crate::failure::{Failure, Result};
 /// The image of every step: busybox and [`WORKLOAD`].
 pub(crate) const IMAGE: &str = "longshore-bench/base:latest";
 
-/// The program of the steps (`workload.rs`).
+/// The program that the steps run (`workload.rs`).
 pub(crate) const WORKLOAD: &str = "/usr/bin/workload";
 
 /// The lease in production. Heartbeats come every five seconds.
@@ -19,11 +19,11 @@ const LEASE_SECS: u32 = 30;
 
 #[derive(Clone)]
 pub(crate) struct Testbed {
-    /// `target/bench`, with the report, the profiles and the rows' directories.
+    /// `target/bench`, with the report, the profiles and the benchmarks' directories.
     pub(crate) dir: PathBuf,
-    /// The address of the Engine, which both sides use.
+    /// The address of the Engine, which both Longshore and the baseline use.
     pub(crate) engine: String,
-    /// The process id of its daemon.
+    /// The process id of the Docker daemon.
     pub(crate) engine_pid: u32,
     pub(crate) amqp: String,
     /// The `docker` program that came with the Engine.
@@ -52,7 +52,7 @@ impl Testbed {
         Ok(testbed)
     }
 
-    /// The same with the second Engine, which gets the same image.
+    /// A testbed that uses the second Docker Engine, which gets the same image.
     pub(crate) async fn second(&self) -> Result<Self> {
         let (engine, engine_pid) = find_engine(2)?;
         let second = Self { engine, engine_pid, ..self.clone() };
@@ -62,7 +62,7 @@ impl Testbed {
         Ok(second)
     }
 
-    /// An empty directory for a row.
+    /// An empty directory for a benchmark.
     pub(crate) fn work_dir(&self, name: &str) -> Result<PathBuf> {
         let dir = self.dir.join("work").join(name);
         make_empty(&dir)?;
@@ -74,7 +74,7 @@ impl Testbed {
         services::root().join("tests/bench")
     }
 
-    /// The program of the steps, to be run on this machine.
+    /// The path of the steps' program, for running it directly on this machine.
     pub(crate) fn workload(&self) -> PathBuf {
         self.dir.join("work/image/workload")
     }
@@ -84,7 +84,7 @@ impl Testbed {
         self.fleet(slots).start().await
     }
 
-    /// That fleet, for rows that add workers.
+    /// The builder behind `start_fleet`, for benchmarks that add workers.
     pub(crate) fn fleet(&self, slots: u32) -> FleetBuilder {
         self.coordinator().worker_at("one", &self.engine, slots)
     }
@@ -94,7 +94,7 @@ impl Testbed {
         self.coordinator().start().await
     }
 
-    /// That coordinator, for rows that change it.
+    /// The builder behind `start_coordinator`, for benchmarks that change its settings.
     pub(crate) fn coordinator(&self) -> FleetBuilder {
         Fleet::new().amqp(&self.amqp).lease_secs(LEASE_SECS)
     }
@@ -200,7 +200,7 @@ pub(crate) fn path_str(path: &Path) -> Result<&str> {
     path.to_str().ok_or_else(|| Failure::new(format!("{} is not UTF-8", path.display())))
 }
 
-/// Makes a directory, and removes what an earlier one contained.
+/// Makes an empty directory, deleting any existing content.
 pub(crate) fn make_empty(dir: &Path) -> Result<()> {
     if dir.exists() {
         std::fs::remove_dir_all(dir)?;

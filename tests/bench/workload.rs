@@ -17,7 +17,7 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 fn main() -> io::Result<()> {
-    // Before anything else: this is the rows' "first instruction".
+    // Read the clock before anything else. The benchmarks call this moment the "first instruction".
     let first = now_ns();
     let args: Vec<String> = std::env::args().collect();
     let number = |at: usize| args.get(at).and_then(|text| text.parse::<usize>().ok()).unwrap_or(0);

@@ -8,13 +8,13 @@ use tokio::io::AsyncWriteExt as _;
 use crate::failure::{Failure, Result};
 use crate::testbed::Testbed;
 
-/// Containers for each try of `-P`: more than twice the largest value.
+/// How many containers each trial of a `-P` value runs. This is more than twice the largest value tried.
 const TRIED: usize = 20;
 
 pub(crate) struct Xargs {
     testbed: Testbed,
     image: &'static str,
-    /// Containers a second with `-P` 1 to 8.
+    /// The containers per second with each `-P` from 1 to 8.
     tried: Vec<f64>,
     parallel: usize,
 }
@@ -32,7 +32,7 @@ impl Xargs {
         Ok(xargs)
     }
 
-    /// Returns containers a second.
+    /// Runs the containers and returns how many finished per second.
     pub(crate) async fn rate(&self, containers: usize, argv: &[&str]) -> Result<f64> {
         let Self { testbed, image, parallel, .. } = self;
         let mut command = tokio::process::Command::new("xargs");
@@ -51,7 +51,7 @@ impl Xargs {
         Ok(containers as f64 / began.elapsed().as_secs_f64())
     }
 
-    /// For the report.
+    /// Describes the baseline's settings, for the report.
     pub(crate) fn settings(&self) -> String {
         let tried: Vec<String> = self.tried.iter().map(|rate| format!("{rate:.1}")).collect();
         format!(

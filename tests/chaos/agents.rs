@@ -1,4 +1,4 @@
-//! P34: users of sandboxes, who run command after command while a row causes its fault.
+//! P34: sandbox clients that run one command after another while a chaos test injects its fault.
 
 #[path = "../sim/src/agent/client.rs"]
 mod client;
@@ -13,11 +13,11 @@ use tokio_util::sync::CancellationToken;
 
 use self::client::{Client, Request, Sandbox, Transport, Trouble};
 
-/// Has bash. `scripts/chaos.sh` makes it.
+/// An image that has bash. `scripts/chaos.sh` builds it.
 const IMAGE: &str = "longshore-test/sandbox:latest";
 
-/// The lines and ms of the commands that run side by side in a sandbox: a fault strikes within the one, and between two of
-/// the other.
+/// Two series of commands run side by side in a sandbox. Each entry gives a command's line count and duration in ms. A
+/// fault then strikes during a long command, and between two short ones.
 const LANES: [(u64, u64); 2] = [(20_000, 4_000), (10, 20)];
 
 /// Whether the clients notice a fault.
@@ -29,7 +29,7 @@ pub(crate) enum Streams {
 
 pub(crate) struct Agents {
     api: Http,
-    /// Each with its lanes.
+    /// Each sandbox, with the tasks that run its series of commands.
     sandboxes: Vec<(Sandbox, Vec<JoinHandle<Lane>>)>,
     stop: CancellationToken,
 }
@@ -37,7 +37,7 @@ pub(crate) struct Agents {
 #[derive(Default)]
 struct Lane {
     finished: Vec<u64>,
-    /// Commands whose start did not arrive.
+    /// How many commands' start requests did not arrive.
     unsent: u64,
     reconnects: u64,
 }
@@ -49,7 +49,8 @@ struct Http {
 }
 
 impl Agents {
-    /// Two sandboxes, each of which has run a command when this returns. They differ, so no spares are started.
+    /// Starts two sandboxes, and waits until each has run a command. Their settings differ, so the coordinator starts
+    /// no further sandboxes in advance.
     pub(crate) async fn start(fleet: &Fleet) -> Self {
         let client = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
         let api = Http { client, url: fleet.url("") };

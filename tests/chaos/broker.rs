@@ -18,7 +18,7 @@ pub(crate) fn listens(testbed: &Testbed) -> bool {
     TcpStream::connect(("127.0.0.1", testbed.amqp_port().parse().expect("a port"))).is_ok()
 }
 
-/// Whether it has a memory alarm.
+/// Whether RabbitMQ has a memory alarm.
 pub(crate) fn is_in_alarm(testbed: &Testbed) -> bool {
     testbed.rabbitmqctl(&["eval", "rabbit_alarm:get_alarms()."]).contains("memory")
 }
@@ -29,12 +29,12 @@ pub(crate) fn blocked(testbed: &Testbed) -> usize {
     states.lines().filter(|state| matches!(state.trim(), "blocked" | "blocking")).count()
 }
 
-/// Shuts it down and waits until it has ended.
+/// Shuts RabbitMQ down and waits until it has ended.
 pub(crate) fn stop(testbed: &Testbed) {
     testbed.rabbitmqctl(&["shutdown"]);
 }
 
-/// Kills it (SIGKILL).
+/// Kills RabbitMQ with SIGKILL.
 pub(crate) fn kill(testbed: &Testbed) {
     testbed.kill(NAME);
 }

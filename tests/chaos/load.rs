@@ -17,15 +17,15 @@ const LINKS: u32 = 5;
 /// A run that keeps a fleet busy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// For about this long: the long step prints ten lines a second.
+    /// Roughly how long the run lasts. Its long step prints ten lines a second for this time.
     pub(crate) secs: u32,
-    /// Whether its steps hand files to their children. On a full disk they would fail by themselves.
+    /// Whether the steps pass files to their children. Steps that write files would themselves fail on a full disk.
     pub(crate) files: bool,
 }
 
 impl Load {
-    /// A step that prints numbered lines all the time and its child, one that prints many lines at once, a chain, a
-    /// parent with three children, and a step that fails twice.
+    /// The pipeline has five parts: a step that prints numbered lines throughout (with a child), a step that prints
+    /// bursts of lines, a chain, a parent with three children, and a step that fails twice.
     pub(crate) fn pipeline(self) -> String {
         let lines = self.secs * 10;
         let bursts = self.secs * 2;
@@ -96,7 +96,7 @@ steps:
     }
 }
 
-/// The attempts of a step that a worker had claimed and that the fleet retried, and its rebuilds. Retries that the
+/// Lists a step's rebuilds, and its attempts that the fleet retried after a worker had claimed them. Retries that the
 /// pipeline asks for do not count.
 pub(crate) fn retries_of_the_fleet(step: &StepView) -> Vec<String> {
     let is_planned =

@@ -1,10 +1,9 @@
 //! `make test-chaos`: faults on a real fleet.
 //!
-//! Each of the [`rows`] is one fault. On the services of the [`testbed`] it starts a fleet of its own, the
-//! [`scenario`], with a [`load`] and perhaps [`agents`] before, during and after the fault;
-//! causes the fault ([`broker`], [`packets`],
-//! [`processes`]); shows that it took effect; and counts what it cost. [`table`] prints the counts.
-//! [`report`] keeps the last result of every row for the [`page`] in `docs/`.
+//! Each of the [`rows`] is a test of one fault. It starts its own fleet, the [`scenario`], on the services of the
+//! [`testbed`]. A [`load`], and sometimes [`agents`], run before, during and after the fault. The test injects the
+//! fault ([`broker`], [`packets`], [`processes`]), proves that it took effect, and counts what it cost. [`table`]
+//! prints the counts. [`report`] keeps the last result of every test for the [`page`] in `docs/`.
 //!
 //! By default, as in `make test-long`, only the quick rows run. `LONGSHORE_CHAOS_ROWS` selects others: `all`, `list`, or
 //! names with commas between. Arguments work as for any test: a row's name must contain one of the words.
@@ -35,7 +34,7 @@ fn main() -> ExitCode {
     // Most options are for the usual test harness, `--nocapture` for example.
     let (options, words): (Vec<String>, Vec<String>) = std::env::args().skip(1).partition(|arg| arg.starts_with('-'));
     let has = |option: &str| options.iter().any(|given| given == option);
-    // As nextest asks for them. No row is ignored.
+    // List the tests in the format that nextest expects. None of them is marked as ignored.
     if has("--list") {
         ROWS.iter().filter(|row| row.quick && !has("--ignored")).for_each(|row| println!("{}: test", row.name));
         return ExitCode::SUCCESS;
@@ -55,7 +54,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// The selected rows in the table's order, or a name that no row has.
+/// Returns the selected tests in the table's order. An unknown name is returned as the error.
 fn select(selected: &str, words: &[String], exact: bool) -> Result<Vec<&'static Row>, String> {
     let names: Vec<&str> = selected.split(',').filter(|name| !name.is_empty()).collect();
     if let Some(unknown) = names.iter().find(|name| **name != "all" && ROWS.iter().all(|row| row.name != **name)) {
@@ -71,7 +70,7 @@ fn select(selected: &str, words: &[String], exact: bool) -> Result<Vec<&'static 
     Ok(ROWS.iter().filter(named).filter(matches).collect())
 }
 
-/// `keep`: the rows have the services to themselves, and their results go into the report.
+/// Runs the tests. `keep` means that they have the services to themselves, and that their results go into the report.
 fn run(rows: &[&'static Row], keep: bool) -> ExitCode {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let began = Instant::now();
@@ -79,7 +78,7 @@ fn run(rows: &[&'static Row], keep: bool) -> ExitCode {
     for (number, row) in (1..).zip(rows) {
         eprintln!("[{number}/{}] {}: {}", rows.len(), row.name, row.fault);
         let testbed = if keep { Testbed::find() } else { Testbed::beside_other_tests() };
-        // In a task of its own: a panic is the result of this row only.
+        // Run each test in its own task, so that a panic fails only that test.
         let result = runtime.block_on(async { tokio::spawn((row.run)(testbed)).await });
         let entry = Entry::new(row, result);
         eprintln!("{}", entry.line());

@@ -14,7 +14,8 @@ pub(crate) enum Direction {
     FromBroker,
 }
 
-/// Rules that drop packets. They are removed when this is dropped: a row that fails must not disturb the next one.
+/// iptables rules that discard packets. Dropping this value removes the rules, so that a failed test does not disturb
+/// the next one.
 pub(crate) struct PacketLoss {
     /// The network namespace of the rules, if not this process's own.
     namespace: Option<PathBuf>,
@@ -27,7 +28,7 @@ struct Rule {
 }
 
 impl PacketLoss {
-    /// Between the broker and the worker beside Engine 1 or 2, in the Engine's network namespace.
+    /// Drops packets between the broker and the worker beside Engine 1 or 2, in the Engine's network namespace.
     pub(crate) fn of_worker(testbed: &Testbed, engine: u8, direction: Direction) -> Self {
         let network = testbed.engine_network(engine).expect("packets are only dropped by `make test-chaos`");
         let port = testbed.amqp_port();
@@ -36,7 +37,7 @@ impl PacketLoss {
         Self::start(Some(network.namespace), direction, ("OUTPUT", &to), ("INPUT", &from))
     }
 
-    /// Between the broker and the coordinator. Both use the loopback interface, and the workers do not.
+    /// Drops packets between the broker and the coordinator. Both use the loopback interface, and the workers do not.
     pub(crate) fn of_coordinator(testbed: &Testbed, direction: Direction) -> Self {
         assert!(testbed.engine_network(1).is_some(), "packets are only dropped by `make test-chaos`");
         let port = testbed.amqp_port();

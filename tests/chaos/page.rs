@@ -18,7 +18,8 @@ pub(crate) fn write(CompleteReport { entries, repeated }: &CompleteReport) {
     std::fs::write(services::root().join("docs/internals/chaos.md"), page).expect("the page can be written");
 }
 
-/// Says which rows ran together: a row that ran alone does not show what earlier rows left behind.
+/// Describes which tests ran together. This matters because a test that ran alone was not exposed to what earlier tests
+/// left behind.
 fn runs(rows: usize, repeated: &[&str]) -> String {
     let names = repeated.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
     match repeated.len() {

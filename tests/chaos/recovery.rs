@@ -4,13 +4,14 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
-/// A row fails only if it takes this many times its limit: the machine may do something else meanwhile.
+/// A test fails only if recovery takes this many times its limit, because the machine may be busy with other work.
 pub(crate) const LENIENCE: f64 = 10.0;
 
-/// From this load average on, seconds say little: it is twice the cores of the smallest machine for these tests.
+/// At this load average or above, timings are unreliable. It is twice the core count of the smallest machine that runs
+/// these tests.
 const LOADED: f64 = 4.0;
 
-/// Counted from the end of the fault, or from the fault itself if it does not end.
+/// The time that recovery took, counted from the end of the fault, or from the fault itself if it does not end.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Recovery {
     pub(crate) secs: f64,
@@ -19,7 +20,7 @@ pub(crate) struct Recovery {
 }
 
 impl Recovery {
-    /// The fleet has recovered now.
+    /// Records a recovery that began at `then` and has just finished.
     pub(crate) fn since(then: Instant) -> Self {
         let secs = then.elapsed().as_secs_f64();
         let load = std::fs::read_to_string("/proc/loadavg").expect("the kernel reports its load");
@@ -27,12 +28,12 @@ impl Recovery {
         Self { secs, load }
     }
 
-    /// Whether it took longer than promised.
+    /// Whether recovery took longer than promised.
     pub(crate) fn misses(&self, limit_secs: f64) -> bool {
         self.secs > limit_secs
     }
 
-    /// Whether it took so long that a busy machine is no excuse.
+    /// Whether recovery took so long that a busy machine is no excuse.
     pub(crate) fn fails(&self, limit_secs: f64) -> bool {
         self.secs > limit_secs * LENIENCE
     }

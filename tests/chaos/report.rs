@@ -1,5 +1,5 @@
-//! Keeps the last result of every row in `target/chaos/report.json`. So single rows can run again, and the page still
-//! has all of them.
+//! Keeps the last result of every chaos test in `target/chaos/report.json`, so that the documentation page stays
+//! complete when only some tests are rerun.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::rows::{ROWS, Row};
 use crate::table::{Counts, Entry};
 
-/// The results by the rows' names. Rows that failed have none.
+/// The results by test name. Failed tests have no entry.
 #[derive(Debug)]
 pub(crate) struct Report(BTreeMap<String, LastResult>);
 
@@ -18,7 +18,7 @@ pub(crate) struct Report(BTreeMap<String, LastResult>);
 struct LastResult {
     #[serde(rename = "told")]
     counts: Counts,
-    /// How many rows ran in the same run, this one included.
+    /// How many tests ran in the same run, this one included.
     together: usize,
 }
 
@@ -26,7 +26,7 @@ struct LastResult {
 #[derive(Debug)]
 pub(crate) struct CompleteReport {
     pub(crate) entries: Vec<Entry>,
-    /// The rows that ran again after the run of all.
+    /// The tests that were rerun after the last full run.
     pub(crate) repeated: Vec<&'static str>,
 }
 
@@ -53,7 +53,7 @@ impl Report {
         std::fs::write(file(), text + "\n").expect("the report can be written");
     }
 
-    /// `None` until every row has passed.
+    /// Returns the results of all tests, or `None` if any test has not passed yet.
     pub(crate) fn complete(&self) -> Option<CompleteReport> {
         let entry = |row: &'static Row| {
             let counts = self.0.get(row.name)?.counts.clone();

@@ -1,4 +1,4 @@
-//! What a row cost, whether that is as promised, and the printed table.
+//! Counts what each fault cost, checks the counts against Longshore's promises, and prints the table.
 
 use std::fmt::Write as _;
 
@@ -12,7 +12,7 @@ use crate::rows::{Retries, Row};
 /// How much of a failure the table shows. All of it is printed above the table.
 const FAILURE_CHARS_MAX: usize = 100;
 
-/// What a row has counted. The names of its fields in `report.json` stay, so that old results can be read.
+/// What a test has counted. The field names in `report.json` must not change, so that old results stay readable.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counts {
     pub(crate) steps: usize,
@@ -20,14 +20,14 @@ pub(crate) struct Counts {
     /// Attempts that a worker had claimed and that were retried because of the fault.
     #[serde(rename = "again")]
     pub(crate) retries: usize,
-    /// Details of each of them, to find out why.
+    /// Details of each retried attempt, for finding the cause.
     #[serde(skip)]
     pub(crate) retried: Vec<String>,
     #[serde(rename = "lost")]
     pub(crate) lines_lost: usize,
     #[serde(rename = "left")]
     pub(crate) containers_left: usize,
-    /// `None` if the fault took nothing away that could come back.
+    /// How long recovery took. `None` if this fault leaves nothing to recover from.
     #[serde(rename = "recovered")]
     pub(crate) recovery: Option<Recovery>,
     /// What shows that the fault took effect.
@@ -57,7 +57,7 @@ impl Entry {
         self.counts.recovery.map_or_else(none, |recovery| recovery.text(self.row.limit_secs))
     }
 
-    /// The promised limit of these seconds.
+    /// The promised limit on the recovery time.
     pub(crate) fn limit(&self) -> String {
         self.row.limit_secs.map_or_else(none, |limit| format!("{limit:.0}"))
     }

@@ -1,4 +1,4 @@
-//! The services that every row uses, started by `scripts/chaos.sh` or by a test.
+//! The services that every chaos test uses, started by `scripts/chaos.sh` or by a test.
 
 use std::path::PathBuf;
 
@@ -14,21 +14,21 @@ pub(crate) struct Testbed {
     dir: PathBuf,
     /// RabbitMQ's address.
     pub(crate) amqp: String,
-    /// The virtual host in that address.
+    /// The virtual host in RabbitMQ's address.
     pub(crate) vhost: String,
-    /// The first two numbers of the addresses of the veth links to the Engines' network namespaces. `None` within
+    /// The first two octets of the IP addresses on the veth links to the Docker Engines' network namespaces. `None` in
     /// `make test-long`, which drops no packets.
     links: Option<String>,
-    /// Set if the row has sandboxes too.
+    /// Set if the test also runs sandboxes.
     pub(crate) agents: Option<Streams>,
 }
 
 /// The network namespace of an Engine.
 pub(crate) struct EngineNetwork {
     pub(crate) namespace: PathBuf,
-    /// The address of the tests' own namespace from there.
+    /// The address of the tests' own namespace as seen from the Docker Engine's namespace.
     pub(crate) gateway: String,
-    /// RabbitMQ's address from there.
+    /// RabbitMQ's address as seen from the Docker Engine's namespace.
     pub(crate) amqp: String,
 }
 
@@ -43,12 +43,13 @@ impl Testbed {
         }
     }
 
-    /// Commands run in sandboxes from the row's start to its end.
+    /// Makes the test run commands in sandboxes from its start to its end.
     pub(crate) fn with_agents(self, streams: Streams) -> Self {
         Self { agents: Some(streams), ..self }
     }
 
-    /// The same beside other tests: with a new virtual host, because listing all of their queues takes a minute.
+    /// A testbed that shares the services with other tests. It uses a new virtual host, because listing all of their
+    /// queues would take a minute.
     pub(crate) fn beside_other_tests() -> Self {
         let shared = Self::find();
         let vhost = uuid::Uuid::new_v4().simple().to_string();
@@ -57,7 +58,7 @@ impl Testbed {
         Self { amqp: format!("{}/{vhost}", shared.amqp.trim_end_matches('/')), vhost, ..shared }
     }
 
-    /// The current value of a variable of the services: process ids change.
+    /// Reads the current value of one of the services' variables. Values such as process ids change during a test.
     fn env(&self, name: &str) -> String {
         services::read_env(&self.dir).remove(name).unwrap_or_else(|| panic!("scripts/services.sh names no {name}"))
     }

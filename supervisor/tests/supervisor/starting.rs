@@ -74,7 +74,7 @@ fn a_bad_user_or_directory_has_no_exit_code() {
         let cannot = refused(&mut worker, &start);
         assert_eq!((cannot.exit, cannot.fault), (None, Fault::Request), "{cannot:?}");
     }
-    // The last one is reported again after a reconnect, and the container can still be used.
+    // The last refusal is reported again after a reconnect, and the container can still be used.
     refused(&mut worker, &StartCommand { user: Some("nosuch".to_owned()), ..sh("2", "true") });
     drop(worker);
     let (mut worker, hello) = sandbox.accept();
@@ -100,7 +100,7 @@ fn one_command_at_a_time_and_each_in_a_clean_container() {
     let (mut worker, _) = sandbox.accept();
     let first = sh("1", "read x </tmp/go; exit 0");
     let pid = worker.start(&first);
-    // Asked twice, it starts once.
+    // If the same start request arrives twice, the command starts only once.
     assert_eq!(worker.start(&first), pid);
     assert_eq!(refused(&mut worker, &sh("2", "true")).fault, Fault::Container);
     assert!(worker.clean().unwrap().contains("runs"));

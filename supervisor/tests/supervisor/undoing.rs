@@ -1,4 +1,4 @@
-//! A clean that also undoes what a step did to its files.
+//! Tests the kind of cleanup that also undoes a step's changes to the container's files.
 
 use std::fs;
 
@@ -68,7 +68,7 @@ fn a_volume_gets_its_time_back_and_must_keep_its_attributes() {
     let (mut worker, _) = sandbox.accept();
     let before = worker.script("stat -c %y /volume; touch -d @1 /volume");
     assert_eq!(worker.script("stat -c %y /volume"), before);
-    // In the place of this command: busybox has no `setfattr`.
+    // busybox has no `setfattr`, so the test sets the attributes itself, on behalf of this command.
     worker.run(&sh("marks", "true"));
     rustix::fs::setxattr(sandbox.path("/volume"), "user.left", b"x", XattrFlags::empty()).unwrap();
     assert_eq!(worker.clean().unwrap(), "/volume: its extended attributes were changed");

@@ -1,4 +1,4 @@
-//! Messages that are not of the protocol, and the frames themselves.
+//! Tests messages that violate the protocol, and the framing of messages.
 
 use std::io::Write;
 
@@ -57,7 +57,8 @@ fn a_connection_must_begin_with_a_hello_of_this_version() {
         worker.send(&message);
         assert!(worker.try_next().is_none(), "{message:?}");
     }
-    // Only `End` is accepted: so a worker of another version gives the container up.
+    // From a worker of another version, the supervisor accepts only `End`, so that the worker can give the container
+    // up.
     let mut worker = sandbox.accept_silent();
     worker.send(&ToSupervisor::End);
     assert_eq!(sandbox.exit_status().code(), Some(0));
@@ -102,7 +103,7 @@ fn frames_are_decoded_however_they_are_cut() {
         }
         assert_eq!(seen, messages, "{size}");
     }
-    // Messages that were not taken come with the next push.
+    // Messages that the caller did not consume are returned by the next `push`.
     let mut decoder = Decoder::<FromSupervisor>::new();
     let first = decoder.push(&bytes).next();
     let rest: Vec<FromSupervisor> = decoder.push(&[]).map(Result::unwrap).collect();

@@ -15,17 +15,19 @@ use crate::xargs::Xargs;
 
 const ROWS: usize = 1_000;
 
-/// The baseline's rate does not depend on their number, and a thousand would take it minutes in each run.
+/// How many containers the baseline runs. Its rate does not depend on this number, and a thousand would take minutes
+/// per run.
 const CONTAINERS: usize = 100;
 
-/// Busybox and this machine's Python; and the same with the parent's files, for the baseline.
+/// Two images. The first has busybox and this machine's Python. The second, for the baseline, adds the parent step's
+/// files.
 const PYTHON: &str = "longshore-bench/python:latest";
 const PREPARED: &str = "longshore-bench/prepared:latest";
 
-/// A small project. Each row must find it like this.
+/// A script that creates a small project. Each data row must find the project unchanged.
 const PREPARE: &str = "mkdir /repo; cd /repo; for n in $(seq 100); do echo value = 0 > m$n.py; done";
 
-/// Like a patch and its test. It fails if an earlier row has left a trace.
+/// A script that imitates applying a patch and testing it. It fails if an earlier row has left a trace.
 const PATCH: &str = "cd /repo; [ ! -e new.py ]; read line < m1.py; [ \"$line\" = 'value = 0' ]; echo value = 1 > m1.py; \
                      echo value = 2 > new.py; rm m2.py; python3 -c 'import m1, m3, new; assert m1.value + new.value == 3'";
 const TOUCH: &str = "touch /repo/m1.py";
@@ -36,12 +38,13 @@ const USER: u32 = 65_534;
 pub(crate) struct Batch {
     testbed: Testbed,
     xargs: Xargs,
-    /// Has the program, its files and both state directories. The user may not be able to enter the checkout.
+    /// Holds a copy of the program, its files and both state directories, because the ordinary user may not have access
+    /// to the checkout.
     dir: TempDir,
 }
 
 impl Batch {
-    /// Returns rows a second.
+    /// Runs a pipeline file and returns the data rows per second.
     async fn rows(&self, file: &str, as_user: bool) -> Result<f64> {
         let program = self.dir.path().join("longshore");
         let mut command = Command::new(if as_user { PathBuf::from("setpriv") } else { program.clone() });
@@ -55,7 +58,7 @@ impl Batch {
         command.args(["run", file, "--docker", &self.testbed.engine]).current_dir(self.dir.path());
         command.env("LONGSHORE_STATE", home.join("state")).env("HOME", &home).env("TMPDIR", &home);
         let began = Instant::now();
-        // It passes only if every row does.
+        // The command succeeds only if every data row passes.
         testbed::output_of(&mut command).await?;
         Ok(ROWS as f64 / began.elapsed().as_secs_f64())
     }
@@ -95,7 +98,7 @@ impl Row for Batch {
             .docker_output(&["build", "--quiet", "--network", "none", "--tag", PREPARED, path_str(&context)?])
             .await?;
 
-        // On a disk, like the other rows' state: /tmp may be in memory.
+        // Keep the state on disk, as the other benchmarks do. /tmp may be in memory.
         let dir = tempfile::Builder::new().prefix("longshore-bench-").tempdir_in("/var/tmp")?;
         let at = |name: &str| dir.path().join(name);
         std::fs::copy(longshore_tests::binary::longshore(), at("longshore"))?;
@@ -125,7 +128,7 @@ impl Row for Batch {
     }
 
     async fn baseline(&mut self) -> Result<Vec<f64>> {
-        // The Engine does the same for every user.
+        // The baseline is measured for only one user, because the Docker Engine does the same work for every user.
         let patch = self.xargs.rate(CONTAINERS, &["sh", "-ec", PATCH]).await?;
         Ok(vec![patch, patch, self.xargs.rate(CONTAINERS, &["sh", "-ec", TOUCH]).await?])
     }

@@ -18,7 +18,8 @@ use crate::testbed::{self, IMAGE, Testbed};
 
 const STEPS: usize = 10;
 
-/// A step's `network`, and the same for `docker build`: one figure each. The first is Longshore's default, the second Docker's.
+/// Pairs of a step's `network` and the equivalent for `docker build`. Each pair gives one figure. The first is
+/// Longshore's default, and the second is Docker's.
 const NETWORKS: [(&str, &str); 2] = [("none", "none"), ("bridge", "default")];
 
 pub(super) const WITHOUT_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache --network none";
@@ -28,7 +29,7 @@ const TEN_COMMITS: &str = "The chain needs ten commits in sequence, because a st
     the next step changes them. Each commit takes 50 to 90 ms on the reference machine \
     (docs/internals/decisions/engine.md), mostly in the Engine. BuildKit keeps a layer without copying it";
 
-/// The row, with keys or without.
+/// The chain benchmark. `K` selects whether the steps have cache keys.
 pub(crate) struct Chain<K> {
     testbed: Testbed,
     fleet: Fleet,
@@ -168,7 +169,7 @@ pub(super) fn dockerfile() -> String {
     format!("FROM {IMAGE}\n{}", steps.collect::<String>())
 }
 
-/// `keyed`: each step has a key that was never used before.
+/// The chain's pipeline. If `keyed` is set, each step has a cache key that has never been used.
 pub(super) fn pipeline(keyed: bool, network: &str) -> String {
     let salt = Uuid::new_v4().simple().to_string();
     let mut text = format!("name: chain\ndefaults: {{image: \"{IMAGE}\", network: {network}}}\nsteps:\n");

@@ -13,7 +13,7 @@ use crate::naive::Naive;
 use crate::profile::step_times;
 use crate::testbed::{self, IMAGE, Testbed};
 
-/// Both sides write as many bytes. `sync`, so that they are not written to the disk during the commit.
+/// Longshore and the baseline write the same number of bytes. `sync` keeps the disk writes out of the measured commit.
 const COMMAND: &str = "head -c 100000000 /dev/urandom > /data; sync";
 
 pub(crate) struct Commit {
@@ -44,7 +44,7 @@ impl Row for Commit {
         let step = ran.view.steps.first().ok_or_else(|| Failure::new("a run without steps"))?;
         let attempt = client::last_attempt(step)?;
         let phases = attempt.phases.ok_or_else(|| Failure::new("the attempt has no phases"))?;
-        // Each run finds the disk as full as the one before.
+        // Delete the snapshot, so that every run starts with the same disk usage.
         if let Some(snapshot) = &attempt.snapshot {
             self.naive.remove_image(snapshot.as_str()).await?;
         }

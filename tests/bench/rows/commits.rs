@@ -13,7 +13,7 @@ use crate::measure::Row;
 use crate::profile::step_times;
 use crate::testbed::{self, IMAGE, Testbed};
 
-/// Six rounds of four.
+/// Six rounds of four concurrent steps.
 const STEPS: usize = 24;
 
 const AT_ONCE: u32 = 4;

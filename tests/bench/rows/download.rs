@@ -14,13 +14,13 @@ use crate::figure::{Figure, Goal};
 use crate::measure::Row;
 use crate::testbed::{self, Testbed};
 
-/// Has curl.
+/// An image that has curl.
 const TOOLS: &str = "longshore-test/tools:latest";
 
-/// A large wheel or a small model.
+/// The size of a large Python wheel or a small model.
 const LARGE_MB: u32 = 500;
 
-/// About as many and as large as the packages of a project for npm.
+/// The number and size of the small files resemble the packages of an npm project.
 const SMALL_FILES: u32 = 1000;
 const SMALL_BYTES: u32 = 100_000;
 
@@ -111,14 +111,15 @@ steps:
     }
 }
 
-/// The bridge's own.
+/// The first address in the subnet, which belongs to the bridge itself.
 fn first_address(subnet: &str) -> Result<String> {
     let network =
         subnet.split_once(".0/").ok_or_else(|| Failure::new(format!("the bridge has the subnet {subnet}")))?;
     Ok(format!("{}.1", network.0))
 }
 
-/// Takes the program as its next argument.
+/// A command that runs a program in the Docker Engine's network namespace. The caller adds the program as the next
+/// argument.
 fn beside_engine(testbed: &Testbed, dir: &Path) -> Command {
     let mut command = Command::new("nsenter");
     command.args(["--net", "--target", &testbed.engine_pid.to_string()]).current_dir(dir);
@@ -128,7 +129,7 @@ fn beside_engine(testbed: &Testbed, dir: &Path) -> Command {
     command
 }
 
-/// One process, which ends when it is killed.
+/// Configures nginx to run as a single process, so that killing it leaves nothing behind.
 fn nginx_settings(dir: &Path, address: &str) -> String {
     format!(
         "daemon off; master_process off; pid nginx.pid; events {{}}

@@ -23,7 +23,7 @@ pub(crate) struct Fan {
 }
 
 impl Fan {
-    /// Returns children a second.
+    /// Runs the child steps and returns how many finished per second.
     async fn children(&mut self, argv: &[&str]) -> Result<f64> {
         let numbers: Vec<String> = (1..=CHILDREN).map(|n| n.to_string()).collect();
         let pipeline = format!(

@@ -1,4 +1,4 @@
-//! A chain of steps, while a crowd follows the log of another step of its run.
+//! Measures a chain of steps while many clients follow the log of another step in the same run.
 
 use std::fmt::Write as _;
 
@@ -14,10 +14,12 @@ use crate::testbed::{self, IMAGE, Testbed, WORKLOAD};
 
 const FOLLOWERS: usize = 200;
 
-/// Each is several transactions, and each of those wakes all who follow anything of the run.
+/// The length of the chain. Each step causes several transactions, and each transaction wakes every client that follows
+/// any part of the run.
 const STEPS: usize = 200;
 
-/// Far longer than the chain takes: it is cancelled then.
+/// How long the followed step prints. This is far longer than the chain takes, and the step is cancelled when the chain
+/// ends.
 const TALK_SECS: u64 = 120;
 
 pub(crate) struct Followers {
@@ -30,7 +32,7 @@ impl Row for Followers {
         title: "chain of 200 steps while 200 clients follow a log of its run, 50 lines a second",
         unit: "s",
         baseline: "the same chain with no client following a log",
-        // Runs of the baseline differ by more than this.
+        // This margin is smaller than the variation between runs of the baseline.
         goal: Goal::RatioAtMost(1.1),
         limit: None,
     }];
@@ -87,7 +89,7 @@ impl Followers {
     }
 }
 
-/// Returns what each follower got. Real ones have processors of their own, so this thread takes only what is idle.
+/// Returns what each follower received. Real clients have their own CPUs, so this thread runs at the lowest priority.
 fn follow(url: &str, followers: usize) -> Result<Vec<String>> {
     // On Linux this is the priority of the calling thread.
     rustix::process::setpriority_process(None, 19)?;

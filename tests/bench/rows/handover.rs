@@ -1,4 +1,5 @@
-//! From the exit of a step to the first instruction of its child: report, journal, plan, dispatch, claim, clean, start.
+//! Measures the time from the exit of a step to the first instruction of its child: report, journal, plan, dispatch,
+//! claim, clean, start.
 
 use std::fmt::Write as _;
 
@@ -16,7 +17,7 @@ use crate::testbed::{self, IMAGE, Testbed, WORKLOAD};
 /// 40 handovers in each run, so that one slow fsync does not change the median.
 const STEPS: usize = 41;
 
-/// Each of these takes half a second.
+/// The baseline runs fewer steps, because each takes half a second.
 const NAIVE_STEPS: usize = 6;
 
 pub(crate) struct Handover {

@@ -11,7 +11,8 @@ use crate::measure::Row;
 use crate::proc::{resident_mib, resident_of_tree_mib};
 use crate::testbed::{self, Testbed};
 
-/// Until after the first heartbeat, which needs some memory. No event announces that a worker is idle, so this sleeps.
+/// How long to sleep before measuring. It includes the first heartbeat, which allocates some memory. There is no event
+/// that says a worker is idle.
 const IDLE: Duration = Duration::from_secs(6);
 
 /// Celery's processes are warm when it prints that it is ready.

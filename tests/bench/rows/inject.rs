@@ -19,18 +19,18 @@ use crate::testbed::{self, IMAGE, Testbed, output_of, path_str};
 const FILES: usize = 2_000;
 const BYTES: u64 = 100_000_000;
 
-/// For the memory: twenty times as many bytes in as many files.
+/// The size for the memory benchmark: twenty times the bytes, in the same number of files.
 const BYTES_LARGE: u64 = 2_000_000_000;
 
-/// Containers with injected files are kept for this time, until the row has ended. A file system may create files
-/// slowly right after many were deleted: ext4 without a journal skips every inode that was deleted in the last minute.
-/// That would be measured instead, on both sides.
+/// Containers with injected files are kept this long, until the benchmark has ended. Removing them earlier would
+/// distort both sides' results, because a file system may create files slowly after many were deleted. For example,
+/// ext4 without a journal skips every inode that was deleted in the last minute.
 const KEPT_SECS: u32 = 30;
 
-/// More than there are runs: each keeps a container and its slot.
+/// There are more slots than runs, because each run keeps a container and its slot.
 const SLOTS: u32 = 16;
 
-/// Memory counts as constant up to this ratio, since allocators differ by chance.
+/// Memory counts as constant up to this ratio, since the allocator's usage varies randomly.
 const CONSTANT: f64 = 1.25;
 
 /// A fleet, and pipelines whose second step gets a directory.
@@ -45,8 +45,8 @@ impl Sources {
         Ok(Self { fleet: testbed.start_fleet(slots).await, dir: testbed.work_dir(name)?, last: None })
     }
 
-    /// Makes a directory of this size and a pipeline that injects it. The first step creates the container, so that the
-    /// second one is prepared only by the injection. `after` has more steps.
+    /// Makes a directory of this size and a pipeline that injects it. The first step creates the container, so the
+    /// second step's preparation consists only of the injection. `after` holds further steps to append.
     async fn make(&self, testbed: &Testbed, name: &str, bytes: u64, after: &str) -> Result<()> {
         let mut tree = Command::new(testbed.workload());
         tree.args(["tree", path_str(&self.dir.join(name))?, &FILES.to_string(), &bytes.to_string()]);
@@ -60,7 +60,7 @@ impl Sources {
         Ok(())
     }
 
-    /// Runs the pipeline. Returns how many seconds the worker prepared the second step.
+    /// Runs the pipeline. Returns how many seconds the worker spent preparing the second step.
     async fn inject(&mut self, name: &str) -> Result<f64> {
         // The command packs the directory and uploads it, unless the coordinator has the pack already.
         let (run, submitted) = self.fleet.submit_file(&self.dir.join(format!("{name}.yaml")));

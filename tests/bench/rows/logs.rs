@@ -25,7 +25,7 @@ pub(crate) struct Logs {
     fleet: Fleet,
     naive: Naive,
     run: RunId,
-    /// The container that printed the same.
+    /// The baseline's container, which printed the same lines.
     container: String,
 }
 

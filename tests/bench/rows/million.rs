@@ -18,18 +18,18 @@ use crate::testbed::Testbed;
 const MANY: u64 = 1_000_000;
 const FEW: u64 = 10_000;
 
-/// How often the run is looked at: a tenth of the few rows takes about half a second.
+/// How often the run is polled. In the small run, a tenth of the rows takes about half a second.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// How often the pages are opened.
+/// How many times the web UI's pages are opened.
 const LOOKS: usize = 21;
 
-/// For four tenths of the rows.
+/// The time limit for processing four tenths of the rows.
 const PATIENCE: Duration = Duration::from_mins(30);
 
 pub(crate) struct Million {
     testbed: Testbed,
-    /// Of the last run with many rows, in their first tenth.
+    /// The rate during the first tenth of the most recent large run.
     rows_per_second: f64,
 }
 
@@ -101,7 +101,7 @@ impl Row for Million {
 /// Each output is a file that is synced, so a million would take an hour.
 const MANY_OUTPUTS: u64 = 100_000;
 
-/// Rows that each hand out a file of their own, and then a cleanup, which must know them all.
+/// Measures rows that each produce a different output file, followed by a cleanup that has to track all of those files.
 pub(crate) struct RowOutputs(Testbed);
 
 impl Row for RowOutputs {
@@ -151,7 +151,7 @@ async fn with_outputs(testbed: &Testbed, rows: u64) -> Result<Vec<f64>> {
     Ok(vec![peak])
 }
 
-/// The figures, and the rate of the first tenth.
+/// Runs this many rows. Returns the figures, and the rate during the first tenth of the rows.
 async fn run(testbed: &Testbed, rows: u64) -> Result<(Vec<f64>, f64)> {
     let mut fleet = testbed.start_coordinator().await;
     let workers = noop::start_workers(testbed, &fleet).await?;
@@ -180,7 +180,7 @@ async fn run(testbed: &Testbed, rows: u64) -> Result<(Vec<f64>, f64)> {
     Ok((vec![peak, last / first, (serves - killed).as_secs_f64(), pages], first))
 }
 
-/// Waits until at least so many rows have passed. Returns how many had, and when.
+/// Waits until at least `least` rows have passed. Returns how many had, and when.
 async fn passed(fleet: &Fleet, run: RunId, least: u64) -> Result<(u64, Instant)> {
     let http = client::http()?;
     let url = fleet.url(&format!("/v1/runs/{run}/steps/s"));
@@ -192,7 +192,7 @@ async fn passed(fleet: &Fleet, run: RunId, least: u64) -> Result<(u64, Instant)>
     .await
 }
 
-/// Rows per second between two counts.
+/// The rows per second while the number of passed rows grows from `from` to `to`.
 async fn rate(fleet: &Fleet, run: RunId, from: u64, to: u64) -> Result<f64> {
     let (before, began) = passed(fleet, run, from).await?;
     let (after, ended) = passed(fleet, run, to).await?;

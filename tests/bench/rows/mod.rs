@@ -1,4 +1,4 @@
-//! The rows, one file each. The `FIGURES` of a row say what it measures and what it is compared with.
+//! The benchmarks, called rows, one per file. The `FIGURES` of each say what it measures and what it is compared with.
 
 mod batch;
 mod chain;
@@ -34,7 +34,7 @@ use crate::figure::Figure;
 use crate::measure::{Measurement, Row, measure};
 use crate::testbed::Testbed;
 
-/// A row by its name on the command line.
+/// The name of a benchmark on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 pub(crate) enum Name {
@@ -74,7 +74,7 @@ pub(crate) enum Name {
 }
 
 impl Name {
-    /// All rows, in the table's order.
+    /// All benchmarks, in the table's order.
     pub(crate) const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
 
     pub(crate) fn as_str(self) -> &'static str {

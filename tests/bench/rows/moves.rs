@@ -33,7 +33,7 @@ const SMALL: Figure = Figure {
     ..LARGE
 };
 
-/// The row for a layer of 1 or 300 MB.
+/// The benchmark for a layer of 1 or 300 MB.
 pub(crate) struct Move<const MB: u64> {
     sender: Testbed,
     receiver: Testbed,
@@ -43,7 +43,7 @@ pub(crate) struct Move<const MB: u64> {
 }
 
 impl<const MB: u64> Move<MB> {
-    /// Writes a layer that nobody has yet. `sync`, so that it is not written to the disk during the move.
+    /// A script that writes a layer which no host has yet. `sync` keeps the disk writes out of the measured transfer.
     fn fill() -> String {
         format!("head -c {MB}000000 /dev/urandom > /data; sync")
     }

@@ -22,24 +22,25 @@ use crate::figure::{Figure, Goal};
 use crate::measure::Row;
 use crate::testbed::{Testbed, path_str};
 
-/// Some seconds of work for either side.
+/// Enough steps to keep either Longshore or Celery busy for several seconds.
 const STEPS: usize = 3_000;
 const TASKS: usize = 1_500;
 
-/// Tasks for each try of a number of Celery processes.
+/// How many tasks each trial runs in the search for the best number of Celery processes.
 const TASKS_TRIED: usize = 500;
 
 /// Tasks that a Celery process prefetches, so that it never waits for one.
 const PREFETCH: u32 = 64;
 
-/// Several, since a worker waits for the confirm of each claim (P4), and so mostly for the broker's disk.
+/// Several workers are needed, because each waits for the broker to confirm every claim of a job (P4), and so mostly
+/// waits for the broker's disk.
 const WORKERS: usize = 4;
 const SLOTS: u32 = 64;
 
-/// A run takes some seconds.
+/// The time limit for a run, which normally takes a few seconds.
 const PATIENCE: Duration = Duration::from_mins(2);
 
-/// How often the run is checked for its end. The measured time is the coordinator's.
+/// How often the run is checked for its end. The reported time comes from the coordinator's own timestamps.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(crate) struct Noop {
@@ -138,7 +139,7 @@ pub(super) async fn start_workers(testbed: &Testbed, fleet: &Fleet) -> Result<Ch
     Ok(child)
 }
 
-/// They stop when their stdin is closed.
+/// Stops the workers by closing their stdin.
 pub(super) async fn stop_workers(mut workers: Child) -> Result<()> {
     drop(workers.stdin.take());
     workers.wait().await?;

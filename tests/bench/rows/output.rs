@@ -23,7 +23,7 @@ pub(crate) struct Output {
     naive: Naive,
     /// The container for `docker exec`.
     container: String,
-    /// Those of coordinator and worker.
+    /// The process ids of the coordinator and the worker.
     pids: [u32; 2],
     last: Option<RunView>,
 }

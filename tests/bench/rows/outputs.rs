@@ -41,7 +41,7 @@ pub(crate) struct Outputs {
     last: Option<RunView>,
 }
 
-/// Writes a file that nobody has yet. `sync`, so that it is not written to the disk during the move.
+/// A script that writes a file which no host has yet. `sync` keeps the disk writes out of the measured transfer.
 fn produce() -> String {
     format!("head -c {BYTES} /dev/urandom > /data; sync; {WORKLOAD} stamp")
 }

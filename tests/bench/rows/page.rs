@@ -1,4 +1,4 @@
-//! The log on the page, in a real browser (`browser.py`): a live one, and one of a million lines.
+//! Measures the web UI's log view in a real browser (`browser.py`), with a live log and a log of a million lines.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use crate::measure::Row;
 use crate::naive::Naive;
 use crate::testbed::{self, IMAGE, Testbed, WORKLOAD, output_of};
 
-/// Time enough for a browser to start and to see 40 lines, ten a second.
+/// A command that prints ten lines a second, for long enough that a browser can start and see 40 of them.
 const BEAT: [&str; 4] = [WORKLOAD, "beat", "10", "100"];
 
 /// The error is the last line, so all others are searched before it.
@@ -28,9 +28,9 @@ pub(crate) struct Page {
     testbed: Testbed,
     fleet: Fleet,
     naive: Naive,
-    /// With the steps `passes` and `fails`.
+    /// The run with the long logs. Its steps are `passes` and `fails`.
     long: RunId,
-    /// The container that printed the same.
+    /// The baseline's container, which printed the same lines.
     container: String,
 }
 
@@ -133,7 +133,7 @@ impl Page {
     }
 }
 
-/// The figure of `browser.py`.
+/// Runs `browser.py` and returns the number that it measured.
 pub(super) async fn browse(testbed: &Testbed, args: [&str; 3]) -> Result<f64> {
     let mut browser = Command::new(testbed.web_venv.join("bin/python"));
     browser.arg(Testbed::sources().join("browser.py")).args(args).kill_on_drop(true);

@@ -1,4 +1,5 @@
-//! From a forge's delivery to the step's first instruction, and the bytes that an edit costs (`push.py`).
+//! Measures the time from a Git host's webhook to the step's first instruction, and how many bytes an edit costs
+//! (`push.py`).
 
 use std::process::Stdio;
 
@@ -82,7 +83,7 @@ impl Row for Push {
     }
 
     async fn finish(mut self) -> Result<()> {
-        // This closes its input, and so it stops Gitea.
+        // `wait` closes the script's stdin, which makes the script stop Gitea.
         self.script.process.wait().await?;
         testbed::stop(self.fleet).await;
         Ok(())

@@ -1,4 +1,5 @@
-//! The page of a run whose steps have reported 100,000 tests, and that of the same run without `reports`.
+//! Measures the web UI's page for a run whose steps reported 100,000 tests. The baseline is the same run without
+//! `reports`.
 
 use std::time::Instant;
 
@@ -29,7 +30,7 @@ trace=$(seq 30 | sed 's/.*/    at org.example.app.Parser.parse(Parser.java:&)/')
 false
 "#;
 
-/// The last part of the page.
+/// A CSS selector for the last part of the page.
 const TIMELINE: &str = ".timeline tbody tr:nth-child(10)";
 const ANSWERS: usize = 21;
 

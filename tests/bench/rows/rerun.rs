@@ -1,4 +1,5 @@
-//! An unchanged pipeline with `cache: true`, run again: where it ran first, and with only another host.
+//! Measures a rerun of an unchanged pipeline with `cache: true`, both on the host of the first run and when only a
+//! different host is available.
 
 use std::fmt::Write as _;
 
@@ -27,7 +28,7 @@ const SAME_HOST: Figure = Figure {
 };
 
 pub(crate) struct Rerun {
-    /// Between two runs only the worker `one` is there.
+    /// Between measurements, the fleet has only the worker `one`.
     fleet: Fleet,
     /// How long the last pipeline's first run took.
     first_secs: f64,
@@ -91,7 +92,7 @@ impl Row for Rerun {
     }
 }
 
-/// Each of its commands is new, so the first run has no hit.
+/// A pipeline whose commands have never run before, so that its first run has no cache hits.
 fn new_pipeline() -> String {
     let salt = Uuid::new_v4().simple();
     let mut text = format!("name: rerun\ndefaults: {{image: \"{IMAGE}\"}}\nsteps:\n");

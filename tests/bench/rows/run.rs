@@ -11,7 +11,7 @@ use crate::figure::{Figure, Goal};
 use crate::measure::Row;
 use crate::testbed::{self, IMAGE, Testbed};
 
-/// A run of the row takes the median of so many commands: one is over too soon to be steady.
+/// Each measurement is the median of this many commands, because a single command is too short to give a stable time.
 const REPEATS: usize = 7;
 
 const LISTINGS: &str = "The command lists the Engine's snapshots at its start and at its end, and the Engine reads \

@@ -1,4 +1,4 @@
-//! Sandboxes by E2B's Python SDK, and containers by Docker's (`sandboxes.py`).
+//! Compares sandboxes driven by E2B's Python SDK with containers driven by Docker's Python SDK (`sandboxes.py`).
 
 use longshore_tests::Fleet;
 use tokio::process::Command;
@@ -8,7 +8,7 @@ use crate::figure::{Figure, Goal};
 use crate::measure::Row;
 use crate::testbed::{self, Testbed, path_str};
 
-/// Has bash and Python.
+/// An image that has bash and Python.
 const IMAGE: &str = "longshore-test/sandbox:latest";
 
 const IDLE_COUNT: &str = "300";
@@ -20,9 +20,9 @@ pub(crate) struct Sandboxes(Clients);
 
 pub(crate) struct IdleSandboxes {
     clients: Clients,
-    /// For the baseline: an Engine that has not grown by our containers.
+    /// A second Docker Engine for the baseline, which Longshore's containers have not made grow.
     second: Testbed,
-    /// The ms of a command in the only sandbox, from the last run.
+    /// How many milliseconds a command took in the last run while there was only one sandbox.
     alone: f64,
 }
 

@@ -12,7 +12,7 @@ const STEPS: usize = 250;
 /// The simulator's program, in the directory of this one.
 const SIMULATOR: &str = "longshore-sim";
 
-/// Few steps take too little time to measure, so they are repeated.
+/// The small run is too short to measure accurately, so it is repeated this many times.
 const FEW_ROUNDS: usize = 20;
 
 pub(crate) struct Scale;

@@ -1,4 +1,4 @@
-//! Starts a command in a running container: by its supervisor, and by `docker exec`.
+//! Compares two ways to start a command in a running container: Longshore's supervisor and `docker exec`.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! A thousand runs at once, for a tenant that may have half as many open.
+//! Submits a thousand runs at once for a tenant whose limit of open runs is half that.
 
 use std::time::Instant;
 
@@ -98,7 +98,7 @@ impl Submits {
         Ok(vec![whole.into(), seconds])
     }
 
-    /// Cancels a run. Returns how many of its steps that has settled; `None` if it does not exist.
+    /// Cancels a run. Returns how many steps the cancellation settled, or `None` if the run does not exist.
     async fn take_back(&self, http: &Client, run: RunId) -> Result<Option<usize>> {
         let url = self.fleet.url(&format!("/v1/runs/{run}"));
         if http.post(format!("{url}/cancel")).send().await?.status() == StatusCode::NOT_FOUND {

@@ -16,7 +16,8 @@ use crate::testbed::Testbed;
 /// The smallest value that RabbitMQ's manual allows. It checks once a minute.
 const DELIVERY_TIMEOUT_MS: u32 = 60_000;
 
-/// Two minutes longer than it takes at most to close the control consumer.
+/// Two minutes more than the longest time that RabbitMQ may take to close the consumer that serves as the experiment's
+/// control.
 const OUTLASTS_SECS: u32 = 60 + 60 + 120 + 10;
 
 pub(crate) async fn stop_app(testbed: Testbed) -> Counts {
@@ -54,7 +55,7 @@ pub(crate) async fn kill_young(testbed: Testbed) -> Counts {
     survives_restart(scenario, began, broker::kill).await
 }
 
-/// Ends RabbitMQ, starts it again, and waits until the fleet has recovered. The row began at `began`.
+/// Ends RabbitMQ, starts it again, and waits until the fleet has recovered. The test began at `began`.
 async fn survives_restart(mut scenario: Scenario, began: Instant, end: fn(&Testbed)) -> Counts {
     let before = scenario.testbed.pid(broker::NAME);
     end(&scenario.testbed);
@@ -73,7 +74,7 @@ async fn survives_restart(mut scenario: Scenario, began: Instant, end: fn(&Testb
 
 pub(crate) async fn alarm(testbed: Testbed) -> Counts {
     let mut scenario = Scenario::start(testbed, SHORT_LEASE_SECS).await;
-    // Half of its steps end during the alarm, and cannot be reported before its end.
+    // Half of this run's steps end during the alarm, and their results cannot be reported until the alarm is over.
     let run = scenario.start_load(8).await;
     let alarm = Alarm::raise(&scenario.testbed);
     fault_lasts(SHORT_LEASE_SECS + 5).await;
@@ -87,7 +88,7 @@ pub(crate) async fn alarm(testbed: Testbed) -> Counts {
     scenario.finish().await
 }
 
-/// A memory alarm. It ends when this is dropped, also by a row that fails.
+/// A RabbitMQ memory alarm. Dropping this value ends the alarm, even if the test fails.
 struct Alarm<'a>(&'a Testbed);
 
 impl<'a> Alarm<'a> {
@@ -109,7 +110,8 @@ pub(crate) async fn delivery_timeout(testbed: Testbed) -> Counts {
     let run = scenario.start_load(OUTLASTS_SECS).await;
     let claimed = Instant::now();
 
-    // A control consumer does what Longshore avoids: it holds a delivery unacknowledged while it works.
+    // As the experiment's control, this consumer does what Longshore avoids: it holds a delivery unacknowledged while
+    // it works.
     let control = AmqpBroker::new(&scenario.testbed.amqp, "control").expect("the rows' broker");
     let queue = Topology::new(format!("{}-control", scenario.fleet.prefix()), Duration::from_secs(1)).dead_letters();
     control.declare(std::slice::from_ref(&queue)).await.expect("a queue of its own");

@@ -10,19 +10,20 @@ use crate::scenario::{SHORT_LEASE_SECS, Scenario, WORKERS};
 use crate::table::Counts;
 use crate::testbed::Testbed;
 
-/// For a worker's records and spools, or a coordinator's journal and logs. These rows' loads need some MiB, and a worker
-/// pushes a snapshot only while 64 MiB stay free.
+/// The size of the disk for a worker's records and spools, or for a coordinator's journal and logs. These tests' loads
+/// need a few MiB, and a worker pushes a snapshot only if 64 MiB remain free.
 const STATE_SIZE: &str = "128m";
 
-/// For an Engine's images and containers.
+/// The size of the disk for a Docker Engine's images and containers.
 const ENGINE_SIZE: &str = "256m";
 
-/// Long enough for a write to fail and a step to be retried, and shorter than three attempts.
+/// How long the disk stays full: long enough for a write to fail and a step to be retried, and shorter than three
+/// attempts.
 const FULL_SECS: u32 = 5;
 
 pub(crate) async fn worker(testbed: Testbed) -> Counts {
     let fleet = Scenario::fleet(&testbed, SHORT_LEASE_SECS, &[]).prepare();
-    // One for each worker: it is not known yet which one will run the step.
+    // Mount a small disk for each worker, because either of them may run the step.
     let disks = WORKERS.map(|name| SmallDisk::mount(fleet.worker_state(name), STATE_SIZE));
     let mut scenario = Scenario::start_fleet(testbed, fleet).await;
     let run = scenario.start_load(20).await;

@@ -48,7 +48,7 @@ pub(crate) async fn stop(testbed: Testbed) -> Counts {
     scenario.finish().await
 }
 
-/// A stopped process. It continues when this is dropped, also by a row that fails: the next row needs it.
+/// A suspended process. Dropping this value resumes it, even if the test fails, because the next test needs it.
 struct StoppedProcess(u32);
 
 impl StoppedProcess {

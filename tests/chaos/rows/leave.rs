@@ -1,4 +1,4 @@
-//! Workers that are terminated in order.
+//! Workers that are shut down gracefully.
 
 use std::time::Instant;
 
@@ -9,10 +9,10 @@ use crate::scenario::{LEASE_SECS, Scenario, WORKERS};
 use crate::table::Counts;
 use crate::testbed::Testbed;
 
-/// Longer than this row takes: only the second signal ends the wait.
+/// A drain time longer than this test, so that only the second signal ends the wait.
 const LONG_DRAIN: [&str; 2] = ["--drain", "600"];
 
-/// Shorter than the load's long step, longer than its links.
+/// A drain time that is shorter than the load's long step, but longer than each step of its chain.
 const SHORT_DRAIN: [&str; 2] = ["--drain", "4"];
 
 pub(crate) async fn drain(testbed: Testbed) -> Counts {
@@ -23,7 +23,7 @@ pub(crate) async fn drain(testbed: Testbed) -> Counts {
     let pid = scenario.fleet.worker(victim).pid();
     scenario.fleet.worker(victim).signal("TERM").await;
     scenario.until_worker(victim, "without a slot", |worker| worker.slots_free == 0).await;
-    // It waits for its steps: this one still prints.
+    // The draining worker waits for its steps, so this step is still printing.
     let lines = scenario.fleet.run(run).log("long").await.lines().count();
     scenario.fleet.run(run).prints("long", &format!("line {}\n", lines + 20)).await;
     let waited = !is_gone(pid);

@@ -1,4 +1,4 @@
-//! The faults, one row each.
+//! The chaos tests. Each injects one fault, and is one row of the result table.
 
 mod broker;
 mod coordinator;
@@ -21,7 +21,7 @@ pub(crate) struct Row {
     pub(crate) name: &'static str,
     /// The fault in words, for the table.
     pub(crate) fault: &'static str,
-    /// Whether `make test-long` runs it: it drops no packets and stops no service that other tests use.
+    /// Whether `make test-long` runs this test. Such a test drops no packets and stops no service that other tests use.
     pub(crate) quick: bool,
     pub(crate) retries: Retries,
     /// The promised maximum of seconds to recover.
@@ -34,7 +34,7 @@ pub(crate) struct Row {
 pub(crate) enum Retries {
     Never,
     Always,
-    /// It depends on the moment of the fault.
+    /// Whether there are retries depends on when the fault strikes.
     Sometimes,
 }
 

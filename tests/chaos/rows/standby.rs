@@ -33,7 +33,8 @@ impl OldLeader {
         format!("epoch {before} became {after} after {secs:.1} s")
     }
 
-    /// Checks that it saved nothing after its successor's first entry. To be called when all its work is done.
+    /// Checks that the old leader saved nothing after its successor's first journal entry. Call this once all of its
+    /// work is done.
     async fn wrote_nothing_later(&self, scenario: &mut Scenario) {
         let (all, later) = scenario.coordinators().database().entries_under(self.epoch).await;
         assert!(all > 0, "it led and must have saved entries");
@@ -72,7 +73,7 @@ pub(crate) async fn stop(testbed: Testbed) -> Counts {
     scenario.recovers_with_a_new_run(stopped).await;
     let was_stopped = is_stopped(old.pid);
 
-    // Its successor has saved entries by now, and half of the long step is still to come.
+    // Resume the old leader. Its successor has saved entries by now, and half of the long step is still to come.
     scenario.coordinators().signal(old.index, "CONT").await;
     let woken = Instant::now();
     scenario.coordinators().until_standby(old.index).await;

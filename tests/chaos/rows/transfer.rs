@@ -1,4 +1,4 @@
-//! Processes that are killed while the snapshot of a fan-out travels.
+//! Processes that are killed while the snapshot of a fan-out is being transferred between hosts.
 
 use std::time::Instant;
 

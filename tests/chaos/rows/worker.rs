@@ -18,7 +18,7 @@ pub(crate) async fn kill(testbed: Testbed) -> Counts {
     scenario.until_retried(run, "long").await;
     scenario.recovered(killed);
     scenario.passes(run).await;
-    // When it returns, all its steps have run elsewhere, and it removes their containers (P10).
+    // By the time the worker returns, all its steps have run elsewhere, so it removes their containers (P10).
     scenario.fleet.start_worker(victim).await;
     scenario.finish().await
 }

@@ -1,4 +1,4 @@
-//! The end of a row: counts what the fault cost, checks the fleet and stops it.
+//! The end of a chaos test: counts what the fault cost, checks the fleet and stops it.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::Scenario;
 use crate::load::{self, Load};
 use crate::table::Counts;
 
-/// How often queues are looked at.
+/// How often queues are polled.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 impl Scenario {
@@ -33,7 +33,7 @@ impl Scenario {
         let workers = self.fleet.worker_views().await;
         let prefix = self.fleet.prefix().to_owned();
         self.fleet.check_and_stop().await;
-        // A running coordinator would declare its queues again.
+        // Stop the coordinators first, because a running one would declare its queues again.
         drop(self.coordinators);
         delete_queues(&self.testbed.amqp, &prefix, &workers).await;
         counts

@@ -1,4 +1,4 @@
-//! A fleet of two workers under load, which a row breaks and watches. [`finish`] counts what the fault cost.
+//! A fleet of two workers under load, which a chaos test breaks and watches. [`finish`] counts what the fault cost.
 
 mod finish;
 
@@ -19,25 +19,27 @@ use crate::testbed::Testbed;
 /// The workers' names. The first one is beside Engine 1, the second one beside Engine 2.
 pub(crate) const WORKERS: [&str; 2] = ["one", "two"];
 
-/// Enough for one worker to take over the steps of the other one.
+/// Enough slots for one worker to take over the steps of the other one.
 const SLOTS: u32 = 6;
 
-/// The lease in production, for rows that measure how soon a dead worker is noticed.
+/// The lease in production, for tests that measure how soon a dead worker is noticed.
 pub(crate) const LEASE_SECS: u32 = 30;
 
-/// The lease of all other tests, for rows that wait for its end and measure something else.
+/// The short lease that the other test suites use. It is for chaos tests that must wait for a lease to expire but do
+/// not measure that wait.
 pub(crate) const SHORT_LEASE_SECS: u32 = longshore_tests::builder::LEASE_SECS;
 
 /// How much longer than planned a load may take: three attempts of every step on a machine that compiles meanwhile.
 const LOAD_PATIENCE: Duration = Duration::from_mins(5);
 
-/// The fleet of one row.
+/// The fleet of one chaos test.
 pub(crate) struct Scenario {
     pub(crate) testbed: Testbed,
     pub(crate) fleet: Fleet,
     /// Its coordinators, if there are two.
     coordinators: Option<CoordinatorPair>,
-    /// Each worker reaches the blob store through one: the coordinator's loopback may be in another namespace.
+    /// Each worker reaches the blob store through a proxy, because the coordinator's loopback interface may be in
+    /// another network namespace.
     pub(crate) proxies: BTreeMap<&'static str, Proxy>,
     ids: BTreeMap<&'static str, WorkerId>,
     /// Whether the steps of later loads hand files to their children.
@@ -49,20 +51,20 @@ pub(crate) struct Scenario {
 }
 
 impl Scenario {
-    /// Starts a fleet with this lease. It has settled a first load when this returns.
+    /// Starts a fleet with this lease, and waits until it has finished a first load.
     pub(crate) async fn start(testbed: Testbed, lease_secs: u32) -> Self {
         let fleet = Self::fleet(&testbed, lease_secs, &[]);
         Self::start_fleet(testbed, fleet.prepare()).await
     }
 
-    /// The same with a leader and a standby.
+    /// Like `start`, but with a leading coordinator and a standby.
     pub(crate) async fn start_with_two_coordinators(testbed: Testbed) -> Self {
         let pair = CoordinatorPair::start().await;
         let fleet = Self::fleet(&testbed, SHORT_LEASE_SECS, &[]).coordinated_by(&pair);
         Self { coordinators: Some(pair), ..Self::start_fleet(testbed, fleet.prepare()).await }
     }
 
-    /// The same with a fleet that a row has prepared.
+    /// Like `start`, but with a fleet that the test has prepared.
     pub(crate) async fn start_fleet(testbed: Testbed, fleet: Fleet) -> Self {
         let mut scenario = Self::start_idle(testbed, fleet).await;
         let first = scenario.submit_load(1).await;
@@ -73,7 +75,7 @@ impl Scenario {
         scenario
     }
 
-    /// The same without a first load.
+    /// Like `start_fleet`, but does not run a first load.
     pub(crate) async fn start_idle(testbed: Testbed, mut fleet: Fleet) -> Self {
         let mut proxies = BTreeMap::new();
         for (name, engine) in WORKERS.into_iter().zip(1..) {
@@ -115,7 +117,7 @@ impl Scenario {
         fleet
     }
 
-    /// The same with the first worker beside this Engine.
+    /// Like `fleet`, but the first worker uses the given Docker Engine.
     pub(crate) fn fleet_beside(testbed: &Testbed, engine: &str, lease_secs: u32) -> FleetBuilder {
         let fleet = Fleet::new().amqp(&testbed.amqp).lease_secs(lease_secs);
         fleet.worker_at(WORKERS[0], engine, SLOTS).worker_at(WORKERS[1], &testbed.engine(2), SLOTS)
@@ -136,7 +138,7 @@ impl Scenario {
         run
     }
 
-    /// The same, and waits until steps of all kinds run.
+    /// Like `submit_load`, but also waits until steps of all kinds are running.
     pub(crate) async fn start_load(&mut self, secs: u32) -> RunId {
         let id = self.submit_load(secs).await;
         let run = self.fleet.run(id);
@@ -199,7 +201,7 @@ impl Scenario {
         self.recovery = Some(Recovery::since(since));
     }
 
-    /// The fleet has recovered when a step of a run submitted now has started.
+    /// Submits a run, and records the fleet as recovered once one of its steps starts.
     pub(crate) async fn recovers_with_a_new_run(&mut self, since: Instant) {
         self.until_a_new_run_starts().await;
         self.recovered(since);
@@ -214,7 +216,8 @@ impl Scenario {
         self.fleet.run(run).until("a step of a new run has started", started).await;
     }
 
-    /// The fleet has recovered when the coordinator hears from a worker again. `before` is its view during the fault.
+    /// Records the fleet as recovered once the coordinator hears from a worker again. `before` is the coordinator's
+    /// view of that worker during the fault.
     pub(crate) async fn recovers_with_worker(&mut self, name: &str, before: &WorkerView, since: Instant) {
         let silent = before.silent_ticks;
         self.until_worker(name, "heard again", |worker| worker.alive && worker.silent_ticks < silent).await;

@@ -1,5 +1,5 @@
-//! [`Images`] and [`HostCaches`]. A Dockerfile has one stage, and `FROM`, `ARG`, `RUN`, `COPY` of a file, and `ENTRYPOINT` and `CMD`
-//! as JSON.
+//! Implements [`Images`] and [`HostCaches`]. Only single-stage Dockerfiles are supported, with `FROM`, `ARG`, `RUN`,
+//! `COPY` of one file, and the JSON forms of `ENTRYPOINT` and `CMD`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -13,16 +13,17 @@ use crate::run::Run;
 use crate::sandboxes::Sandbox;
 use crate::services::RunningService;
 
-/// A container's own paths. They are in no commit, and the image's files there do not change.
+/// Paths that are private to each container. A commit leaves them out, so the image's files at these paths never
+/// change.
 const OWN_PATHS: [&str; 5] = ["dev", "etc/hosts", "etc/hostname", "etc/resolv.conf", "sys"];
 
 #[derive(Debug)]
 pub(crate) struct Container {
-    /// Its limits are the present ones.
+    /// The container's specification. The limits in it are kept up to date.
     pub(crate) spec: ContainerSpec,
     pub(crate) base: Image,
     pub(crate) files: Arc<Mutex<Files>>,
-    /// The files before the first command. [`Container::clean`] restores its own paths from them.
+    /// The files before the first command. [`Container::clean`] restores the paths in `OWN_PATHS` from them.
     at_start: Files,
     /// The files that [`Container::reset`] returns to.
     pub(crate) baseline: Option<Files>,
@@ -30,24 +31,24 @@ pub(crate) struct Container {
     pub(crate) phase: Phase,
     /// The incarnation of its worker that created or adopted it.
     pub(crate) incarnation: u64,
-    /// What its command has, while that runs.
+    /// The secrets and caches that the running command was given.
     pub(crate) provided: Provided,
-    /// Set if that command is a sandbox.
+    /// Set if the running command is a sandbox.
     pub(crate) sandbox: Option<Arc<Sandbox>>,
     pub(crate) services: BTreeMap<String, RunningService>,
-    /// Its caches and its directories in memory.
+    /// The mount points of the container's caches and in-memory directories.
     mounts: Vec<String>,
 }
 
 #[derive(Debug)]
 pub(crate) enum Phase {
-    /// No command was started since it was created or cleaned.
+    /// No command has started since the container was created or last cleaned.
     Idle,
     /// A command was started, and may have ended.
     Command(Arc<Run>),
-    /// It could not be cleaned. It still has its files.
+    /// The container could not be cleaned. It still has its files.
     Unfit,
-    /// Its supervisor has ended.
+    /// The container's supervisor has ended.
     Dead,
 }
 
@@ -88,7 +89,7 @@ impl Container {
         container
     }
 
-    /// Writes its limits where the kernel shows them.
+    /// Writes the container's limits to the files in which a real kernel would show them.
     pub(crate) fn show_limits(&self) {
         let text = |limit: Option<String>| Node::File((limit.unwrap_or_else(|| "max".to_owned()) + "\n").into());
         let resources = &self.spec.resources;
@@ -119,7 +120,8 @@ impl Container {
         }
     }
 
-    /// Notes its files. Says why, if it cannot be reset to them.
+    /// Records the current files as the baseline for resets. Returns the reason if the container could not be reset to
+    /// them.
     pub(crate) fn set_baseline(&mut self) -> Result<(), ContainerUse> {
         let mut files = self.files().clone();
         files.remove("sys"); // its limits may change
@@ -127,7 +129,8 @@ impl Container {
         self.baseline.as_ref().map(drop).ok_or(ContainerUse::ResetFailed)
     }
 
-    /// Returns to the baseline. As on a real Engine, only the image has the originals of changed files.
+    /// Resets the files to the baseline. As on a real Docker Engine, a changed file can be restored only from the
+    /// image.
     pub(crate) fn reset(&mut self, commits_exactly: bool) -> Reset {
         self.clean();
         self.phase = Phase::Unfit;
@@ -148,15 +151,15 @@ impl Container {
         OWN_PATHS.into_iter().chain(self.base.volumes.iter().chain(&self.mounts).map(String::as_str))
     }
 
-    /// A declared VOLUME in which the image has files. A new container would have them again, so this one cannot be
-    /// cleaned.
+    /// Returns a declared VOLUME in which the image has files, if any. A new container would get fresh copies of those
+    /// files, so this container cannot be cleaned for reuse.
     pub(crate) fn filled_volume(&self) -> Option<&str> {
         let filled =
             |path: &&String| !self.mounts.contains(path) && self.base.files.below(path.as_str()).next().is_some();
         self.base.volumes.iter().find(filled).map(String::as_str)
     }
 
-    /// Its command, if that runs.
+    /// The container's command, if it is running.
     pub(crate) fn running(&self) -> Option<&Arc<Run>> {
         match &self.phase {
             Phase::Command(run) if !run.is_over() => Some(run),

@@ -1,4 +1,4 @@
-//! What a test can do to the Engine that nobody does to a real one.
+//! Controls that only the fake Engine has. Tests use them to inject faults and inspect its state.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -47,9 +47,9 @@ impl FakeEngine {
         another
     }
 
-    /// Kills the process that uses this handle: no call of this handle or its clones does or answers anything any more.
-    /// Ending the runtime is not enough: tasks that wait for one of its threads would see a failure, and act on it in
-    /// their last moment.
+    /// Simulates killing the process that uses this handle. Calls through this handle or its clones no longer have an
+    /// effect or return. Shutting down the runtime is not enough, because tasks that are waiting for one of its threads
+    /// would see a failure and still act on it.
     pub fn cut(&self) {
         self.cut.store(true, Ordering::SeqCst);
     }
@@ -61,7 +61,7 @@ impl FakeEngine {
         self.lock().faults.errors.entry(operation).or_default().push_back(error);
     }
 
-    /// The next [`clean`](longshore_engine::Reuse::clean) makes the container unfit.
+    /// The next [`clean`](longshore_engine::Reuse::clean) makes the container unfit for reuse.
     pub fn unfit_next(&self, because: impl Into<String>) {
         self.lock().faults.unfit.push_back(because.into());
     }
@@ -97,8 +97,8 @@ impl FakeEngine {
         self.lock().faults.calls.get(operation).copied().unwrap_or(0)
     }
 
-    /// Does what a daemon does that dies without `live-restore`: everything ends, supervisors included, and every exit
-    /// is [`EngineError::Unreachable`]. The containers stay, and the Engine answers again at once.
+    /// Simulates a crash of a Docker daemon without `live-restore`. All commands and supervisors end, and every exit is
+    /// reported as [`EngineError::Unreachable`]. The containers remain, and the Engine responds again at once.
     pub fn crash(&self) {
         let mut state = self.lock();
         let state = &mut *state;
@@ -116,7 +116,7 @@ impl FakeEngine {
         self.lock().id = id.into();
     }
 
-    /// Kills a container from outside, parked or not.
+    /// Kills a container from outside, whether it is in use or being kept for a later step.
     pub fn kill(&self, name: &ContainerName) {
         if let Some(container) = self.lock().containers.get_mut(name) {
             container.die(gone(name));
@@ -131,14 +131,14 @@ impl FakeEngine {
         }
     }
 
-    /// Makes a container's command, running or ended, older by this time.
+    /// Pretends that this much time has passed for a container's command, whether it is running or has ended.
     pub fn pass(&self, name: &ContainerName, time: Duration) {
         if let Some(Phase::Command(run)) = self.lock().containers.get(name).map(|container| &container.phase) {
             run.skip(time);
         }
     }
 
-    /// Raises a flag: commands that `await` it go on, now and later.
+    /// Sets a flag. Commands that are waiting for it with `await` continue, and later ones do not block.
     pub fn raise(&self, flag: &str) {
         let flags = self.lock().flags.clone();
         flags.send_modify(|flags| {
@@ -162,7 +162,7 @@ impl FakeEngine {
         self.lock().disk = Disk { total, used, per_snapshot };
     }
 
-    /// As `docker login`, for every registry.
+    /// Logs in to every registry, as `docker login` does for one.
     pub fn log_in(&self, login: Login) {
         self.lock().login = Some(login);
     }

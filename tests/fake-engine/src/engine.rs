@@ -1,4 +1,4 @@
-//! [`Host`], [`Containers`], [`Commands`] and [`Reuse`], on an [`EngineState`].
+//! Implements [`Host`], [`Containers`], [`Commands`] and [`Reuse`], on an [`EngineState`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,7 @@ use crate::process::Process;
 use crate::run::Run;
 use crate::state::{Disk, EngineState, OnDuty, conflict, gone};
 
-/// More than a step of a test asks for, unless the test is about that.
+/// The fake host's CPU count. No test step asks for this many, unless it tests that limit.
 const CPUS: u32 = 64;
 const MEMORY_BYTES: u64 = 256 << 30;
 
@@ -31,11 +31,12 @@ const MEMORY_BYTES: u64 = 256 << 30;
 #[derive(Clone, Debug)]
 pub struct FakeEngine {
     state: Arc<Mutex<EngineState>>,
-    /// `None` if there was no runtime: then commands run on the runtime that starts them.
+    /// The runtime that runs commands. `None` if the Engine was created outside a runtime. Each command then runs on
+    /// the runtime that starts it.
     pub(crate) machine: Option<Handle>,
     /// Whether the process that uses this handle was killed.
     pub(crate) cut: Arc<AtomicBool>,
-    /// What that process has pulled, and not taken note of.
+    /// The images that this handle's process has pulled but not yet recorded.
     pub(crate) pulled: Arc<Mutex<Vec<HostCache>>>,
 }
 
@@ -136,7 +137,7 @@ impl Host for FakeEngine {
     }
 
     async fn end(&self) {
-        // Nothing is kept here, and there is no error to return.
+        // The fake has nothing to release, and this method cannot return an error.
         drop(self.enter("end").await);
     }
 
@@ -222,7 +223,7 @@ impl Containers for FakeEngine {
 }
 
 impl Commands for FakeEngine {
-    /// Its commands make no connections.
+    /// Fake commands make no network connections.
     async fn connections(&self, _: &ContainerName) -> Result<tokio::net::UnixListener, EngineError> {
         Err(EngineError::CannotStart { reason: "the fake Engine has no network".to_owned(), exit: None })
     }

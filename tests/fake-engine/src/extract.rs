@@ -1,4 +1,4 @@
-//! Reads what a command hands out.
+//! Reads a command's outputs.
 
 use std::io::Write;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::files::{Files, Node};
 use crate::state::conflict;
 
 impl Container {
-    /// The answer, and the tar.
+    /// Returns the response to the request, and a tar of the extracted files.
     pub(crate) fn extract(&self, request: &Extract) -> Result<(Extracted, Vec<u8>), EngineError> {
         if self.running().is_some() {
             return Err(conflict("extract", format!("a command runs in {}", self.spec.name)));
@@ -48,7 +48,7 @@ fn pack(files: &Files, packer: &mut Packer<impl Write>, pattern: &Pattern, base:
             Node::Dir => (Kind::Directory, 0o755, &[][..]),
             Node::Link(to) => (Kind::Symlink(to.into()), 0o777, &[][..]),
         };
-        // Its files have no times. 0 would stand for a supervisor that cannot report them.
+        // Fake files have no timestamps. Use 1, because 0 would mean that the supervisor cannot report times.
         let info = FileInfo { mode, size: content.len() as u64, mtime: 1, ..FileInfo::default() };
         packer.add(&pattern.base().join(below), &kind, info, content)?;
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use longshore_engine::EngineError;
 use longshore_protocol::process::watch;
 
-/// By the method's name in [`Engine`](longshore_engine::Engine).
+/// The pending faults, keyed by the method's name in [`Engine`](longshore_engine::Engine).
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
     pub(crate) errors: HashMap<&'static str, VecDeque<EngineError>>,
@@ -36,7 +36,7 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) async fn pass(&self) {
         self.arrived.send_modify(|arrived| *arrived += 1);
-        // It cannot be closed: `self` has the sender.
+        // The channel cannot be closed, because `self` holds the sender.
         let _ = self.open.subscribe().wait_for(|open| *open).await;
     }
 }

@@ -16,7 +16,7 @@ pub(crate) enum Node {
     Link(String),
 }
 
-/// Paths have no leading slash; `""` is the root. Copies share the content of files.
+/// A file tree. Paths have no leading slash; `""` is the root. Copies share the content of files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Files(BTreeMap<String, Node>);
 
@@ -43,7 +43,7 @@ impl Files {
         if path.is_empty() { Some(&Node::Dir) } else { self.0.get(path) }
     }
 
-    /// Everything, each directory before what is in it.
+    /// All entries. Each directory comes before its contents.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&String, &Node)> {
         self.0.iter()
     }

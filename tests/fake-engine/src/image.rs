@@ -1,6 +1,7 @@
 //! An image: its files, and the layers that lead to them. Equal content gives equal layers on every Engine.
 //!
-//! A layer is no tar, because only fake Engines look into it. It is a list of records: a letter, a path and a content.
+//! A fake layer is not a tar, because only fake Engines read it. It is a list of records, each with a type letter, a
+//! path and content.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use longshore_engine::Entrypoint;
@@ -11,9 +12,9 @@ use crate::files::{Files, Node};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Image {
     pub(crate) files: Files,
-    /// Without a leading slash, as in [`Files`].
+    /// The declared volumes. The paths have no leading slash, as in [`Files`].
     pub(crate) volumes: Vec<String>,
-    /// Lowest first.
+    /// The layers, lowest first.
     pub(crate) layers: Vec<Bytes>,
 }
 
@@ -52,7 +53,7 @@ impl Image {
         Self { files, volumes, layers }
     }
 
-    /// What it runs by itself. A build writes that to files, so that layers carry it.
+    /// The image's default command. A fake build stores it in files, so that it travels with the layers.
     pub(crate) fn entrypoint(&self) -> Entrypoint {
         let read = |instruction| match self.files.get(&Self::setting(instruction)) {
             Some(Node::File(json)) => serde_json::from_slice(json).unwrap_or_default(),

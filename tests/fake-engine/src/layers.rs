@@ -1,4 +1,4 @@
-//! [`Snapshots`] and [`Layers`], on an [`EngineState`]. Faults go by the names of their methods.
+//! Implements [`Snapshots`] and [`Layers`] on an [`EngineState`]. Tests inject faults by method name.
 
 use std::io::Cursor;
 use std::path::Path;
@@ -112,7 +112,7 @@ pub(crate) fn diff_ids(layers: &[Bytes]) -> Vec<Digest> {
     layers.iter().map(|layer| Digest::of(layer)).collect()
 }
 
-/// The lowest of these layers, as far as one image has them.
+/// The longest prefix of the wanted layers that a single existing image has.
 fn longest_chain<'a>(state: &'a EngineState, wanted: &[Digest]) -> &'a [Bytes] {
     let chains = state.images.values().map(|image| &image.layers[..Digest::shared(&diff_ids(&image.layers), wanted)]);
     chains.max_by_key(|chain| chain.len()).unwrap_or_default()

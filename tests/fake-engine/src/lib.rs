@@ -4,9 +4,9 @@
 //! Containers have files in memory, commands are interpreted ([`shell`] describes the language), and snapshots copy the
 //! files. Its registry has every image, except those whose repository ends in `missing`.
 //!
-//! Commands and their supervisors run on the runtime in which the Engine was created, and in its time: a paused clock
-//! works. So they survive a worker, which dies when its own runtime ends. Its containers are orphaned then (P17), and its
-//! next incarnation may adopt them (P10).
+//! Commands and their supervisors run on the tokio runtime in which the Engine was created, and use its clock, which
+//! may be paused. They therefore outlive a worker, which dies when its own runtime ends. The worker's containers are
+//! then orphaned (P17), and the restarted worker may adopt them (P10).
 //!
 //! 1. [`engine`], [`layers`], [`services`] and [`build`] implement the traits on a [`state`], which holds each [`image`];
 //! 2. [`control`] lets tests inject [`faults`], kill containers, and let time pass;

@@ -14,7 +14,7 @@ use crate::process::{Ended, Process};
 use crate::run::{EndOnDrop, Run};
 use crate::state::gone;
 
-/// What every command reports to have used: not 0, so that a test notices if it gets lost.
+/// The resource usage that every command reports. It is not zero, so that a test notices if it gets lost.
 const USAGE: Usage = Usage { user_ms: 1, system_ms: 1, max_rss_bytes: 1024 * 1024, peak_memory_bytes: None };
 
 impl FakeEngine {

@@ -1,4 +1,4 @@
-//! Cuts the scripts of [`shell`](crate::shell) into commands.
+//! Splits the scripts of [`shell`](crate::shell) into commands.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ pub(crate) enum End {
 
 pub(crate) enum Token {
     Word(Vec<Part>),
-    /// The path is the next word.
+    /// A redirection. The next word is its path.
     Redirect {
         from: usize,
         append: bool,
@@ -34,7 +34,7 @@ pub(crate) enum Part {
     Variable(String),
 }
 
-/// Cuts a script into commands. Unknown syntax becomes words, which are not found.
+/// Splits a script into commands. Unknown syntax is treated as plain words, which then fail as unknown commands.
 pub(crate) fn parse(script: &str) -> Vec<Command> {
     let mut parser = Parser { rest: script.chars().collect(), commands: Vec::new(), tokens: Vec::new(), word: None };
     parser.run();

@@ -43,10 +43,10 @@ pub(crate) struct Process {
     pub(crate) run: Arc<Run>,
     pub(crate) term: watch::Receiver<bool>,
     pub(crate) flags: watch::Receiver<BTreeSet<String>>,
-    /// Whether it is PID 1: signals that it does not handle do not end it, except a KILL from outside.
+    /// Whether the process is PID 1. Unhandled signals do not end PID 1, except SIGKILL from outside the container.
     pub(crate) init: bool,
     pub(crate) trap: Option<String>,
-    /// Whether there is or was a trap. That decides what TERM does.
+    /// Whether the script has ever set a trap, which determines the effect of SIGTERM.
     pub(crate) trapped: Arc<AtomicBool>,
     /// When the background commands end.
     pub(crate) background: Option<Instant>,
@@ -98,14 +98,14 @@ impl Process {
         self.init
     }
 
-    /// Runs it to its end. Returns how it ended, and whether the OOM killer did that.
+    /// Runs the process to its end. Returns how it ended, and whether the OOM killer ended it.
     pub(crate) async fn run(mut self) -> (Ended, bool) {
         let kill = self.run.kill.clone();
         let mut term = self.term.clone();
         let trapped = Arc::clone(&self.trapped);
         let init = self.init;
         let terminated = async move {
-            // It cannot be closed: the run holds the sender.
+            // The channel cannot be closed, because the `Run` holds the sender.
             let _ = term.wait_for(|term| *term).await;
             if init || trapped.load(Ordering::Relaxed) {
                 std::future::pending::<()>().await;

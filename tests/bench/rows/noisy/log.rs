@@ -14,11 +14,11 @@ const LINE: usize = 100;
 
 /// The size of a noisy log.
 pub(super) struct Noise {
-    /// What the step counted.
+    /// How much the step printed, by its own count.
     pub(super) printed_mb: f64,
-    /// What the coordinator serves.
+    /// The size of the log that the coordinator serves.
     pub(super) stored_mb: f64,
-    /// The same in words.
+    /// A description of the log's size, for the report.
     pub(super) text: String,
 }
 

@@ -1,15 +1,16 @@
 //! A step that prints as fast as it can beside 50 quiet steps: does its output slow them down?
 //!
-//! The quiet steps run through three parts of one run. First nothing runs beside them. Then a step writes lines to
-//! `/dev/null` as fast as it can: the baseline. Then a step prints the same lines for a minute: the measurement. A busy
-//! command takes processor time, whether it prints or not, and on two cores every process feels that. The promise is
-//! that its *output* costs the others nothing. So the ratio to a busy step has a goal, and the one to no step is only
-//! shown. The printing step comes last, because its worker still sends from its spool afterwards.
+//! The quiet steps keep running through three phases. In the first, nothing else runs. In the second, the baseline,
+//! another step writes lines to `/dev/null` as fast as it can. In the third, the measurement, a step prints the same
+//! lines for a minute. A busy command uses CPU time whether it prints or not, and on two cores that slows every
+//! process. Longshore promises only that a step's *output* costs other steps nothing. So the ratio to the second phase
+//! has a goal, and the ratio to the first is only reported. The printing step comes last, because its worker is still
+//! sending spooled output after it ends.
 //!
-//! Medians have the goals: a part has some twenty results, and their 99th percentile is the one that the machine
-//! disturbed most. It is shown beside each.
+//! The goals apply to medians. A phase has only about twenty results, so the 99th percentile is simply the result that
+//! the machine disturbed most. It is reported beside each median.
 //!
-//! The row fails if RabbitMQ had an alarm or a line of the noisy log is wrong.
+//! The benchmark fails if RabbitMQ had an alarm or a line of the noisy log is wrong.
 
 mod log;
 mod parts;
@@ -36,7 +37,7 @@ const LEASE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Noisy {
     fleet: Fleet,
-    /// How often the probe has joined the fleet.
+    /// How many times the probe has joined the fleet.
     joined: u64,
     /// RabbitMQ's log, which has every alarm. Asking the broker would cost a second of processor time and miss alarms.
     broker_log: PathBuf,
@@ -144,7 +145,7 @@ impl Row for Noisy {
     }
 }
 
-/// All figures in the order of the row.
+/// All figures, in the order of `FIGURES`.
 fn figures(beside: &Latencies, alone: &Latencies, log_mb: f64) -> Vec<f64> {
     let each = beside.iter().zip(alone).flat_map(|([p50, p99], [alone, _])| [*p50, *p99, *alone]);
     each.chain([log_mb]).collect()

@@ -23,7 +23,8 @@ pub(super) struct Parts {
     pub(super) noise: Duration,
 }
 
-/// 150 heartbeats and 1,500 lines alone, twice that beside the busy step, and a minute of noise.
+/// The first part is long enough for 150 heartbeats and 1,500 lines. The part with the busy step is twice as long, and
+/// the part with the printing step lasts a minute.
 pub(super) const PARTS: Parts =
     Parts { alone: Duration::from_secs(15), busy: Duration::from_secs(30), noise: Duration::from_mins(1) };
 
@@ -44,7 +45,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Median and 99th percentile of heartbeats, results and lines, in ms.
 pub(super) type Latencies = [[f64; 2]; 3];
 
-/// A part of a run by the wall clock, and the latencies of its heartbeats.
+/// The wall-clock period of one part of a run, and the heartbeat latencies measured in it.
 pub(super) struct Part {
     from: f64,
     to: f64,
@@ -59,7 +60,7 @@ pub(super) async fn measure(probe: &mut Probe, time: Duration) -> Result<Part> {
 }
 
 impl Part {
-    /// The latencies of this part, with the lines and results from it.
+    /// The latencies of the heartbeats, lines and results that fall within this part.
     pub(super) fn latencies(&self, observed: &Observed) -> Result<Latencies> {
         let latencies = |times: &[(f64, f64)]| -> Vec<f64> {
             let of_part = times.iter().filter(|(printed, _)| (self.from..self.to).contains(printed));
