@@ -47,8 +47,8 @@ pub(crate) const DISK_INODES: &str = "longshore_worker_disk_inodes";
 pub(crate) const SOURCES: &str = "longshore_worker_source_cache_total";
 pub(crate) const SOURCE_BYTES: &str = "longshore_worker_source_cache_bytes";
 
-/// The `outcome` of a row that has declared itself unscored. That is not the host's fault, so it does not count as
-/// `infra`.
+/// The `outcome` label for a data set row whose command has declared that the row cannot be scored. That is not the
+/// host's fault, so it does not count as `infra`.
 const UNSCORED: &str = "unscored";
 
 /// The values of the label `outcome`.
@@ -102,19 +102,19 @@ pub const METRICS: &[MetricDoc] = &[
     MetricDoc {
         name: COMMIT_SECONDS,
         kind: MetricKind::Histogram,
-        help: "Time that the Engine took for a successful commit, without retries.",
+        help: "Duration of a successful `docker commit`, not counting earlier tries that failed.",
         labels: &[],
     },
     MetricDoc {
         name: COMMIT_BY_SIZE_SECONDS,
         kind: MetricKind::Histogram,
-        help: "The same by what the commit wrote: up to this size, if the Engine says it.",
+        help: "Duration of each successful `docker commit` of known size. `size` is an upper bound on bytes written.",
         labels: &[("size", &COMMIT_SIZES)],
     },
     MetricDoc {
         name: RETRIES,
         kind: MetricKind::Counter,
-        help: "Calls to the Engine that failed and were retried.",
+        help: "Calls to the Docker Engine that failed and were retried.",
         labels: &[("operation", &OPERATIONS)],
     },
     MetricDoc {
@@ -126,26 +126,26 @@ pub const METRICS: &[MetricDoc] = &[
     MetricDoc {
         name: STEPS,
         kind: MetricKind::Counter,
-        help: "Attempts that finished on this worker, by outcome; abandoned ones are not counted.",
+        help: "Step attempts that finished on this worker, by outcome. Abandoned attempts are not counted.",
         labels: &[("outcome", &OUTCOMES)],
     },
-    MetricDoc { name: SLOTS, kind: MetricKind::Gauge, help: "How many steps the worker runs at once.", labels: &[] },
+    MetricDoc { name: SLOTS, kind: MetricKind::Gauge, help: "How many steps the worker can run at once.", labels: &[] },
     MetricDoc {
         name: SLOTS_FREE,
         kind: MetricKind::Gauge,
-        help: "Free slots; 0 while the Engine does not answer or its disk is nearly full.",
+        help: "How many more steps the worker can accept. 0 while it accepts none, for example while draining.",
         labels: &[],
     },
     MetricDoc {
         name: QUEUE_TO_START_SECONDS,
         kind: MetricKind::Histogram,
-        help: "From the coordinator's dispatch to the start of the command, by the clocks of both hosts.",
+        help: "Time from dispatching a step until its command started. Includes clock skew with the coordinator.",
         labels: &[],
     },
     MetricDoc {
         name: FENCED,
         kind: MetricKind::Counter,
-        help: "Stale control messages that were dropped: for another worker or incarnation, or from a former leader.",
+        help: "Control messages ignored as meant for another worker or worker process, or sent by a former leader.",
         labels: &[("kind", &FENCES)],
     },
     MetricDoc {
@@ -157,61 +157,61 @@ pub const METRICS: &[MetricDoc] = &[
     MetricDoc {
         name: IMAGE_PULLS,
         kind: MetricKind::Counter,
-        help: "Images that steps needed, by result; an image that the Engine has already counts as ok.",
+        help: "Requests for images that steps needed, by result. An image already on the host counts as `ok`.",
         labels: &[("result", &["ok", "failed"])],
     },
     MetricDoc {
         name: SPOOL_BYTES,
         kind: MetricKind::Gauge,
-        help: "Bytes of output on the worker's disk that are not settled yet.",
+        help: "Bytes of command output that are buffered on the worker's disk for delivery to the coordinator.",
         labels: &[],
     },
     MetricDoc {
         name: CLAIMS,
         kind: MetricKind::Counter,
-        help: "Jobs delivered to this worker, by result.",
+        help: "Jobs (requests to run a step) that the broker delivered to this worker, by result.",
         labels: &[("result", &["accepted", "duplicate", "unreadable", "failed"])],
     },
     MetricDoc {
         name: HEARTBEATS_DROPPED,
         kind: MetricKind::Counter,
-        help: "Heartbeats that were not sent, because there was no broker.",
+        help: "Heartbeats that the worker could not deliver to the broker.",
         labels: &[],
     },
     MetricDoc {
         name: CONTAINERS_SWEPT,
         kind: MetricKind::Counter,
-        help: "Containers removed because they belonged to no attempt.",
+        help: "Leftover containers that the worker removed because no step attempt owned them.",
         labels: &[],
     },
     MetricDoc {
         name: PARKED,
         kind: MetricKind::Gauge,
-        help: "Parked containers: each waits for a child that continues in it.",
+        help: "Containers of finished steps that are kept so that a child step can continue in them.",
         labels: &[],
     },
     MetricDoc {
         name: PARENTS,
         kind: MetricKind::Counter,
-        help: "Steps that start on their parent's files, by where those were found.",
+        help: "Steps that needed their parent step's files, by where the worker found the files.",
         labels: &[("found", &["parked", "spare", "snapshot", "lost"])],
     },
     MetricDoc {
         name: COMMITS,
         kind: MetricKind::Counter,
-        help: "Commits, by cause.",
+        help: "Snapshots that the worker made with `docker commit`, by cause.",
         labels: &[("cause", Cause::WORDS)],
     },
     MetricDoc {
         name: COMMITS_AVOIDED,
         kind: MetricKind::Counter,
-        help: "Parked containers that a child took without a commit before it.",
+        help: "How often a child step continued in its parent's container without a `docker commit` in between.",
         labels: &[],
     },
     MetricDoc {
         name: ADOPTED,
         kind: MetricKind::Counter,
-        help: "Attempts and parked containers of the last incarnation, by how this start handled them.",
+        help: "Step attempts and idle containers that the worker found after a restart, by how it handled them.",
         labels: &[("what", &ADOPTIONS)],
     },
     MetricDoc {
@@ -223,74 +223,79 @@ pub const METRICS: &[MetricDoc] = &[
     MetricDoc {
         name: BROKER_CONNECTED,
         kind: MetricKind::Gauge,
-        help: "1 while there is a connection to the broker.",
+        help: "1 while the worker is connected to the broker.",
         labels: &[],
     },
-    MetricDoc { name: ENGINE_REACHABLE, kind: MetricKind::Gauge, help: "1 while the Engine answers.", labels: &[] },
+    MetricDoc {
+        name: ENGINE_REACHABLE,
+        kind: MetricKind::Gauge,
+        help: "1 while the Docker Engine is responding.",
+        labels: &[],
+    },
     MetricDoc {
         name: TRANSFERS,
         kind: MetricKind::Counter,
-        help: "Pushes and fetches of snapshots, by result.",
+        help: "Snapshot uploads (`push`) and downloads (`fetch`), by result.",
         labels: &[("direction", &["push", "fetch"]), ("result", &["ok", "failed"])],
     },
     MetricDoc {
         name: TRANSFER_SECONDS,
         kind: MetricKind::Histogram,
-        help: "Time of a successful push or fetch, with its retries.",
+        help: "Duration of a successful snapshot upload or download, including its retries.",
         labels: &[("direction", &["push", "fetch"])],
     },
     MetricDoc {
         name: TRANSFER_BYTES,
         kind: MetricKind::Counter,
-        help: "Bytes of layers that were moved, before compression.",
+        help: "Uncompressed bytes of the snapshot layers that were uploaded or downloaded.",
         labels: &[("direction", &["push", "fetch"])],
     },
     MetricDoc {
         name: TRANSFER_RETRIES,
         kind: MetricKind::Counter,
-        help: "Errors after which a push or fetch tried again.",
+        help: "How often a snapshot upload or download was retried after an error.",
         labels: &[],
     },
     MetricDoc {
         name: EVICTIONS,
         kind: MetricKind::Counter,
-        help: "Snapshots removed because the Engine's disk had passed its high mark.",
+        help: "Snapshots that were deleted because the usage of the Docker Engine's disk exceeded `--disk-high`.",
         labels: &[],
     },
     MetricDoc {
         name: DISK_BYTES,
         kind: MetricKind::Gauge,
-        help: "The disk of the Engine's data; both 0 if the worker cannot see it.",
+        help: "Used and free bytes on the Docker Engine's disk. Both are 0 if the worker cannot measure the disk.",
         labels: &[("state", &["used", "free"])],
     },
     MetricDoc {
         name: DISK_INODES,
         kind: MetricKind::Gauge,
-        help: "The inodes of that disk; both 0 if the worker cannot see it, or if it has no limit on them.",
+        help: "Used and free inodes on the Docker Engine's disk. Both are 0 if inodes are unlimited or unknown.",
         labels: &[("state", &["used", "free"])],
     },
     MetricDoc {
         name: DISK_FULL,
         kind: MetricKind::Gauge,
-        help: "1 while the Engine's disk is nearly full, so that the worker takes no jobs.",
+        help: "1 while the worker accepts no steps because the Docker Engine's disk is nearly full.",
         labels: &[],
     },
     MetricDoc {
         name: TOKEN_REFUSED,
         kind: MetricKind::Gauge,
-        help: "1 while the coordinator refuses the worker's token, so that it takes no jobs.",
+        help: "1 while the worker accepts no steps because the coordinator rejects the worker's token.",
         labels: &[],
     },
     MetricDoc {
         name: SOURCES,
         kind: MetricKind::Counter,
-        help: "Sources that steps needed: found on the worker's disk, downloaded and kept, or not kept.",
+        help: "Lookups in the worker's cache of source archives. `bypass` means that an archive could not be cached.",
         labels: &[("result", &["hit", "miss", "bypass"])],
     },
     MetricDoc {
         name: SOURCE_BYTES,
         kind: MetricKind::Gauge,
-        help: "Bytes of sources that are kept on the worker's disk.",
+        help: "Bytes of source archives that are cached on the worker's disk.",
         labels: &[],
     },
     call_limits::LIMIT_METRIC,
@@ -306,7 +311,8 @@ pub const METRICS: &[MetricDoc] = &[
 /// timeout is at least 10 minutes.
 const COMMIT_BUCKETS: &[f64] = &[0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
 
-/// The buckets of the histograms, for the recorder that the process installs. Without them it exports summaries.
+/// The histogram buckets for the process's Prometheus recorder. Without buckets, the recorder would export summaries
+/// instead of histograms.
 pub const BUCKETS: &[(&str, &[f64])] = &[
     (COMMIT_SECONDS, COMMIT_BUCKETS),
     (COMMIT_BY_SIZE_SECONDS, COMMIT_BUCKETS),

@@ -133,8 +133,8 @@ impl Diagnostics {
         }
     }
 
-    /// Ends the stage that reads keys and values. If the stage found errors, all errors that may be mere consequences
-    /// of others are dropped, both now and in later stages.
+    /// Marks the end of the schema check. An error about something missing may be a mere consequence of another error.
+    /// So if the check found an error of any other kind, all errors about something missing are dropped, now and later.
     pub(super) fn end_of_shape(&mut self) {
         self.incomplete = self.found.iter().any(|diagnostic| !diagnostic.may_follow);
         if self.incomplete {

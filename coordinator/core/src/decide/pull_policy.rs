@@ -94,7 +94,7 @@ impl Core {
     /// P28: the capabilities that a step's worker needs in order to obey the run's pins. Workers of 0.1.0 ignore all
     /// pins, and workers up to 0.3.0 ignore those of service images and build bases. Nothing is needed unless the pool
     /// is being upgraded and a newer worker could take the step.
-    pub(crate) fn needed_for_pins(&self, run: &Run, step: usize) -> Capabilities {
+    pub(super) fn needed_for_pins(&self, run: &Run, step: usize) -> Capabilities {
         let spec = &run.planned(step).spec;
         if run.images.is_empty() || !self.slots.of_pool(&spec.pool).is_partly_upgraded() {
             return Capabilities::NONE;

@@ -1,4 +1,5 @@
-//! Links each build with the other builds of its pipeline that its Dockerfile names, as in `FROM tools`.
+//! Finds the dependencies between a pipeline's image builds. A Dockerfile can refer to another build by name, as in
+//! `FROM tools`.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,8 @@ fn link_one(build: &mut Build, named: &BTreeMap<String, Option<Build>>, count: &
     for base in std::mem::take(&mut build.bases) {
         let for_platform = PlatformBase::parse(&base);
         let image = for_platform.map_or(&*base, |base| base.image);
-        // A build named `python` may use `FROM python`, which does not refer to the build itself.
+        // Look for another build that has the base image's name. Exclude the current build: in a build named `python`,
+        // `FROM python` does not refer to the build itself.
         let other = named.get_key_value(image).or_else(|| named.get_key_value(Dockerfile::as_built(image)));
         let Some((_, other)) = other.filter(|(name, _)| build.name.as_ref() != Some(name)) else {
             bases.push(base);
