@@ -256,8 +256,8 @@ impl Coordinator {
             match taken {
                 Ok(Some(epoch)) => self.lead(epoch, shutdown).await?,
                 Ok(None) => tracing::debug!("standby: another coordinator leads"),
-                Err(error) if failed_before => tracing::debug!(%error, "still cannot take the epoch"),
-                Err(error) => tracing::error!(%error, "cannot take the epoch; retrying"),
+                Err(error) if failed_before => tracing::debug!(%error, "still cannot become the leader"),
+                Err(error) => tracing::error!(%error, "cannot become the leader; retrying"),
             }
             shutdown.run_until_cancelled(tokio::time::sleep(STANDBY_INTERVAL)).await;
         }
@@ -280,7 +280,7 @@ impl Coordinator {
         match led {
             Ok(()) => {
                 if let Err(error) = self.driver.store.release_epoch(epoch).await {
-                    tracing::warn!(%error, "cannot release the epoch; it lapses by itself");
+                    tracing::warn!(%error, "cannot release the leader's lease (epoch); it will expire by itself");
                 }
                 Ok(())
             }

@@ -76,7 +76,7 @@ pub(crate) async fn find_on_fleet(remote: &Remote, name: &str) -> Result<(Client
     let client = fleet(remote)?;
     match find(remote, name).await? {
         (Runs::OnFleet(_), run) => Ok((client, run)),
-        (Runs::OnThisMachine(_), run) => Err(Failure::input(format!("run {run} is one of `longshore run`"))
+        (Runs::OnThisMachine(_), run) => Err(Failure::input(format!("run {run} was started by `longshore run`"))
             .hint("its own terminal shows it, and Ctrl-C cancels it there")),
     }
 }

@@ -101,7 +101,7 @@ impl Policy {
 impl PoolRules {
     /// Validates one pattern of the [`images`](Self::images) list.
     pub fn check_pattern(pattern: &str) -> Result<(), String> {
-        Pattern::new(pattern).map(drop).map_err(|error| format!("`{pattern}` is no pattern: {}", error.msg))
+        Pattern::new(pattern).map(drop).map_err(|error| format!("`{pattern}` is not a valid pattern: {}", error.msg))
     }
 
     /// All violations of this pool's rules by a tenant's step.

@@ -28,7 +28,7 @@ pub fn authorities(pem: &[u8]) -> io::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     if roots.add_parsable_certificates(found.certs).0 == 0 {
         let reason = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
-        return Err(io::Error::other(format!("found no certificates of authorities on this system{reason}")));
+        return Err(io::Error::other(format!("found no CA certificates on this system{reason}")));
     }
     Ok(roots)
 }

@@ -18,8 +18,9 @@ const START: Duration = Duration::from_mins(1);
 
 /// The settings of all Celery workers, for the report.
 pub(crate) const SETTINGS: &str = "Celery uses a durable queue and persistent messages, with `confirm_publish`, \
-    `acks_late` and `reject_on_worker_lost`. It stores results on disk in SQLite, through SQLAlchemy (WAL, \
-    `synchronous=FULL`). It uses the prefork pool, with gossip, mingle and heartbeats turned off.";
+    `acks_late` and `reject_on_worker_lost`. Celery stores results on disk in SQLite, through SQLAlchemy (WAL, \
+    `synchronous=FULL`). Celery's worker uses the prefork pool, and its gossip, mingle and heartbeat features are \
+    turned off.";
 
 /// A Celery worker with its own queue and database.
 pub(crate) struct Celery {

@@ -175,9 +175,9 @@ fn baselines(lines: &[Line<'_>]) -> String {
         let (baseline, settings) = entry.baseline.split_once(": ").unwrap_or((&entry.baseline, ""));
         let first = *first_with.entry(settings).or_insert(number);
         let _ = if first == number {
-            writeln!(text, "{number}. {}", entry.baseline)
+            writeln!(text, "{number}. The baseline is {baseline}. {settings}")
         } else {
-            writeln!(text, "{number}. {baseline}: The setup is the same as in row {first}.")
+            writeln!(text, "{number}. The baseline is {baseline}. The setup is the same as in row {first}.")
         };
     }
     text
@@ -190,7 +190,7 @@ fn limits(lines: &[Line<'_>]) -> String {
     for &Line { number, entry, .. } in lines.iter().filter(|line| !line.entry.holds) {
         let limit = entry.limit.as_deref().unwrap_or("unknown");
         let first = *first_with.entry(limit).or_insert(number);
-        let limit = if first == number { limit.to_owned() } else { format!("As in row {first}") };
+        let limit = if first == number { limit.to_owned() } else { format!("See the explanation for row {first}") };
         let _ = writeln!(text, "- **Row {number}**, {}. {limit}.", entry.title);
     }
     if text.is_empty() { "Every goal was reached.".to_owned() } else { text }

@@ -55,8 +55,8 @@ impl Xargs {
     pub(crate) fn settings(&self) -> String {
         let tried: Vec<String> = self.tried.iter().map(|rate| format!("{rate:.1}")).collect();
         format!(
-            "xargs runs with -P {}, which was the fastest of -P 1 to -P 8. Those settings reached {} containers a \
-             second, in trials of {TRIED} containers each.",
+            "xargs runs with -P {}, which was the fastest of -P 1 to -P 8. Those eight settings, in order, reached {} \
+             containers a second, in trials of {TRIED} containers each.",
             self.parallel,
             tried.join(", ")
         )

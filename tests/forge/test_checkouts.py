@@ -150,7 +150,7 @@ def test_a_commit_cannot_send_requests_elsewhere(fleet, app):
         assert "own server does not have it" in started(fleet, app.view, app.push(LISTING | files))["messages"]
         assert seen(fleet, app.view, app.push({".longshoreignore": "a.bin"})), "no step needs it"
         link(app, "lib", "1" * 40)
-        assert "another forge" in started(fleet, app.view, app.push({".gitmodules": module("lib", url)}))["messages"]
+        assert "another Git host" in started(fleet, app.view, app.push({".gitmodules": module("lib", url)}))["messages"]
         assert select.select([elsewhere], [], [], 0)[0] == []
 
 

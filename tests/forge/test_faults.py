@@ -25,7 +25,7 @@ def test_a_repository_that_cannot_be_used_is_not_added(gitea, fleet, tmp_path):
         (own.url, ["--forge-token", "wrong"], "refuses the token"),
         (own.url, ["--forge-token", reading], "cannot take statuses"),
         (own.url, [], "cannot be cloned"),
-        (own.url, ["--forge-token", good, "--public"], "private at its forge"),
+        (own.url, ["--forge-token", good, "--public"], "private on its Git host"),
         (own.url.replace("app", "other"), ["--forge-token", good], "no such repository"),
         (own.remote, [], "a user or a password"),
         ("http://127.0.0.1:1/a/b", ["--forge-token", good], "does not answer"),
@@ -78,7 +78,7 @@ def test_a_forced_push_a_commit_that_is_gone_and_a_deleted_branch(fleet, app):
         relay.open.set()
         assert fleet.log(app.status(forced)) == ["forced"]
         fleet.noted(app.view, "gone", f"{gone[:10]} was pushed to the branch work, and is no longer on it")
-        fleet.noted(app.view, "force_push", f"forced from {base[:10]} to {forced[:10]}")
+        fleet.noted(app.view, "force_push", f"force-pushed from {base[:10]} to {forced[:10]}")
         app.git("push", "--quiet", app.remote, ":work")
         fleet.noted(app.view, "deleted", "the branch work was deleted")
     assert [it["labels"]["commit"] for it in fleet.runs(app.view)] == [forced, base]

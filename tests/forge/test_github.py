@@ -77,7 +77,8 @@ def test_rate_limits_and_outages_delay_statuses_and_lose_none(fleet, github):
 
 @pytest.mark.short
 def test_an_app_makes_checks_with_summaries_and_errors(fleet, github):
-    assert "no private RSA key" in fleet.refused("repo", "add", github.address, "--app-id", APP_ID, "--app-key", "key")
+    refusal = fleet.refused("repo", "add", github.address, "--app-id", APP_ID, "--app-key", "key")
+    assert "not a private RSA key" in refusal
     fleet.add(github.address, None, "--app-id", APP_ID, "--app-key", github.key)
     files = {CI: pipeline("push", "echo '**12** tests' > $LONGSHORE_SUMMARY"), ".longshore/broken.yaml": "on: push\n"}
     files[".longshore/red.yaml"] = pipeline("push", "seq 50; echo './a.go:1:2: undefined: foo'; seq 50; false")

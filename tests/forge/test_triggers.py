@@ -55,7 +55,7 @@ def test_filters_go_by_what_git_says_has_changed(fleet, app):
     first = app.push({CI: pipeline(on, *steps, statuses="steps"), "api/a.c": "", "web/a.js": ""})
     assert sorted(fleet.log(app.status(first))) == ["api", "web"]
     words = app.push({"api/doc/a.md": "words"})
-    assert fleet.event(app.view, words)["reason"] == "the `on` of no file asks for it"
+    assert fleet.event(app.view, words)["reason"] == "no pipeline file's `on` matches this event"
     # The delivery lists only the last five commits.
     app.commit({"web/b.js": ""})
     for n in range(8):
@@ -102,7 +102,7 @@ def test_a_broken_file_and_the_fleets_fault_are_told_apart(fleet, app):
     commit = app.push(files)
     status = app.status(commit)
     assert status["status"] == "failure"
-    assert status["description"].startswith(".longshore/ci.yaml:6:15: `git.branch` cannot stand in `run`")
+    assert status["description"].startswith(".longshore/ci.yaml:6:15: `git.branch` cannot be used in `run`")
     assert "put it under `env`" in fleet.get(status["target_url"].removeprefix(fleet.url)).text
     assert app.status(commit, "syntax (push)")["status"] == "failure"
     lost = app.status(commit, "lost (push)")
@@ -210,7 +210,7 @@ def test_what_is_not_in_the_commit_is_refused_by_name(fleet, app):
     }
     for name, (step, _) in cases.items():
         files[f".longshore/{name}.yaml"] = pipeline("push", step, checkout={"submodules": False})
-    cases["foreign"] = (None, "the submodule `foreign` is on another forge")
+    cases["foreign"] = (None, "the submodule `foreign` is on another Git host")
     commit = app.push(files | {".longshore/foreign.yaml": pipeline("push", "true")})
     messages = {it["file"]: it["messages"] for it in fleet.event(app.view, commit)["started"]}
     for name, (_, reason) in cases.items():

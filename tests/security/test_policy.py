@@ -65,7 +65,11 @@ def test_files_bring_no_image_into_a_pool(fleet):
 def test_a_wrong_policy_changes_nothing(fleet):
     """A misspelt rule cannot open a pool | an unknown key, network and pattern; a tenant's token"""
     before = fleet.ok("policy", "show", token=ADMIN)
-    for rules, says in [("tenant: [red]", "tenants"), ("networks: [all]", "internet"), ("images: ['[']", "no pattern")]:
+    for rules, says in [
+        ("tenant: [red]", "tenants"),
+        ("networks: [all]", "internet"),
+        ("images: ['[']", "not a valid pattern"),
+    ]:
         text = f"pools:\n  default:\n    {rules}\n"
         assert says in fleet.refused("policy", "set", "-", token=ADMIN, stdin=text)
         assert fleet.api("PUT", "/v1/policy", ADMIN, data=text).json()["error"]["code"] == "invalid_policy"

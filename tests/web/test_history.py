@@ -72,7 +72,7 @@ def test_up_follows_a_run_of_run_and_sees_that_it_was_killed(here):
     process.kill()
     process.wait()
     assert list(lines) == []
-    assert "one of `longshore run`" in here.cli("watch", run, "--coordinator", here.url, code=2)
+    assert "started by `longshore run`" in here.cli("watch", run, "--coordinator", here.url, code=2)
     assert here.api("GET", f"/v1/runs/{run}").json()["interrupted"]
     assert ">interrupted<" in here.api("GET", "/").text
     assert "1 interrupted run" in here.cli("gc")
@@ -84,7 +84,7 @@ def test_a_run_of_a_stopped_up_is_interrupted_until_that_starts_again(here):
     here.stop()
     assert listed(here)[0]["interrupted"]
     assert "resume the run with `longshore up`" in here.cli("show")
-    assert "`longshore up`, which does not run" in here.cli("retry", code=2)
+    assert "`longshore up`, which is not running" in here.cli("retry", code=2)
     assert here.cli("gc", "--keep", "0s") == "nothing to delete\n"
     here.up().cli("cancel", run)
     assert not listed(here)[0]["interrupted"]

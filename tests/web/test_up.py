@@ -16,8 +16,8 @@ def test_up_adopts_what_a_killed_one_left_running_and_commands_know_all_runs(tmp
         assert "running already" in here.cli("up", code=2)
         for origin, status in [("http://127.0.0.1:1", 403), ("null", 403), (here.url, 200)]:
             assert here.api("GET", "/v1/runs", headers={"Origin": origin}).status_code == status
-        assert "one of `longshore run`" in here.cli("cancel", "last", code=2)
-        assert "asks for no token" in here.cli("token", "add", "x", code=2)
+        assert "started by `longshore run`" in here.cli("cancel", "last", code=2)
+        assert "does not require a token" in here.cli("token", "add", "x", code=2)
         steps = [{"name": "a", "run": "echo before; sleep 3; echo after"}, {"name": "b", "from": "a", "run": "true"}]
         run = here.submit("later", steps)
         until(lambda: here.cli("logs", run, "a"))

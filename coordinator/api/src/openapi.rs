@@ -11,9 +11,10 @@ use serde_json::{Map, Value, json};
 use crate::route::{Content, Route, SchemaOf};
 use crate::{routes, schemas};
 
-const ABOUT: &str = "Send a token as `Authorization: Bearer TOKEN`. It sees the runs of its tenant; for it, those of others do \
-                     not exist. An admin reaches them with `tenant=NAME` or `tenant=*` in the query. Ignore fields that \
-                     you do not know. Times are milliseconds since the Unix epoch.";
+const ABOUT: &str = "\
+     Send a token as `Authorization: Bearer TOKEN`. A token sees only its own tenant's runs; other tenants' runs \
+     appear not to exist. An admin reaches them with `tenant=NAME` or `tenant=*` in the query. Ignore fields that \
+     you do not know. Times are milliseconds since the Unix epoch.";
 
 /// The OpenAPI document, which is built on first use.
 pub static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
@@ -33,7 +34,7 @@ fn document() -> Value {
     let delivery = json!({
         "summary": "A run or a step has settled. Signed as the Standard Webhooks specification says",
         "requestBody": { "required": true, "content": content(Content::json::<Payload>(), &mut schemas) },
-        "responses": { "2XX": { "description": "It is delivered. After any other answer it is tried again." } },
+        "responses": { "2XX": { "description": "Delivered. Any other response causes a retry." } },
     });
     json!({
         "openapi": "3.1.0",
@@ -107,7 +108,11 @@ fn parameters(route: &Route, schemas: &mut SchemaGenerator) -> Vec<Value> {
     let mut all: Vec<Value> = in_path.map(path_parameter).collect();
     all.extend(route.queries.iter().flat_map(|query| query_parameters(*query, schemas)));
     if route.path.starts_with("/v1/runs/") || route.path.starts_with("/v1/repositories") || route.id == "listRuns" {
-        all.push(optional("query", "tenant", "For an admin: another tenant than the token's, or `*` for all."));
+        all.push(optional(
+            "query",
+            "tenant",
+            "For an admin: a tenant other than the token's own, or `*` for all tenants.",
+        ));
     }
     all.extend(route.headers.iter().map(|(name, description)| optional("header", name, description)));
     all

@@ -72,7 +72,7 @@ pub(crate) async fn file(
     let parts: Vec<_> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
     let file = tar.find(parts.join("/")).await?.ok_or(ServiceError::NotFound("file"))?;
     if let Some(link) = &file.link {
-        return Err(ServiceError::BadRequest(format!("it is a link to `{link}`, and no file")).into());
+        return Err(ServiceError::BadRequest(format!("it is a link to `{link}`, not a file")).into());
     }
     let mut pieces = tar.content(&file).boxed();
     let first = pieces.try_next().await?.unwrap_or_default();

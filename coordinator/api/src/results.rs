@@ -111,7 +111,8 @@ pub(crate) async fn summary(
     let Query(steps) = steps?;
     let Query(Summarized { by, k }) = summarized?;
     let k = k.iter().flat_map(|list| list.split(',')).map(|k| k.trim().parse().ok().filter(|k| *k > 0));
-    let wrong = || ServiceError::BadRequest("`k` must be numbers from 1 with commas between them".to_owned());
+    let wrong =
+        || ServiceError::BadRequest("`k` must be a comma-separated list of numbers, each at least 1".to_owned());
     let options = SummaryOptions { by, k: k.collect::<Option<_>>().ok_or_else(wrong)? };
     let mut summaries = Vec::new();
     for member in members(&service.run_of(&caller, run).await?, steps.step.as_deref()).await? {
@@ -133,7 +134,7 @@ pub(crate) async fn rows(
     let (member, _) = member(&service.run_of(&caller, run).await?, step).await?;
     let Wanted { verdict, key, prefix, order, descending } = wanted;
     if (key.is_some() || prefix.is_some()) && order.is_some_and(|order| order != Order::Key) {
-        return Err(ServiceError::BadRequest("with `key` or `prefix`, the `order` is `key`".to_owned()).into());
+        return Err(ServiceError::BadRequest("with `key` or `prefix`, `order` must be `key`".to_owned()).into());
     }
     let after = paged.cursor.as_deref().map(str::parse).transpose().map_err(ServiceError::BadRequest)?;
     let filter = RowFilter { state: verdict, key, prefix, order: order.unwrap_or_default(), descending, after };

@@ -70,12 +70,15 @@ pub(crate) fn all() -> impl Iterator<Item = Route> {
 fn of_runs() -> Vec<Route> {
     let submitting = |route: Route| {
         route
-            .header("Idempotency-Key", "Any text of up to 255 bytes. For a day, a repeat with it gets the first run.")
+            .header(
+                "Idempotency-Key",
+                "Any text of up to 255 bytes. For a day, a request with the same key returns the same run.",
+            )
             .json::<SubmittedRun>(201, "The new run.")
-            .json::<SubmittedRun>(200, "The run of this id or key, which exists already.")
+            .json::<SubmittedRun>(200, "The existing run with this id or idempotency key.")
             .answers(
                 429,
-                "The tenant has too much open. Try again after `Retry-After`.",
+                "The tenant has reached a limit on its unfinished work. Try again after `Retry-After`.",
                 Content::Raw(Problem::MEDIA_TYPE),
             )
     };
@@ -95,10 +98,10 @@ fn of_runs() -> Vec<Route> {
         submit(
             "/v2/runs",
             "submitRunV2",
-            "The same. A coordinator that would ignore the keys of 0.2.0 lacks this route",
+            "Submit a resolved pipeline that uses keys added in 0.2.0. Older coordinators lack this route",
         ),
-        submit("/v3/runs", "submitRunV3", "The same for the keys of 0.3.0"),
-        submit("/v4/runs", "submitRunV4", "The same for the keys of 0.4.0"),
+        submit("/v3/runs", "submitRunV3", "Submit a resolved pipeline that uses keys added in 0.3.0"),
+        submit("/v4/runs", "submitRunV4", "Submit a resolved pipeline that uses keys added in 0.4.0"),
         Route::new(Method::GET, "/v1/runs", &[Read], runs::list)
             .named("listRuns", "List runs, newest first")
             .query::<Wanted>()
@@ -111,7 +114,7 @@ fn of_runs() -> Vec<Route> {
             .header("Last-Event-ID", RESUME)
             .answers(200, "The whole run, then its changes.", Content::events::<RunEvent>()),
         Route::new(Method::POST, "/v1/runs/{run}/cancel", &[Cancel], runs::cancel)
-            .named("cancelRun", "Cancel a run; a second time also its clean-up steps")
+            .named("cancelRun", "Cancel a run; a second request also cancels its clean-up steps")
             .json::<RunSummary>(202, "It is being cancelled, or was settled before."),
         Route::new(Method::POST, "/v1/runs/{run}/retry", &[Submit], retry::retry)
             .named("retryRun", "Run again the steps of a settled run that did not pass")
@@ -122,12 +125,12 @@ fn of_runs() -> Vec<Route> {
             .takes(Content::json::<RepeatRequest>()),
         Route::new(Method::GET, "/v1/runs/{run}/tests", &[Read], reports::of_run)
             .named("getTests", "Count the tests that a run's steps have reported, and list those that failed")
-            .json::<RunTests>(200, "It has no steps if none has reported any."),
+            .json::<RunTests>(200, "The list of steps is empty if no step has reported tests."),
         Route::new(Method::POST, "/v1/runs/{run}/pin", &[Submit], cleanup::pin::<true>)
             .named("pinRun", "Keep a run whatever its age")
             .answers(204, "It is pinned.", None),
         Route::new(Method::POST, "/v1/runs/{run}/unpin", &[Submit], cleanup::pin::<false>)
-            .named("unpinRun", "Let a run be deleted again")
+            .named("unpinRun", "Unpin a run, so that it can be deleted again")
             .answers(204, "It is not pinned.", None),
     ]
 }
@@ -136,27 +139,31 @@ fn of_steps() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}", &[Read], steps::show)
             .named("getStep", "Get one step, or one row by a name such as `solve#17`")
-            .json::<StepView>(200, "It, with its attempts and outputs."),
+            .json::<StepView>(200, "The step or row, with its attempts and outputs."),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/why", &[Read], steps::why)
             .named("explainStep", "Explain why a step waits, was retried, or ended as it did")
-            .json::<Why>(200, "Sentences for people."),
+            .json::<Why>(200, "A human-readable explanation."),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/outputs", &[Read], outputs::tar)
-            .named("getOutputs", "Download the files that a step handed out")
+            .named("getOutputs", "Download a step's output files")
             .answers(200, "A tar.", Content::Bytes("application/x-tar")),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/files", &[Read], outputs::list)
-            .named("listFiles", "List the files that a step handed out")
+            .named("listFiles", "List a step's output files")
             .query::<Page>()
             .json::<OutputFileList>(200, "One page."),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/file", &[Read], outputs::file)
-            .named("getFile", "Get one of those files. Its type is plain text, a picture's, or none")
+            .named("getFile", "Get one output file. It is served as plain text, as an image, or as binary data")
             .query::<outputs::Wanted>()
             .answers(200, "Its content.", BYTES),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/tests", &[Read], reports::of_step)
             .named("getStepTests", "Download all tests that a step has reported")
-            .answers(200, "One on each line: failed ones, flaky ones, then by their time.", Content::Bytes(JSON_LINES)),
+            .answers(
+                200,
+                "One test per line: failed tests, then flaky tests, then the rest by duration.",
+                Content::Bytes(JSON_LINES),
+            ),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/definition", &[Read], steps::definition)
             .named("getDefinition", "Get a step's command, image, limits and environment, as they were submitted")
-            .json::<StepDefinition>(200, "Of secrets it has only the names."),
+            .json::<StepDefinition>(200, "Secrets are listed by name only."),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/summary", &[Read], steps::summary)
             .named("getSummary", "Get the summary that a step wrote")
             .answers(200, "As it was written, with secrets masked.", Content::Raw("text/markdown")),
@@ -164,10 +171,13 @@ fn of_steps() -> Vec<Route> {
             .named("cancelSteps", "Cancel a step, all instances of a matrix step, or those that match a pattern")
             .json::<StepList>(202, "They are being cancelled, or were settled before."),
         Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/approve", &[Submit], steps::approve)
-            .named("approveSteps", "Let such steps run that wait for an approval")
-            .json::<StepList>(202, "Those that have waited."),
+            .named("approveSteps", "Approve the matching steps that are waiting for an approval")
+            .json::<StepList>(202, "The steps that were waiting."),
         Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/retry", &[Submit], retry::retry_steps)
-            .named("retrySteps", "Run again such steps of a settled run that did not pass, and those that need them")
+            .named(
+                "retrySteps",
+                "Retry the matching steps of a settled run that did not pass, and the steps that need them",
+            )
             .takes(Content::json::<RetryRequest>())
             .json::<RunSummary>(202, "The run is open again."),
     ]
@@ -233,10 +243,10 @@ fn of_logs() -> Vec<Route> {
 fn of_debugging() -> Vec<Route> {
     let small = debug::BATCH_BYTES_MAX;
     let problem = Content::Raw(Problem::MEDIA_TYPE);
-    let busy = "The other side does not read. Send it again.";
+    let busy = "The other side is not reading. Send the message again.";
     vec![
         Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/debug", &[Debug], debug::open)
-            .named("openSession", "Run a shell among the files of a step, for as long as the answer is read")
+            .named("openSession", "Run a shell with a step's files, for as long as the client reads the response")
             .takes_at_most(Content::json::<DebugRequest>(), small)
             .answers(200, "One `DebugOutput` per line, and empty lines.", Content::Bytes(JSON_LINES)),
         Route::new(Method::POST, "/v1/debug/{session}/input", &[Debug], debug::input)
@@ -245,7 +255,7 @@ fn of_debugging() -> Vec<Route> {
             .answers(204, "It is on its way.", None)
             .answers(429, busy, problem),
         Route::new(Method::POST, "/v1/debug/{session}/attach", &[Worker], debug::attach)
-            .named("attachSession", "Serve a session, as a worker that was asked to")
+            .named("attachSession", "Attach a worker to the debug session that it was asked to serve")
             .answers(200, "What to run, then one `DebugInput` per line.", Content::Bytes(JSON_LINES)),
         Route::new(Method::POST, "/v1/debug/{session}/output", &[Worker], debug::output)
             .named("sendOutput", "Send a session's output to its user")
@@ -260,16 +270,20 @@ fn of_blobs() -> Vec<Route> {
         Route::new(Method::HEAD, "/v1/blobs/{hash}", &[Submit, Worker], blobs::head)
             .named("hasBlob", "Ask whether a blob must be uploaded")
             .query::<blobs::Options>()
-            .answers(200, "The tenant has it, and stays for a day at least.", None),
+            .answers(200, "The tenant has the blob, which will be kept for at least a day.", None),
         Route::new(Method::PUT, "/v1/blobs/{hash}", &[Submit, Worker], blobs::put)
             .named("putBlob", "Upload a packed directory, outputs or a layer")
             .query::<blobs::Options>()
             .takes(BYTES)
             .answers(201, "It is stored.", None)
-            .answers(200, "The tenant had it before.", None),
+            .answers(200, "The tenant already had the blob.", None),
         Route::new(Method::GET, "/v1/blobs/{hash}", &[Worker], blobs::get)
             .named("getBlob", "Download a blob")
-            .header(PASS_HEADER, "The worker's pass. With `--strict-workers` it gets only the blobs that it needs.")
+            .header(
+                PASS_HEADER,
+                "The worker's temporary credential. With `--strict-workers`, a worker gets only the blobs that it \
+                 needs.",
+            )
             .query::<blobs::Options>()
             .answers(200, "Its content.", BYTES),
         Route::new(Method::POST, "/v1/blobs/archives", &[Submit], blobs::post_archive)
@@ -289,11 +303,11 @@ fn of_repositories() -> Vec<Route> {
         Route::new(Method::POST, "/v1/repositories", &[Admin], connect::add)
             .named("addRepository", "Connect a repository, or give it a new token and settings")
             .takes(Content::json::<RepositoryRequest>())
-            .json::<RepositoryView>(201, "It can be cloned, takes statuses, and has its webhook.")
-            .json::<RepositoryView>(200, "The same for one that was connected."),
+            .json::<RepositoryView>(201, "The repository can be cloned, accepts commit statuses, and has its webhook.")
+            .json::<RepositoryView>(200, "The repository was already connected, and has been updated."),
         Route::new(Method::GET, "/v1/repositories", &[Read], repositories::list)
             .named("listRepositories", "List the repositories")
-            .json::<RepositoryList>(200, "All of the tenant's."),
+            .json::<RepositoryList>(200, "All that belong to the tenant."),
         Route::new(Method::GET, "/v1/repositories/{id}", &[Read], repositories::show)
             .named("getRepository", "Get a repository with its pipelines and its problems")
             .json::<RepositoryView>(200, "The repository."),
@@ -301,7 +315,7 @@ fn of_repositories() -> Vec<Route> {
             .named("removeRepository", "Remove a repository and its webhook; its runs stay")
             .json::<RemovedRepository>(200, "It is removed."),
         Route::new(Method::PUT, "/v1/repositories/{id}/sign-in", &[Admin], connect::set_sign_in)
-            .named("setSignIn", "Let people sign in with the forge of this repository")
+            .named("setSignIn", "Let people sign in with the Git host of this repository")
             .takes(Content::json::<SignInRequest>())
             .json::<SignInSet>(200, "They can."),
         Route::new(Method::GET, "/v1/repositories/{id}/tests", &[Read], reports::of_repository)
@@ -317,25 +331,25 @@ fn of_repositories() -> Vec<Route> {
         Route::new(Method::POST, "/v1/repositories/{id}/events", &[Submit], events::start)
             .named("startPipeline", "Start a pipeline that has `manual` under `on`")
             .takes_at_most(Content::json::<StartRequest>(), START_BYTES_MAX)
-            .json::<Trigger>(202, "Its event. Once that is done, it has the run, or why there is none."),
+            .json::<Trigger>(202, "The new event. Once processed, it names the run, or says why none was started."),
         Route::new(Method::POST, "/v1/repositories/{id}/approvals", &[Submit], events::approve)
             .named("approveCommit", "Let one commit of a first-time author's pull request run")
             .takes(Content::json::<Approval>())
             .json::<TriggerList>(202, "Its events are queued."),
         Route::new(Method::POST, "/v1/repositories/{id}/deliveries", &[], deliveries::receive)
-            .named("deliver", "Deliver an event, as the repository's forge")
+            .named("deliver", "Deliver an event, as the repository's Git host")
             .header("X-GitHub-Event", "Its kind.")
             .header("X-Hub-Signature-256", "`sha256=` and the HMAC of the body under the webhook's secret.")
             .takes(BYTES)
             .answers(202, "It is stored.", None)
-            .answers(200, "It starts nothing, or has come before.", None),
+            .answers(200, "The event starts nothing, or is a duplicate.", None),
         Route::new(Method::POST, "/v1/forges/{id}/deliveries", &[], reruns::receive)
-            .named("deliverToApp", "Deliver a click on a check's Re-run button, as the forge of a GitHub App")
+            .named("deliverToApp", "Deliver a click on a check's Re-run button, as the Git host of a GitHub App")
             .header("X-GitHub-Event", "Its kind.")
             .header("X-Hub-Signature-256", "`sha256=` and the HMAC of the body under the webhook's secret.")
             .takes(BYTES)
             .answers(202, "The runs are retried or repeated.", None)
-            .answers(200, "It starts nothing, or has come before.", None),
+            .answers(200, "The event starts nothing, or is a duplicate.", None),
     ]
 }
 
@@ -344,7 +358,7 @@ fn of_accounts() -> Vec<Route> {
         Route::new(Method::POST, "/v1/tokens", &[Admin], tokens::add)
             .named("addToken", "Add a token")
             .takes(Content::json::<TokenRequest>())
-            .json::<NewToken>(201, "The token, this once."),
+            .json::<NewToken>(201, "The token, which is shown only once."),
         Route::new(Method::GET, "/v1/tokens", &[Admin], tokens::list)
             .named("listTokens", "List the tokens that were added")
             .json::<TokenList>(200, "All of them."),
@@ -369,7 +383,7 @@ fn of_accounts() -> Vec<Route> {
         // Secrets that are limited to branches or tags have their own route, so that an older coordinator rejects the
         // request instead of ignoring the limits.
         Route::new(Method::PUT, "/v2/secrets/{name}", &[Secrets], secrets::set::<true>)
-            .named("setLimitedSecret", "The same, for the runs of some branches and tags alone")
+            .named("setLimitedSecret", "Store a secret that only the runs of certain branches and tags get")
             .query::<secrets::Limits>()
             .takes_at_most(BYTES, SECRET_BYTES_MAX)
             .answers(204, "It is stored.", None),
@@ -387,7 +401,7 @@ fn of_webhooks() -> Vec<Route> {
         Route::new(Method::POST, "/v1/webhooks", &[Admin], webhooks::add)
             .named("addWebhook", "Add a webhook")
             .takes(Content::json::<WebhookRequest>())
-            .json::<NewWebhook>(201, "The webhook, and its secret this once."),
+            .json::<NewWebhook>(201, "The webhook and its secret, which is shown only once."),
         Route::new(Method::GET, "/v1/webhooks", &[Admin], webhooks::list)
             .named("listWebhooks", "List the webhooks")
             .json::<WebhookList>(200, "All of them."),
@@ -409,22 +423,22 @@ fn of_fleet() -> Vec<Route> {
             .json::<WorkerList>(200, "All of them."),
         Route::new(Method::GET, "/v1/capabilities", &[Submit], workers::capabilities)
             .named("getCapabilities", "Ask what all workers can do")
-            .json::<FleetCapabilities>(200, "What they have in common."),
+            .json::<FleetCapabilities>(200, "The capabilities that all workers share."),
         Route::new(Method::POST, "/v1/workers/{worker}/drain", &[Admin], workers::drain::<true>)
             .named("drainWorker", "Let a worker finish its steps and take no more")
-            .json::<WorkerView>(202, "It was told. `draining` says whether it has answered."),
+            .json::<WorkerView>(202, "The request was sent to the worker. `draining` says whether it has answered."),
         Route::new(Method::POST, "/v1/workers/{worker}/undrain", &[Admin], workers::drain::<false>)
             .named("undrainWorker", "Let a drained worker take steps again")
-            .json::<WorkerView>(202, "It was told. `draining` says whether it has answered."),
+            .json::<WorkerView>(202, "The request was sent to the worker. `draining` says whether it has answered."),
         Route::new(Method::POST, "/v1/workers/{worker}/pass", &[Worker], passes::issue)
-            .named("getPass", "Prove who a worker is, and learn what its pool allows")
+            .named("getPass", "Authenticate a worker, and get its pool's policy")
             .takes(Content::json::<PassRequest>())
-            .json::<PassAnswer>(200, "The pass holds for an hour."),
+            .json::<PassAnswer>(200, "The pass, a temporary credential, is valid for an hour."),
         Route::new(Method::GET, "/v1/snapshots", &[Read], cleanup::snapshots)
             .named("listSnapshots", "List the snapshots on the hosts")
-            .json::<SnapshotList>(200, "Those of the tenant's runs."),
+            .json::<SnapshotList>(200, "The snapshots of the tenant's runs."),
         Route::new(Method::POST, "/v1/gc", &[Submit], cleanup::gc)
-            .named("cleanUp", "Delete now what the coordinator would delete within minutes")
+            .named("cleanUp", "Run garbage collection now")
             .query::<cleanup::Options>()
             .json::<Garbage>(200, "What was deleted."),
         Route::new(Method::GET, "/metrics", &[Read], health::metrics)

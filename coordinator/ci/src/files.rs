@@ -36,11 +36,11 @@ impl File {
         let listed = upstream.files_in(commit, PIPELINES_DIR).await?.into_iter();
         for (name, id) in listed.filter(|(name, _)| stem(name).is_some()).take(FILES_MAX + 1) {
             let text = match id {
-                _ if files.len() == FILES_MAX => Err(format!("a commit has at most {FILES_MAX} pipeline files")),
+                _ if files.len() == FILES_MAX => Err(format!("a commit can have at most {FILES_MAX} pipeline files")),
                 // Reject a name that differs from another only in its extension. Both files would report under the same
                 // status name, and overwrite each other's result.
                 _ if files.iter().any(|other| stem(&other.name) == stem(&name)) => {
-                    Err("another file has this name with another ending".to_owned())
+                    Err("another file has the same name with a different extension".to_owned())
                 }
                 Some(id) => upstream.text(&id).await?,
                 None => Err("it is a link; a pipeline must be a file".to_owned()),

@@ -103,8 +103,8 @@ impl<'a> Polling<'a> {
 
     async fn note_silence(&mut self, url: &str) -> Result<(), ServiceError> {
         let message = format!(
-            "the webhook did not deliver a push, so the repository is polled until a delivery arrives; \
-             check that the forge can reach {url}"
+            "the webhook did not deliver a push, so the repository is polled until a delivery arrives; check that \
+             the Git host can reach {url}"
         );
         let mut changes = HookStates::put(&self.repository.id, &HookState::Silent, None);
         changes.extend(note_changes(Topic::Delivery, &self.repository.id, Some(&message)));

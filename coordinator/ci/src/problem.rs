@@ -85,7 +85,7 @@ impl Retries {
             return;
         }
         if !message.is_empty() {
-            tracing::warn!(repository = repository.name, topic = ?self.topic, message, "a repository is held up");
+            tracing::warn!(repository = repository.name, topic = ?self.topic, message, "a repository is blocked");
         }
         let note = note_changes(self.topic, &repository.id, Some(&*message).filter(|message| !message.is_empty()));
         self.noted = service.save(note).await.ok().map(|()| message);

@@ -25,7 +25,7 @@ impl Watcher<'_> {
             Gone::Missing(tips) => {
                 let Some(first) = tips.first() else { return Ok(()) };
                 let message = format!(
-                    "{} was deleted, with {} more; those that return unchanged start nothing",
+                    "{} was deleted, with {} more; restoring them unchanged starts no runs",
                     shown(&first.name),
                     tips.len() - 1
                 );
@@ -64,8 +64,12 @@ impl Watcher<'_> {
         if let Some(before) = &before
             && !self.upstream.leads_to(before, object).await?
         {
-            let message =
-                format!("{} was forced from {} to {}, which runs as usual", shown(name), short(before), short(object));
+            let message = format!(
+                "{} was force-pushed from {} to {}; the new commit runs as usual",
+                shown(name),
+                short(before),
+                short(object)
+            );
             changes.extend(note_changes(Topic::ForcePush, id, Some(&message)));
         }
         let trigger = |event| Trigger::new(event, name.to_owned(), object.to_owned());

@@ -106,7 +106,7 @@ impl<'a> Reporter<'a> {
         match self.upstream.report(status, &self.service.link(&status.page), &self.summaries(status).await).await {
             Ok(true) => {}
             Ok(false) => {
-                let message = format!("the forge no longer has commit {commit}, which gets no status");
+                let message = format!("the Git host no longer has commit {commit}, which gets no status");
                 changes.extend(note_changes(Topic::Gone, repository, Some(&message)));
             }
             // If the Git host rejects a status, warn the operator and do not retry. For example, GitHub rejects more

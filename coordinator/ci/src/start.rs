@@ -66,7 +66,8 @@ impl Watcher<'_> {
             return Ok(Conclusion::Dismissed("there is no such branch or tag".to_owned()));
         }
         let Some(Commit { id, author, message }) = self.find_commit(&trigger.commit).await? else {
-            let reason = format!("commit {} of {} is gone, or is no commit", short(&trigger.commit), trigger.reference);
+            let reason =
+                format!("commit {} of {} is gone, or is not a commit", short(&trigger.commit), trigger.reference);
             changes.extend(note_changes(Topic::Gone, &self.repository.id, Some(&reason)));
             return Ok(Conclusion::Dismissed(reason));
         };

@@ -137,7 +137,7 @@ async fn serve(
         tokio::try_join!(follow_renames, watch_and_report(service, repository, &upstream)).map(drop)
     };
     if let Err(error) = served.await {
-        tracing::warn!(%error, repository = repository.name, "cannot serve a repository, and tries again");
+        tracing::warn!(%error, repository = repository.name, "cannot serve a repository; retrying");
     }
 }
 

@@ -28,7 +28,7 @@ impl Client {
             let opened = self.send(post(path, request)).await.map_err(|error| error.or_too_old("debug sessions"))?;
             let mut lines = LineReader::new(opened.body.map_err(io::Error::other));
             let DebugOutput::Opened { session, .. } = lines.next().await.map_err(broke_off)? else {
-                return Err(ClientError::BadResponse { reason: "it names no session".to_owned() });
+                return Err(ClientError::BadResponse { reason: "it has no session id".to_owned() });
             };
             tokio::select! {
                 received = receive(lines, &outputs) => received.map_err(broke_off),

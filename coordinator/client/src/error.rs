@@ -73,7 +73,7 @@ impl ClientError {
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::Transport(TransportError::Unreachable { reason, .. }) if reason.contains("UnknownIssuer") => {
-                Some("name the certificate of its authority in SSL_CERT_FILE".to_owned())
+                Some("name the file with its CA certificate in SSL_CERT_FILE".to_owned())
             }
             Self::Transport(TransportError::Unreachable { .. }) => {
                 Some("start one with `longshore coordinator`, or give another address with --coordinator".to_owned())
@@ -108,7 +108,7 @@ pub(crate) async fn expect_success(response: Response) -> Result<Response, Clien
         Ok(ErrorBody { error }) => ClientError::Refused { status, message: error.message, hint: error.hint },
         Err(_) if status == StatusCode::PAYLOAD_TOO_LARGE => ClientError::Refused {
             status,
-            message: "a proxy before the coordinator takes no upload of this size".to_owned(),
+            message: "a proxy in front of the coordinator rejects uploads of this size".to_owned(),
             hint: Some("raise its limit; in nginx: `client_max_body_size 0;`".to_owned()),
         },
         Err(_) => {

@@ -103,7 +103,7 @@ impl<F: Format> ResumingStream<F> {
                     self.decoded.extend(items);
                 }
                 Some(Err(reason)) => {
-                    tracing::debug!(reason, "a stream broke off");
+                    tracing::debug!(reason, "a stream was interrupted");
                     self.body = None;
                     self.failures += 1;
                 }

@@ -121,6 +121,6 @@ impl FullDisk {
 
 fn fill(reserve: &Reserve) {
     if let Err(error) = reserve.fill() {
-        tracing::debug!(%error, "cannot set disk space aside yet");
+        tracing::debug!(%error, "cannot reserve disk space yet");
     }
 }

@@ -28,7 +28,7 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
         let body = wire::encode(&HeartbeatMessage::Tick { epoch, number });
         // Retry with the same tick number, so that the tick counts only once if the broker delivers both copies.
         while let Err(error) = broker.publish(vec![Outgoing::new(to.clone(), body.clone())]).await {
-            tracing::debug!(%error, number, "a tick was not confirmed");
+            tracing::debug!(%error, number, "the broker did not confirm a tick of the lease clock");
             interval.tick().await;
         }
         // Wait at most one lease duration for the tick. After that, it has expired in its queue and will not come back.

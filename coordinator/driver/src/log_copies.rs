@@ -113,7 +113,7 @@ impl LogCopy {
             let permit = Arc::clone(&pieces).acquire_owned().await.ok()?;
             let mut segments = Vec::new();
             let rest = self.read(&mut reader, &mut segments).await.unwrap_or_else(|error| {
-                tracing::warn!(%error, %run, "cannot read a log for a step that takes its result");
+                tracing::warn!(%error, %run, "cannot read a log for a step that reuses another step's result");
                 let is_damaged = matches!(error, ChunkError::Store(StoreError::Unreadable { .. }));
                 let retries = self.may_retry && !is_damaged;
                 self.whole &= retries;

@@ -96,7 +96,7 @@ async fn renew(store: Arc<dyn Store>, epoch: Epoch) {
     loop {
         tokio::time::sleep(RENEW).await;
         if let Err(error) = store.renew_epoch(epoch).await {
-            tracing::warn!(%error, %epoch, "cannot renew the epoch");
+            tracing::warn!(%error, %epoch, "cannot renew the leader's lease (epoch)");
         }
     }
 }

@@ -124,7 +124,7 @@ impl From<ApiError> for Refusal {
     fn from(error: ApiError) -> Self {
         match error {
             ApiError::Service(ServiceError::Unauthorized) => {
-                Self::unauthorized("the API key is unknown; `longshore sandbox env` makes one of a token")
+                Self::unauthorized("the API key is unknown; `longshore sandbox env` creates one from a token")
             }
             ApiError::Service(ServiceError::InvalidPipeline(reason)) => Self::invalid(reason),
             error => {

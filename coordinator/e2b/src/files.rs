@@ -90,7 +90,7 @@ pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response,
     let is = match header(headers, CONTENT_ENCODING.as_str()) {
         None | Some("identity") => Encoding::Plain,
         Some("gzip") => Encoding::Gzip,
-        Some(other) => return Err(Refusal::invalid(format!("Longshore does not take the encoding `{other}`"))),
+        Some(other) => return Err(Refusal::invalid(format!("Longshore does not support the encoding `{other}`"))),
     };
     let declared = body.size_hint().lower();
     let action = write_with_metadata(headers);
@@ -109,7 +109,7 @@ pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response,
     let mut all = Vec::new();
     while let Some(field) = form.next_field().await.map_err(unreadable)? {
         if all.len() == FILES_MAX {
-            return Err(Refusal::invalid(format!("a request has at most {FILES_MAX} files")));
+            return Err(Refusal::invalid(format!("a request can have at most {FILES_MAX} files")));
         }
         unread.reset();
         let name = path.as_deref().or(field.file_name()).ok_or_else(no_path)?.to_owned();

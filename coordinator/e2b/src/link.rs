@@ -26,7 +26,7 @@ pub(crate) async fn check(service: &Service, request: &Parts, worker: &str) -> R
     // Refuse a token with the `submit` scope, unless it is an admin's. This keeps out the tenants' tokens from
     // `--tokens`, which have the `worker` scope as well as `submit`.
     if caller.grant.allows(Scope::Submit) && !caller.grant.allows(Scope::Admin) {
-        let reason = "a tenant's token serves no sandboxes; give workers one of `token add --scopes worker`";
+        let reason = "a tenant's token cannot serve sandboxes; give workers a token from `token add --scopes worker`";
         return Err(Refusal::new(StatusCode::FORBIDDEN, reason));
     }
     match service.require_pass(worker_pass(&request.headers)).await? {

@@ -62,7 +62,7 @@ impl New {
         self.others.remove("secure");
         refuse_others("", &self.others)?;
         if self.paused_retention_seconds.is_some_and(|seconds| !RETENTION_SECS.contains(&seconds)) {
-            return Err(Refusal::invalid("`pausedRetentionSeconds` is between an hour and 100 years"));
+            return Err(Refusal::invalid("`pausedRetentionSeconds` must be between an hour and 100 years"));
         }
         let network = self.network.unwrap_or_default();
         let on_timeout = match (self.auto_pause, self.auto_pause_memory) {

@@ -93,7 +93,7 @@ impl Named {
     /// Returns one `NAME:TAG` for each tag in the request.
     fn tagged(&self, name: &TemplateName) -> Result<Vec<TemplateName>, Refusal> {
         if self.tags.as_ref().is_some_and(|tags| tags.len() > TAGS_MAX) {
-            return Err(Refusal::invalid(format!("a request has at most {TAGS_MAX} tags")));
+            return Err(Refusal::invalid(format!("a request can have at most {TAGS_MAX} tags")));
         }
         Ok(self.tags.iter().flatten().map(|tag| name.with_tag(tag)).collect::<Result<_, _>>()?)
     }
@@ -197,7 +197,7 @@ async fn action(sandboxes: &Sandboxes, tenant: &str, step: Step) -> Result<Actio
         }
         "WORKDIR" => Action::Workdir(argument(0)?),
         "USER" => Action::User(argument(0)?),
-        other => return Err(Refusal::invalid(format!("Longshore does not build a step {other}"))),
+        other => return Err(Refusal::invalid(format!("Longshore does not support the build step {other}"))),
     })
 }
 
@@ -308,7 +308,7 @@ pub(crate) async fn snapshot(
     let sandbox = existing(&sandboxes, &by, &id).await?;
     let named: Named = parse(&body)?;
     if named.memory == Some(true) {
-        return Err(Refusal::invalid("a snapshot keeps files and no `memory`; ask for the mode `filesystem`"));
+        return Err(Refusal::invalid("a snapshot keeps files but not `memory`; ask for the mode `filesystem`"));
     }
     let name = named.name.filter(|name| !name.is_empty()).map(|name| name.parse()).transpose()?;
     let template = sandbox.term().finish(async move { sandboxes.snapshot(&sandbox, name).await }).await?;

@@ -21,7 +21,7 @@ pub async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, ApiError> {
     let mut pieces = body.into_data_stream();
     let mut all = Vec::new();
     while let Some(piece) = pieces.next().await {
-        let piece = piece.map_err(|error| ServiceError::BadRequest(format!("the request broke off: {error}")))?;
+        let piece = piece.map_err(|error| ServiceError::BadRequest(format!("the request was interrupted: {error}")))?;
         if all.len() + piece.len() > bytes_max {
             discard(pieces);
             return Err(

@@ -30,7 +30,7 @@ pub enum ApiError {
     #[error("without a token, this coordinator only answers requests to an IP address or to `localhost`")]
     ForeignHost,
     /// A web page of another origin sent the request.
-    #[error("the request comes from another web page than this coordinator's own")]
+    #[error("the request comes from a web page other than this coordinator's web UI")]
     ForeignOrigin,
     /// The route does not have the request's method.
     #[error("this path has no such method")]
@@ -65,7 +65,7 @@ impl ApiError {
             Self::Service(error) => error.hint(),
             Self::NeedsTls => Some("use https:// in its address"),
             Self::ForeignHost => Some("use http://127.0.0.1:PORT, or start the coordinator with a token"),
-            Self::ForeignOrigin => Some("use the coordinator's own page; a proxy before it must pass on `Host`"),
+            Self::ForeignOrigin => Some("use the coordinator's own web UI; a proxy in front of it must forward `Host`"),
             Self::MethodNotAllowed => None,
         }
     }

@@ -56,7 +56,7 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     let sent = tokio::select! {
         biased;
         sent = forwarder.send(&leader, &parts, body.clone()) => sent,
-        () = until_replaced(service, &leader) => Err(SendError::NoAnswer("it no longer leads".to_owned())),
+        () = until_replaced(service, &leader) => Err(SendError::NoAnswer("it is no longer the leader".to_owned())),
     };
     match sent {
         Ok(answer) => {

@@ -55,10 +55,10 @@ impl Certificate {
             match read(&self.files) {
                 Ok(new) if new.cert == known.current.cert => {}
                 Ok(new) => {
-                    tracing::info!("serves a new certificate");
+                    tracing::info!("serving a new TLS certificate");
                     known.previous = std::mem::replace(&mut known.current, new);
                 }
-                Err(reason) => tracing::warn!(reason, "goes on with the certificate that it has"),
+                Err(reason) => tracing::warn!(reason, "cannot load the new TLS certificate; keeping the current one"),
             }
         }
         [Arc::clone(&known.current), Arc::clone(&known.previous)]
@@ -88,7 +88,7 @@ fn read([chain, key]: &[PathBuf; 2]) -> Result<Arc<CertifiedKey>, String> {
     let text = |file: &Path| {
         let bytes = std::fs::read(file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
         longshore_protocol::encoding::decode(bytes)
-            .map_err(|_| format!("{} is no text; it must be PEM", file.display()))
+            .map_err(|_| format!("{} is not text; it must be PEM", file.display()))
     };
     let certificates = CertificateDer::pem_slice_iter(text(chain)?.as_bytes()).collect::<Result<Vec<_>, _>>();
     let certificates = certificates.ok().filter(|all| !all.is_empty());

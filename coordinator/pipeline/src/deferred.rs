@@ -146,7 +146,7 @@ pub(super) fn subject_of(code: &str) -> &'static str {
 pub(super) fn check_code(code: &str) -> Result<(), String> {
     let subject = subject_of(code);
     if code.chars().count() > CODE_CHARS_MAX {
-        return Err(format!("{subject} has at most {CODE_CHARS_MAX} characters"));
+        return Err(format!("{subject} can have at most {CODE_CHARS_MAX} characters"));
     }
     if tokens(code).contains(&Token::Sign('*')) {
         return Err(format!("{subject} cannot multiply: compute that in the step"));

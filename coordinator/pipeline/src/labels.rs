@@ -31,7 +31,9 @@ pub fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), String> {
     for (key, value) in labels {
         let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
         if !(1..=KEY_BYTES_MAX).contains(&key.len()) || !key.chars().all(allowed) {
-            return Err(format!("the key of a label has 1 to {KEY_BYTES_MAX} letters, digits, `-`, `_`, `.` and `/`"));
+            return Err(format!(
+                "the key of a label must have 1 to {KEY_BYTES_MAX} letters, digits, `-`, `_`, `.` and `/`"
+            ));
         }
         if value.len() > VALUE_BYTES_MAX {
             return Err(format!("the label `{key}` has {} bytes, the limit is {VALUE_BYTES_MAX}", value.len()));

@@ -425,7 +425,7 @@ pub(super) fn count(key: &str, count: usize) -> Check {
 pub(super) fn question(text: &str) -> Check {
     const CHARS_MAX: usize = 500;
     if text.chars().count() > CHARS_MAX || text.contains(char::is_control) {
-        return Err(format!("the question of `approval` is one line of at most {CHARS_MAX} characters"));
+        return Err(format!("the question of `approval` must be one line of at most {CHARS_MAX} characters"));
     }
     Ok(())
 }

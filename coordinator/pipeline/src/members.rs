@@ -100,7 +100,11 @@ impl<'a> Members<'a> {
         }
         let refused = [
             (step.allow_failure, "allow_failure", "give `for_each` a `min_passed`"),
-            (step.approval.is_some(), "approval", "give that to a step without rows, and let this one need it"),
+            (
+                step.approval.is_some(),
+                "approval",
+                "put the approval on a step without rows, and add that step to `needs`",
+            ),
         ];
         if let Some((_, key, hint)) = refused.into_iter().find(|(has, ..)| *has) {
             return Some((Cause::Key(key), format!("it has rows, so it cannot have `{key}`"), hint.to_owned()));

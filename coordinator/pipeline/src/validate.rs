@@ -126,7 +126,7 @@ fn step(step: &PlannedStep) -> Result<(), String> {
         limits::source_path(&source.path)?;
         limits::absolute("the target", &source.target)?;
         if source.deltas.len() > SourceDir::DELTAS_MAX {
-            return Err(format!("a source has at most {} `deltas`", SourceDir::DELTAS_MAX));
+            return Err(format!("a source can have at most {} `deltas`", SourceDir::DELTAS_MAX));
         }
         if !source.deltas.is_empty() && source.content.is_none() {
             return Err("a source with `deltas` needs `content`".to_owned());

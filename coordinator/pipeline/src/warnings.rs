@@ -47,7 +47,7 @@ fn other_pool(child: &PlannedStep, parent: &PlannedStep) -> Option<String> {
     (own != parents).then(|| {
         format!(
             "it runs in pool {own}, with the files that `{}` made in pool {parents}; write `pool: {parents}`, or \
-             `pool: {own}` if that is meant",
+             `pool: {own}` if that is intended",
             parent.name.base()
         )
     })

@@ -69,7 +69,7 @@ impl Repositories {
         let is_new = before.is_none();
         let was_plain = before.as_ref().is_some_and(|it| it.repository.forge == ForgeKind::Git);
         if is_new && self.service.all_repositories().await?.len() >= REPOSITORIES_MAX {
-            return Err(ServiceError::TooLarge(format!("a fleet has at most {REPOSITORIES_MAX} repositories")));
+            return Err(ServiceError::TooLarge(format!("a fleet can have at most {REPOSITORIES_MAX} repositories")));
         }
         let connected = before.as_ref().map(|it| &it.repository);
         let repository = self.describe(caller, &request, &connection, kind, &record, connected)?;
@@ -116,7 +116,9 @@ impl Repositories {
                 Ok(Some(forge)) => forge.remove_hook(url).await.map_err(|error| error.to_string()),
                 other => other.map(drop),
             };
-            warnings.extend(removed.err().map(|reason| format!("its webhook stays at the forge: {reason}")));
+            warnings.extend(
+                removed.err().map(|reason| format!("its webhook could not be removed from the Git host: {reason}")),
+            );
         }
         Ok(RemovedRepository { warnings })
     }
@@ -135,8 +137,8 @@ impl Repositories {
         }
         let on_forge =
             Address::parse(&url).ok().and_then(|address| address.on_forge()).filter(|_| kind != ForgeKind::Git);
-        let (forge, _) =
-            on_forge.ok_or_else(|| ServiceError::BadRequest("a plain remote of git has no sign-in".to_owned()))?;
+        let (forge, _) = on_forge
+            .ok_or_else(|| ServiceError::BadRequest("a plain Git remote does not support sign-in".to_owned()))?;
         let app = SignInApp::new(forge.clone(), kind, client_id, &client_secret, self.service.secrets_key()?);
         let changes = SignInApps::put(&app.id, &app, None);
         let entry = Audited { action: Action::SetSignIn, run: None, subject: forge.clone() };
@@ -193,7 +195,7 @@ impl Repositories {
         secret: &SecretValue,
     ) -> Result<DocumentChanges, ServiceError> {
         if let Some(old) = before.filter(|it| it.webhook != repository.webhook).and_then(|it| it.webhook.as_ref()) {
-            forge.remove_hook(old).await.map_err(cannot("lose its old webhook"))?;
+            forge.remove_hook(old).await.map_err(cannot("have its old webhook removed"))?;
         }
         let mut warning = None;
         if let Some(url) = &repository.webhook {
@@ -245,9 +247,7 @@ fn check(request: &RepositoryRequest) -> Result<Address, ServiceError> {
         check_tenant(tenant)?;
     }
     if request.poll_ms.is_some_and(|ms| !POLL_MS_RANGE.contains(&ms)) {
-        return Err(ServiceError::BadRequest(
-            "refs are compared at least once a day, and at most once a second".into(),
-        ));
+        return Err(ServiceError::BadRequest("the polling interval must be between one second and one day".into()));
     }
     Address::parse(&request.url).map_err(|why| ServiceError::BadRequest(format!("the address: {why}")))
 }
@@ -263,7 +263,7 @@ async fn probe(connection: &Connection, is_public: bool) -> Result<(Overview, Re
     };
     let about = forge.about().await.map_err(cannot("be read"))?;
     if is_public && about.is_private() {
-        return Err(cannot("be public here")("it is private at its forge"));
+        return Err(cannot("be public here")("it is private on its Git host"));
     }
     forge.check_reporting().await.map_err(cannot("take statuses"))?;
     let remote = connection.remote().await.map_err(cannot("be read"))?;

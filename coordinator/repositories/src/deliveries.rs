@@ -21,7 +21,7 @@ use crate::forges::{Delivery, ForgeDeliveries, Hint, Rerun, is_signed};
 /// either, because its commit is no longer new.
 const SEEN_MS: Millis = 7 * 24 * 60 * 60 * 1000;
 
-const CATCH_UP: &str = "the next comparison of refs finds its commit";
+const CATCH_UP: &str = "the next poll of the repository will find its commit";
 
 /// A delivery as it arrived, before its signature is checked. A missing header is empty.
 #[derive(Clone, Copy)]
@@ -65,8 +65,9 @@ impl Repositories {
         if !secret.is_some_and(|secret| is_signed(&secret, raw.signature, raw.body)) {
             return Err(ServiceError::WrongSignature);
         }
-        let rerun = Rerun::read(&String::from_utf8_lossy(raw.event), raw.body)
-            .map_err(|error| ServiceError::BadRequest(format!("a delivery is not the JSON of its event ({error})")))?;
+        let rerun = Rerun::read(&String::from_utf8_lossy(raw.event), raw.body).map_err(|error| {
+            ServiceError::BadRequest(format!("a delivery is not valid JSON for its event ({error})"))
+        })?;
         let Some(rerun) = rerun else { return Ok(Receipt::Ignored) };
         let is_meant =
             |it: &Repository| it.forge_id() == forge && it.identity.is_some_and(|it| it.id == rerun.repository);
@@ -101,7 +102,7 @@ impl Repositories {
             return;
         }
         if let Err(error) = self.service.save(note_changes(topic, repository, Some(message))).await {
-            tracing::debug!(%error, "cannot note a delivery that was refused");
+            tracing::debug!(%error, "cannot record a refused webhook delivery");
         }
     }
 }
@@ -110,7 +111,7 @@ impl RepositoryHook<'_> {
     /// Verifies a delivery, and queues it for the repository's watcher.
     pub async fn receive(&self, raw: RawDelivery<'_>) -> Result<Receipt, ServiceError> {
         if !is_signed(&self.secret, raw.signature, raw.body) {
-            let hint = "if the forge has sent it, add the repository again";
+            let hint = "if the Git host has sent it, add the repository again";
             self.note(Topic::Signature, &format!("a delivery with a wrong signature was refused; {hint}")).await;
             return Err(ServiceError::WrongSignature);
         }
@@ -118,7 +119,7 @@ impl RepositoryHook<'_> {
             Ok(Some(hint)) => hint,
             Ok(None) => return Ok(Receipt::Ignored),
             Err(error) => {
-                let message = format!("a delivery is not the JSON of its event ({error}); {CATCH_UP}");
+                let message = format!("a delivery is not valid JSON for its event ({error}); {CATCH_UP}");
                 self.note(Topic::Delivery, &message).await;
                 return Err(ServiceError::BadRequest(message));
             }

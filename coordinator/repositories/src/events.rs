@@ -76,7 +76,7 @@ impl Repositories {
         let repository = self.service.repository(by, id).await?.repository;
         if !is_object_id(commit) {
             return Err(ServiceError::BadRequest(
-                "an approval names all 40 digits of its commit, or all 64".to_owned(),
+                "an approval must name all 40 digits of the commit hash (64 with SHA-256)".to_owned(),
             ));
         }
         let prefix = WaitingTriggers::prefix(id, commit);

@@ -83,7 +83,11 @@ impl Repositories {
         // tenant's secrets to whoever has taken the name.
         if let Some(other) = known.iter().find(|it| !reuse_name && (it.was_called(typed) || it.was_called(name))) {
             let fate = if other.is_called(typed) { String::new() } else { format!(", which is now {}", other.name) };
-            let verdict = if identity.is_some() { "is not" } else { "without its forge's API may not be" };
+            let verdict = if identity.is_some() {
+                "is not"
+            } else {
+                "cannot be verified without its Git host's API, and may not be"
+            };
             return Err(ServiceError::UnusableRepository(format!(
                 "{typed} {verdict} the repository that was connected under this name{fate}; \
                  if you trust its owner, `--reuse-name` adds it as a new one"

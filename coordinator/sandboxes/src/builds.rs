@@ -186,7 +186,7 @@ impl Sandboxes {
         match self.stored_template(tenant, name).await?.map(|template| template.source) {
             Some(Source::Build(_, recipe)) => Ok(recipe),
             Some(_) => {
-                Err(SandboxError::Invalid(format!("'{name}' is a snapshot, and a build starts from no snapshot")))
+                Err(SandboxError::Invalid(format!("'{name}' is a snapshot, and a build cannot start from a snapshot")))
             }
             None if is_base(name) => Ok(Recipe { image: self.config.image.clone(), instructions: Vec::new() }),
             None => Err(not_found(name)),

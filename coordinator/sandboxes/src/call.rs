@@ -116,7 +116,7 @@ impl Sandboxes {
         call.inspect(|call| calls::message(call, &mut frame));
         if frame.len() > PAYLOAD_BYTES_MAX {
             return Err(CallError::Failed(
-                Cause::Invalid.because(format!("a call has at most {PAYLOAD_BYTES_MAX} bytes")),
+                Cause::Invalid.because(format!("a call can have at most {PAYLOAD_BYTES_MAX} bytes")),
             ));
         }
         loop {

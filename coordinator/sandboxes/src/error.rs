@@ -75,6 +75,6 @@ impl SandboxError {
     /// The error for a reply that does not fit its call. A supervisor runs beside untrusted code, so its replies are
     /// not trusted.
     pub fn unexpected() -> Self {
-        Self::Inside(Cause::Other.because("the sandbox has given an answer that does not fit its call"))
+        Self::Inside(Cause::Other.because("the sandbox's response does not match the request"))
     }
 }

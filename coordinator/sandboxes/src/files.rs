@@ -33,7 +33,7 @@ impl Sandboxes {
         while let Frame::Reply(Reply::Entry(entry)) = next {
             if entries.len() == ENTRIES_MAX {
                 return Err(SandboxError::Invalid(format!(
-                    "a listing has at most {ENTRIES_MAX} entries; ask for less depth"
+                    "a listing can have at most {ENTRIES_MAX} entries; ask for less depth"
                 )));
             }
             entries.push(entry);
@@ -118,6 +118,6 @@ impl Sandboxes {
 
 fn check_size(bytes: u64) -> Result<(), SandboxError> {
     let too_large =
-        || SandboxError::Inside(Cause::NoSpace.because(format!("a file has at most {FILE_BYTES_MAX} bytes")));
+        || SandboxError::Inside(Cause::NoSpace.because(format!("a file can have at most {FILE_BYTES_MAX} bytes")));
     if bytes > FILE_BYTES_MAX { Err(too_large()) } else { Ok(()) }
 }

@@ -60,7 +60,7 @@ impl Sandboxes {
         });
         tokio::select! {
             biased;
-            error = carried => tracing::debug!(%worker, %error, "the link of a worker has ended"),
+            error = carried => tracing::debug!(%worker, %error, "a worker's connection for sandboxes has closed"),
             _ = greeted => {}
         }
         links.all.lock().retain(|_, own| {
@@ -86,7 +86,7 @@ impl Sandboxes {
         if let Some(place) = record.place()
             && let Err(error) = self.ask_at(place, &record.reach, &call).await
         {
-            tracing::debug!(sandbox = record.id, %error, "cannot reach a sandbox through the new link");
+            tracing::debug!(sandbox = record.id, %error, "cannot reach a sandbox through its worker's new connection");
         }
     }
 }

@@ -79,7 +79,9 @@ impl Sandboxes {
         let Wanted { timeout_ms, on_timeout, env, metadata, egress, ports, sizes, retention_ms, patience } = wanted;
         check_timeout(timeout_ms)?;
         if env.iter().chain(&metadata).map(|(name, value)| name.len() + value.len()).sum::<usize>() > TEXT_BYTES_MAX {
-            return Err(SandboxError::Invalid(format!("variables and metadata have at most {TEXT_BYTES_MAX} bytes")));
+            return Err(SandboxError::Invalid(format!(
+                "variables and metadata can have at most {TEXT_BYTES_MAX} bytes"
+            )));
         }
         let mut settings = template.settings.clone();
         settings.env.extend(env);
@@ -207,7 +209,7 @@ impl Sandboxes {
                 record.template
             )),
             (_, Err(error)) => SandboxError::NotStarted(format!(
-                "{error}; the log of worker {} says whether it reaches its --coordinator",
+                "{error}; check in the log of worker {} whether it can reach its --coordinator",
                 place.worker
             )),
             (_, Ok(_)) => return Ok(record),
@@ -291,8 +293,7 @@ impl Sandboxes {
         } else if container == record.container {
             Ok(())
         } else {
-            let reason =
-                "a sandbox cannot keep its processes and change its memory or processors; resume it with `reboot`";
+            let reason = "a sandbox cannot keep its processes and change its memory or CPUs; resume it with `reboot`";
             Err(SandboxError::Invalid(reason.to_owned()))
         }
     }
@@ -418,6 +419,6 @@ fn script(text: &str, timeout_ms: Option<u64>) -> Start {
 }
 
 fn check_timeout(timeout_ms: Millis) -> Result<(), SandboxError> {
-    let too_long = || SandboxError::Invalid(format!("a sandbox runs for at most {} s", TIMEOUT_MS_MAX / 1000));
+    let too_long = || SandboxError::Invalid(format!("a sandbox can run for at most {} s", TIMEOUT_MS_MAX / 1000));
     if timeout_ms > TIMEOUT_MS_MAX { Err(too_long()) } else { Ok(()) }
 }

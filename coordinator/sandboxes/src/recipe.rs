@@ -63,15 +63,15 @@ impl Recipe {
     /// copies all variables into each step.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.instructions.len() > INSTRUCTIONS_MAX {
-            return Err(format!("a template has at most {INSTRUCTIONS_MAX} instructions"));
+            return Err(format!("a template can have at most {INSTRUCTIONS_MAX} instructions"));
         }
         let mut variables =
             self.instructions.iter().flat_map(|it| if let Action::Env(all) = &it.action { &all[..] } else { &[] });
         if variables.clone().map(|(name, value)| name.len() + value.len()).sum::<usize>() > VARIABLES_BYTES_MAX {
-            return Err(format!("the variables of a template have at most {VARIABLES_BYTES_MAX} bytes"));
+            return Err(format!("the variables of a template can have at most {VARIABLES_BYTES_MAX} bytes"));
         }
         let wrong = variables.find(|(name, _)| !is_variable(name));
-        wrong.map_or(Ok(()), |(name, _)| Err(format!("`{name}` is no name for a variable")))
+        wrong.map_or(Ok(()), |(name, _)| Err(format!("`{name}` is not a valid variable name")))
     }
 }
 

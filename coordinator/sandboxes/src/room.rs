@@ -116,7 +116,7 @@ impl Sandboxes {
             && let Err(error) = self.store(&paused).await
             && paused.failed_stores.fetch_add(1, Ordering::Relaxed) == 0
         {
-            tracing::warn!(sandbox = paused.record().id, %error, "a paused sandbox cannot give its memory back");
+            tracing::warn!(sandbox = paused.record().id, %error, "cannot free the memory of a paused sandbox");
         }
     }
 }

@@ -32,7 +32,7 @@ impl Sandboxes {
     async fn lead(self: &Arc<Self>, term: Term) {
         let _leading = Leading(self);
         while let Err(error) = self.take_over(&term).await {
-            tracing::warn!(%error, "cannot read the sandboxes, and tries again");
+            tracing::warn!(%error, "cannot read the sandboxes; retrying");
             sleep(TICK).await;
         }
         for tick in (0..TICKS_PER_SWEEP).cycle() {
@@ -40,7 +40,7 @@ impl Sandboxes {
             if tick == 0
                 && let Err(error) = self.sweep().await
             {
-                tracing::warn!(%error, "cannot look after templates and snapshots now");
+                tracing::warn!(%error, "periodic maintenance of templates and snapshots failed");
             }
             sleep(TICK).await;
         }
@@ -93,7 +93,7 @@ impl Sandboxes {
         sandbox.term().spawn(async move {
             let Ok(_turn) = sandbox.turn.try_lock() else { return };
             if let Err(error) = sandboxes.catch_up(&sandbox).await {
-                tracing::debug!(sandbox = sandbox.record().id, %error, "cannot look after a sandbox now");
+                tracing::debug!(sandbox = sandbox.record().id, %error, "periodic maintenance of a sandbox failed");
             }
         });
     }

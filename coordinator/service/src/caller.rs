@@ -120,7 +120,7 @@ impl Caller {
             return Ok(self.grant.tenant.clone());
         }
         Err(ServiceError::BadRequest(
-            "this route acts for the token's own tenant; use a token of the other one".to_owned(),
+            "this route acts only for the token's own tenant; use a token of the other tenant".to_owned(),
         ))
     }
 

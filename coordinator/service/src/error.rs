@@ -30,7 +30,7 @@ pub enum ServiceError {
     #[error("too many wrong tokens have come from this address")]
     TooManyGuesses,
     /// `no_pass`: a worker did not present a valid pass, the credential that proves its identity.
-    #[error("this coordinator has --strict-workers, and the request has no valid pass of a worker")]
+    #[error("this coordinator has --strict-workers, and the request has no valid worker credential (pass)")]
     NoPass,
     /// `policy_breach`: the pipeline violates the policy. The fields are the message and the violations.
     #[error("{0}")]
@@ -45,7 +45,7 @@ pub enum ServiceError {
     #[error("the idempotency key was used for run {0}, with another pipeline")]
     KeyReused(RunId),
     /// `no_tokens`: the operation needs a coordinator that requires authentication.
-    #[error("this coordinator asks for no token, so another one would restrict nobody")]
+    #[error("this coordinator does not require a token, so adding one would restrict nobody")]
     NoTokens,
     /// `cannot_drain`: the worker is lost, or too old to be drained remotely.
     #[error("the worker is lost, or of a version that cannot be drained from here")]
@@ -67,7 +67,7 @@ pub enum ServiceError {
     RunExists(RunId),
     /// `other_process`: the run belongs to a `longshore run` process, so `longshore up` can show it but cannot change
     /// it.
-    #[error("run {0} is one of `longshore run`")]
+    #[error("run {0} was started by `longshore run`")]
     OtherProcess(RunId),
     /// `run_open`: the run has not finished yet.
     #[error("the run has not ended yet")]
@@ -191,14 +191,16 @@ impl ServiceError {
         match self {
             Self::Unauthorized => Some("send the header `Authorization: Bearer TOKEN`"),
             Self::Expired => Some("an admin adds a new one with `longshore token add`"),
-            Self::TooManyGuesses => Some("try again in a minute; tokens of `longshore token add` are never held back"),
+            Self::TooManyGuesses => {
+                Some("try again in a minute; tokens from `longshore token add` are exempt from this limit")
+            }
             Self::NoPass => Some("workers of 0.3.0 and later get one with their token"),
             Self::RunExists(_) => Some("choose a new id, or repeat the submit with the same pipeline"),
-            Self::Forbidden(_) => Some("an admin adds one that has it with `longshore token add`"),
+            Self::Forbidden(_) => Some("an admin can add a token that has this scope with `longshore token add`"),
             Self::KeyReused(_) => Some("choose a new key, or repeat the submit with the same pipeline"),
             Self::NoTokens => Some("start it with --token or LONGSHORE_TOKEN: that token is the first admin's"),
             Self::CannotDrain => Some("send SIGTERM to its process"),
-            Self::NoWorker(_) => Some("it needs one that is alive, not drained and newer than 0.1.0"),
+            Self::NoWorker(_) => Some("a session needs a worker that is alive, not drained and newer than 0.1.0"),
             Self::OverLimit(_) => Some("wait until runs of the tenant have ended, or cancel some"),
             Self::OtherProcess(_) => {
                 Some("Ctrl-C cancels it in its terminal; `longshore retry` and `debug` work on it")
@@ -207,7 +209,9 @@ impl ServiceError {
             Self::NothingToRetry(_) => {
                 Some("`longshore show` says how each step ended; without --only, all that did not pass are retried")
             }
-            Self::NothingToApprove => Some("it asks once all that it waits for has passed; `longshore why` says more"),
+            Self::NothingToApprove => {
+                Some("a step asks for approval once all its dependencies have passed; `longshore why` says more")
+            }
             Self::NoPoolForForks => {
                 Some("give a pool `forks: true` with `longshore policy set`, then approve it again")
             }

@@ -34,7 +34,8 @@ impl Service {
         let rules = self.policy().await?.of(&pool).cloned();
         let Some(holder) = caller.holder() else { return Ok(PassAnswer { pass: None, rules }) };
         let (text, changes) = WorkerPass::issue(&*self.store, worker, key.clone(), holder.stored, wall_ms()).await?;
-        let pass = key.seal(&text).ok_or_else(|| ServiceError::BadRequest("that is no key".to_owned()))?;
+        let pass =
+            key.seal(&text).ok_or_else(|| ServiceError::BadRequest("the worker's public key is invalid".to_owned()))?;
         if !changes.is_empty() {
             self.save(changes).await?;
         }

@@ -64,7 +64,7 @@ impl TenantSecrets<'_> {
         value.check().map_err(ServiceError::BadRequest)?;
         let names = service.store.secret_names(&tenant).await?;
         if names.len() >= SECRETS_MAX && !names.contains_key(&name) {
-            return Err(ServiceError::TooLarge(format!("a tenant has at most {SECRETS_MAX} secrets")));
+            return Err(ServiceError::TooLarge(format!("a tenant can have at most {SECRETS_MAX} secrets")));
         }
         let sealed = Some(key.seal(&tenant, &name, &value));
         let entry = Audited { action: Action::SetSecret, run: None, subject: name.clone() };

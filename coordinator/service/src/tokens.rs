@@ -35,14 +35,16 @@ impl Service {
         }
         let tenant = tenant.unwrap_or_else(|| caller.grant.tenant.clone());
         if !is_text(&name) {
-            return Err(ServiceError::BadRequest(format!("a name has 1 to {NAME_CHARS_MAX} printable characters")));
+            return Err(ServiceError::BadRequest(format!(
+                "a name must have 1 to {NAME_CHARS_MAX} printable characters"
+            )));
         }
         check_tenant(&tenant)?;
         if scopes.is_empty() {
             return Err(ServiceError::BadRequest("a token needs at least one scope".to_owned()));
         }
         if self.store.list::<StoredTokens>("").await?.len() >= TOKENS_MAX {
-            return Err(ServiceError::TooLarge(format!("a fleet has at most {TOKENS_MAX} tokens")));
+            return Err(ServiceError::TooLarge(format!("a fleet can have at most {TOKENS_MAX} tokens")));
         }
         let now = wall_ms();
         let expires_at_ms = expires_in_ms.map(|ms| now + ms.min(LIFE_MS_MAX));
@@ -78,10 +80,10 @@ fn described(TokenInfo { id, name, grant, .. }: &TokenInfo) -> String {
 /// Checks that a text is a valid name for a tenant.
 pub fn check_tenant(tenant: &str) -> Result<(), ServiceError> {
     if !is_text(tenant) {
-        return Err(ServiceError::BadRequest(format!("a tenant has 1 to {NAME_CHARS_MAX} printable characters")));
+        return Err(ServiceError::BadRequest(format!("a tenant must have 1 to {NAME_CHARS_MAX} printable characters")));
     }
     if tenant == "*" || tenant.contains(char::is_whitespace) || tenant.starts_with(FORK_TENANTS) {
-        let reason = format!("a tenant is one word, is not `*`, and does not begin with `{FORK_TENANTS}`");
+        let reason = format!("a tenant must be one word, must not be `*`, and must not begin with `{FORK_TENANTS}`");
         return Err(ServiceError::BadRequest(reason));
     }
     Ok(())

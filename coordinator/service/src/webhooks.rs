@@ -19,7 +19,7 @@ impl Service {
             return Err(ServiceError::BadRequest("a webhook needs at least one event".to_owned()));
         }
         if self.list_webhooks().await?.webhooks.len() >= WEBHOOKS_MAX as usize {
-            return Err(ServiceError::TooLarge(format!("a fleet has at most {WEBHOOKS_MAX} webhooks")));
+            return Err(ServiceError::TooLarge(format!("a fleet can have at most {WEBHOOKS_MAX} webhooks")));
         }
         let webhook = Webhook { id: random::hex::<6>(), url, events, tenant, created_at_ms: wall_ms() };
         let stored = StoredWebhook { webhook, key: random::bytes() };

@@ -51,6 +51,6 @@ export function copyWhole(viewport, lines, say) {
     if (!texts) return say("Not copied: the lines cannot be fetched.");
     fetched = { key, text: cut(texts, from, to) };
     // Browsers allow that only for some seconds after a key was pressed.
-    if (!document.execCommand("copy")) say("The lines are here now. Copy again.");
+    if (!document.execCommand("copy")) say("The lines have now loaded. Copy again.");
   });
 }

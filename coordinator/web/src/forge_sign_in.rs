@@ -63,7 +63,7 @@ pub(crate) async fn back(
     };
     let next = BASE64.decode(next).ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
     if code.is_empty() {
-        return refuse(&service, &next, "The forge has not let you sign in.").await;
+        return refuse(&service, &next, "The Git host did not let you sign in.").await;
     }
     let app = find(&service, forge).await?;
     let repositories = service.all_repositories().await?;
@@ -83,5 +83,5 @@ pub(crate) async fn back(
 }
 
 async fn find(service: &Service, id: &str) -> Result<SignInApp, ApiError> {
-    service.store.get::<SignInApps>(id).await?.ok_or(ServiceError::NotFound("forge").into())
+    service.store.get::<SignInApps>(id).await?.ok_or(ServiceError::NotFound("Git host").into())
 }

@@ -170,7 +170,7 @@ impl IntoResponse for ErrorPage {
         let status = self.0.status();
         let Self(error) = self;
         if let ApiError::Service(ServiceError::Internal(message)) = &error {
-            tracing::error!(message, "a page failed");
+            tracing::error!(message, "a request to the web UI failed");
         }
         let shown = json!({ "title": status.canonical_reason(), "message": error.to_string(), "hint": error.hint() });
         (status, page("error.html", None, &shown)).into_response()

@@ -42,7 +42,7 @@ pub(crate) struct Asked {
 impl Asked {
     pub(crate) fn state(&self) -> Result<Option<RowState>, ApiError> {
         let state = filled(&self.verdict).map(str::parse).transpose();
-        Ok(state.map_err(|_| ServiceError::BadRequest(format!("`{}` is no verdict", self.verdict)))?)
+        Ok(state.map_err(|_| ServiceError::BadRequest(format!("`{}` is not a verdict", self.verdict)))?)
     }
 }
 

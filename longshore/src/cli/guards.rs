@@ -93,11 +93,12 @@ fn limits(text: &str) -> Result<Limits, String> {
             Some(("disk", text)) => limits.disk_bytes = Some(size(text, 1 << 20, "1MiB or more")?),
             Some(("cpus", text)) => {
                 let cores = text.parse().ok().filter(|cores| (CPUS_MIN..=1e6).contains(cores));
-                limits.resources.cpus = Some(cores.ok_or_else(|| wrong("a number from 0.01"))?);
+                limits.resources.cpus = Some(cores.ok_or_else(|| wrong("a number of at least 0.01"))?);
             }
             Some(("pids", text)) => {
-                limits.resources.pids =
-                    Some(text.parse().ok().filter(|pids| *pids > 1).ok_or_else(|| wrong("a whole number from 2"))?);
+                limits.resources.pids = Some(
+                    text.parse().ok().filter(|pids| *pids > 1).ok_or_else(|| wrong("a whole number of at least 2"))?,
+                );
             }
             _ => return Err(wrong("memory=SIZE, cpus=CORES, pids=N or disk=SIZE")),
         }

@@ -10,7 +10,7 @@ pub(super) async fn run(args: &ApproveArgs, output: Output) -> Result<u8, Failur
     let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let Runs::OnFleet(client) = runs else {
         let hint = format!("give `--approve` to `longshore run`, or to `longshore retry {run}`");
-        return Err(Failure::input(format!("run {run} is on no fleet that is running")).hint(hint));
+        return Err(Failure::input(format!("run {run} is not on a running fleet")).hint(hint));
     };
     for step in or_no_such_step(client.approve_steps(run, &args.step).await, &client, run, &args.step).await? {
         match output {

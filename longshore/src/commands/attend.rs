@@ -59,7 +59,7 @@ async fn show(
             DebugOutput::Failed { reason } => return Err(Failure::infra(printable(&reason))),
         }
     }
-    Err(Failure::infra("the session broke off"))
+    Err(Failure::infra("the session was interrupted"))
 }
 
 fn forward_stdin(inputs: &mpsc::Sender<DebugInput>, has_terminal: bool) {

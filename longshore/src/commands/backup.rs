@@ -72,11 +72,12 @@ fn report(restored: &Restored) -> String {
         not_revived.iter().map(line).collect(),
     );
     list(
-        "These count again. Revoke or set again each one that was revoked or changed since:",
+        "These credentials are valid again. Revoke or set again each one that was revoked or changed since:",
         revived.iter().map(line).collect(),
     );
     list(
-        "These runs were open. Steps that have ended since will run again, exclusive ones too; cancel what must not:",
+        "These runs were open. Steps that have ended since will run again, exclusive ones too; cancel any that must \
+         not run twice:",
         open_runs.iter().map(|run| format!("{}  {}", run.run, run.name)).collect(),
     );
     text + "\nStart the coordinators, then the workers.\n"

@@ -19,7 +19,7 @@ pub(super) async fn run(args: &DrainArgs, output: Output) -> Result<u8, Failure>
     let client = runs::fleet(&args.remote)?;
     let mut worker = client.drain(id, draining).await?;
     if worker.draining != draining {
-        return Err(Failure::infra(format!("worker {id} was told, but has not answered yet"))
+        return Err(Failure::infra(format!("the request was sent, but worker {id} has not answered yet"))
             .hint("look at `longshore workers`, and try again"));
     }
     if args.wait {
@@ -50,7 +50,7 @@ async fn until_drained(client: &Client, mut worker: WorkerView) -> Result<Worker
         }
         match client.workers().await {
             Ok(all) => worker = all.into_iter().find(|other| other.worker == id).unwrap_or(worker),
-            Err(error) if error.is_transient() => tracing::warn!(%error, "cannot list the workers, and asks again"),
+            Err(error) if error.is_transient() => tracing::warn!(%error, "cannot list the workers; retrying"),
             Err(error) => return Err(error.into()),
         }
     }

@@ -36,7 +36,7 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
     if collected.held_by_up > 0 {
         let runs = counted(collected.held_by_up as u64, "run");
         screen::note(&format!(
-            "longshore: `longshore up` keeps {runs} by its own limits; these apply once it has stopped"
+            "longshore: `longshore up` keeps {runs} by its own limits; the limits given here apply once it has stopped"
         ));
     }
     let text = match output {

@@ -62,7 +62,7 @@ pub(super) async fn run(args: &GetArgs, output: Output) -> Result<u8, Failure> {
 fn name_among_outputs(path: Option<&Path>) -> Result<PathBuf, Failure> {
     let parts = path.into_iter().flat_map(Path::components);
     if parts.clone().any(|part| part == Component::ParentDir) {
-        return Err(Failure::input("the path of an output has no `..`"));
+        return Err(Failure::input("the path of an output must not contain `..`"));
     }
     Ok(parts.filter(|part| matches!(part, Component::Normal(_))).collect())
 }

@@ -22,7 +22,7 @@ pub(super) async fn run(args: &LsArgs, output: Output) -> Result<u8, Failure> {
     // Print the hint about an interrupted run to stderr, because scripts count the lines of the table on stdout.
     if let Some(newest) = listed.iter().find(|summary| summary.interrupted && output == Output::Text) {
         screen::note(&format!(
-            "longshore: `{}` goes on where that run was interrupted",
+            "longshore: `{}` resumes where that run was interrupted",
             runs.how_to_resume(newest.run)
         ));
     }

@@ -11,7 +11,7 @@ pub(super) async fn run(args: &RepeatArgs, output: Output) -> Result<u8, Failure
     let (runs, old) = runs::find(&args.remote, &args.run).await?;
     let Runs::OnFleet(client) = runs else {
         let hint = "run its file again with `longshore run`";
-        return Err(Failure::input(format!("run {old} is on no fleet that is running")).hint(hint));
+        return Err(Failure::input(format!("run {old} is not on a running fleet")).hint(hint));
     };
     let new = RunId::new();
     client.repeat(old, new, args.no_cache).await?;

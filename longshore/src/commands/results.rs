@@ -39,9 +39,9 @@ pub(super) async fn run(args: &ResultsArgs, output: Output) -> Result<u8, Failur
     }
     // Warn the user, so that partial results are not mistaken for complete ones.
     if view.summary.interrupted {
-        screen::note(&format!("longshore: the run was interrupted; `{}` goes on", runs.how_to_resume(run)));
+        screen::note(&format!("longshore: the run was interrupted; `{}` resumes it", runs.how_to_resume(run)));
     } else if view.summary.outcome.is_none() {
-        screen::note("longshore: the run goes on; these are its results so far");
+        screen::note("longshore: the run is still in progress; these are its results so far");
     }
     Ok(0)
 }

@@ -74,7 +74,9 @@ async fn retry_here(
     // Check that the run can be retried here before starting a coordinator or a worker.
     if state.history().owner(run) == Owner::Up {
         reader.run(run).await?;
-        return Err(Failure::input(format!("run {run} is one of `longshore up`, which does not run")).hint("start it"));
+        return Err(
+            Failure::input(format!("run {run} belongs to `longshore up`, which is not running")).hint("start it")
+        );
     }
     if state.history().is_attended(run) {
         return Err(still_running(run));

@@ -138,7 +138,7 @@ async fn copy(client: &Client, from: &str, to: &str) -> Result<(), Failure> {
             let about = file.metadata().await?;
             if !about.is_file() {
                 let hint = format!("for a directory: tar -c DIR | longshore sandbox exec {sandbox} tar -x");
-                return Err(Failure::input(format!("{from} is no regular file")).hint(hint));
+                return Err(Failure::input(format!("{from} is not a regular file")).hint(hint));
             }
             let path = if path.is_empty() || path.ends_with('/') { path + &name_of(from) } else { path };
             Ok(client.write_file(&open(client, &sandbox).await?, &path, file, about.len()).await?)
@@ -153,14 +153,16 @@ async fn copy(client: &Client, from: &str, to: &str) -> Result<(), Failure> {
                 .tempfile_in(dir);
             let (file, name) = new.map_err(|error| unusable(dir, &error))?.into_parts();
             let mut file = tokio::fs::File::from_std(file);
-            while let Some(piece) =
-                pieces.try_next().await.map_err(|reason| Failure::infra(format!("the file broke off: {reason}")))?
+            while let Some(piece) = pieces
+                .try_next()
+                .await
+                .map_err(|reason| Failure::infra(format!("the file transfer was interrupted: {reason}")))?
             {
                 file.write_all(&piece).await?;
             }
             file.flush().await?;
             name.persist(&to).map_err(|error| unusable(&to, &error.error))
         }
-        _ => Err(Failure::input("one of the two must be in a sandbox").hint("write SANDBOX:PATH")),
+        _ => Err(Failure::input("one of the two paths must be in a sandbox").hint("write SANDBOX:PATH")),
     }
 }

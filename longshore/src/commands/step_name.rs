@@ -35,7 +35,11 @@ pub(super) async fn or_no_such_step<T>(
         Err(error @ (ClientError::StepName { .. } | ClientError::Refused { status: StatusCode::NOT_FOUND, .. })) => {
             let view = client.run(run).await?;
             let exists = select_names(typed, view.steps.iter().map(|step| step.step.as_str())).contains(&true);
-            Err(if exists { error.or_too_old("that for single steps").into() } else { no_such_step(typed, &view) })
+            Err(if exists {
+                error.or_too_old("this operation for single steps").into()
+            } else {
+                no_such_step(typed, &view)
+            })
         }
         answer => Ok(answer?),
     }

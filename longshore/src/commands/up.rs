@@ -22,7 +22,10 @@ pub(super) async fn run(args: UpArgs, output: Output) -> Result<u8, Failure> {
             Output::Text => screen::print(format!("{url}\n").as_bytes())?,
             Output::Json => json::print("up", &json!({ "url": url }))?,
         }
-        screen::note("longshore: ready; open that page, or `longshore submit FILE` in another terminal. Ctrl-C stops");
+        screen::note(
+            "longshore: ready; open the web UI at that address, or `longshore submit FILE` in another terminal. \
+             Ctrl-C stops",
+        );
         Err(service.failed().await)
     };
     let done = shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(0));

@@ -68,7 +68,7 @@ impl Target<'_> {
             return Err(io::Error::other("it is a hard link to a file that is left out; get all outputs"));
         }
         if !matches!(kind, EntryType::Regular | EntryType::Directory | EntryType::Symlink | EntryType::Link) {
-            return Err(io::Error::other("it is no file, directory or link"));
+            return Err(io::Error::other("it is not a file, directory or link"));
         }
         let (parent, last) = self.parent_of(name)?;
         if kind.is_dir() {
@@ -116,7 +116,7 @@ fn enter(parent: &OwnedFd, name: &OsStr, mode: u32) -> io::Result<OwnedFd> {
     }
     match openat(parent, name, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()) {
         Err(Errno::LOOP | Errno::NOTDIR) => {
-            Err(io::Error::other("a file or a symbolic link stands where a directory must be"))
+            Err(io::Error::other("a file or a symbolic link is in the place of a directory"))
         }
         opened => Ok(opened?),
     }
@@ -204,7 +204,7 @@ mod tests {
             (("up/mine", EntryType::Regular, "x"), "symbolic link"),
             (("up", EntryType::Directory, ""), "symbolic link"),
             (("hard", EntryType::Link, "up/mine"), "hard link"),
-            (("pipe", EntryType::Fifo, ""), "no file"),
+            (("pipe", EntryType::Fifo, ""), "not a file"),
         ] {
             let error = unpack(&tar(&[up, entry])[..], "".as_ref(), &dir.path().join("out"), None).unwrap_err();
             assert!(error.contains(reason), "{error}");

@@ -120,7 +120,7 @@ fn backup_and_restore(mut site: Site, empty_database: String) {
     assert_eq!(site.secret_in_a_step(), "11");
     site.sandbox.file("waits.yaml", "{name: waits, steps: [{name: a, pool: nobody, image: i, run: x}]}");
     let open = site.run(0, "submit waits.yaml");
-    assert!(site.run(2, "backup src").contains("is no backup"));
+    assert!(site.run(2, "backup src").contains("is not a backup"));
     let first = &site.json("backup copy")[0];
     let again = &site.json("backup copy")[0];
     assert!(

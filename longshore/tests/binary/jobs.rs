@@ -95,7 +95,7 @@ fn bad_files_and_flags_are_refused_before_anything_starts() {
         ("secret list", "`longshore run` takes secrets from the environment"),
         ("secret set ../runs --coordinator http://127.0.0.1:1", "the name of a secret"),
         ("secret set A --coordinator http://127.0.0.1:1", "the value is empty"),
-        ("get last a ../x", "has no `..`"),
+        ("get last a ../x", "must not contain `..`"),
     ] {
         let said = ends_with(2, sandbox.longshore(&args.split(' ').collect::<Vec<_>>()));
         assert!(said.contains(words) && !said.contains("hunter2"), "{args}: {said}");

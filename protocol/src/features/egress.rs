@@ -56,14 +56,15 @@ impl FromStr for HostPattern {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = |hint: &str| format!("`{text}` is no host: {hint}");
+        let wrong = |hint: &str| format!("`{text}` is not a valid host: {hint}");
         if text.contains('/') {
             return Err(wrong("write the name alone, as in `example.org`, without a scheme or a path"));
         }
         let (host, port) = match text.rsplit_once(':').filter(|_| normal_host(text).is_none()) {
-            Some((host, port)) => {
-                (host, Some(port.parse().ok().filter(|port| *port > 0).ok_or_else(|| wrong("a port is 1 to 65535"))?))
-            }
+            Some((host, port)) => (
+                host,
+                Some(port.parse().ok().filter(|port| *port > 0).ok_or_else(|| wrong("a port must be 1 to 65535"))?),
+            ),
             None => (text, None),
         };
         let (host, is_below) = host.strip_prefix("*.").map_or((host, false), |parent| (parent, true));

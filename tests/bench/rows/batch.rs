@@ -65,14 +65,14 @@ impl Batch {
 }
 
 const fn figure(name: &'static str, title: &'static str, least: f64) -> Figure {
-    let baseline = "docker run --rm --network none under xargs";
+    let baseline = "`docker run --rm --network none`, run in parallel by `xargs`";
     Figure { name, title, unit: "rows/s", baseline, goal: Goal::RatioAtLeast(least), limit: None }
 }
 
 const fn with_python(name: &'static str, title: &'static str) -> Figure {
-    let limit = "Most of the time is the rows' own command, Python above all, which the baseline runs too. The CPUs \
-        are idle for a tenth of the time, and no function in Longshore takes as much as 1 % \
-        (docs/internals/decisions/siblings.md)";
+    let limit = "Most of the time is spent in the command that each data row runs, mainly in Python. The baseline runs \
+        the same command, so Longshore cannot save that time. The CPUs are idle for a tenth of the time, and no \
+        function in Longshore takes as much as 1 % of the time (docs/internals/decisions/siblings.md)";
     Figure { limit: Some(limit), ..figure(name, title, 12.0) }
 }
 

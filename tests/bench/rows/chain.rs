@@ -22,12 +22,13 @@ const STEPS: usize = 10;
 /// Longshore's default, and the second is Docker's.
 const NETWORKS: [(&str, &str); 2] = [("none", "none"), ("bridge", "default")];
 
-pub(super) const WITHOUT_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache --network none";
-const WITH_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache, with its default network";
+pub(super) const WITHOUT_NETWORK: &str = "`DOCKER_BUILDKIT=1 docker build --no-cache --network none`";
+const WITH_NETWORK: &str = "`DOCKER_BUILDKIT=1 docker build --no-cache`, with its default network";
 
 const TEN_COMMITS: &str = "The chain needs ten commits in sequence, because a step's files must be committed before \
     the next step changes them. Each commit takes 50 to 90 ms on the reference machine \
-    (docs/internals/decisions/engine.md), mostly in the Engine. BuildKit keeps a layer without copying it";
+    (docs/internals/decisions/engine.md), and the Docker Engine accounts for most of that time. A commit copies the \
+    changed files, whereas BuildKit keeps a layer without copying it";
 
 /// The chain benchmark. `K` selects whether the steps have cache keys.
 pub(crate) struct Chain<K> {
@@ -57,7 +58,7 @@ impl Keys for Plain {
             unit: "s",
             baseline: WITHOUT_NETWORK,
             goal: Goal::RatioAtMost(0.15),
-            limit: Some("Most of the time goes into the chain's one new container, and depends on the Docker Engine"),
+            limit: Some("Most of the time is spent waiting for Docker to set up the chain's only container"),
         },
         Figure {
             name: "chain10-bridge",

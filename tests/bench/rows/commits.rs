@@ -32,9 +32,10 @@ impl Row for Commits {
         baseline: "Celery with 4 processes that use the Docker SDK",
         goal: Goal::RatioAtLeast(2.5),
         limit: Some(
-            "Every step needs one start and one commit from the Engine, and so does the baseline. On the reference \
-             machine the Engine does at most 15 starts or 32 commits a second, or about 10 of both \
-             (docs/internals/decisions/engine.md). Longshore can only save the network namespace and the removal",
+            "With both Longshore and the baseline, the Docker Engine has to start and commit a container for every \
+             step. On the reference machine the Engine can do at most 15 starts or 32 commits a second, which allows \
+             about 10 steps a second (docs/internals/decisions/engine.md). Longshore can save only the time that the \
+             baseline spends on creating a network namespace and removing the container",
         ),
     }];
 

@@ -27,8 +27,8 @@ impl Row for Core {
             baseline: "Longshore with 10,000 open steps on 100 workers",
             goal: Goal::RatioAtMost(1.2),
             limit: Some(
-                "The data is spread over a hundred times as much memory, so the same instructions miss the CPU's \
-                 caches more often",
+                "The scheduler's data takes a hundred times as much memory as in the baseline, so the same \
+                 instructions miss the CPU's caches more often",
             ),
         },
         Figure {
@@ -74,8 +74,8 @@ impl Row for Core {
     fn settings(&self) -> String {
         let details = |[micros, _, _, median, _]: [f64; 5]| {
             format!(
-                " In the last measurement with the larger load, the core handled {:.0} events a second, and a 3-step \
-                 run waited a median of {median:.1} s for its first slot.",
+                " In the last measurement with 1,000,000 steps, the scheduler handled {:.0} events a second, and a \
+                 3-step run waited a median of {median:.1} s for its first slot.",
                 1e6 / micros
             )
         };

@@ -72,7 +72,7 @@ impl Row for Download {
 
     fn settings(&self) -> String {
         "Both sides run the same step, in which curl downloads and saves the files. The server is nginx, which runs on \
-         the same CPU cores. The step measures the time itself."
+         the same CPU cores. The download time is measured inside the step."
             .to_owned()
     }
 

@@ -51,7 +51,7 @@ impl Row for Followers {
 
     fn settings(&self) -> String {
         "The clients read the web UI's log stream. They run on the same CPU cores as Longshore, at the lowest \
-         priority. Each client must receive every line."
+         priority. The benchmark checks that each client receives every line."
             .to_owned()
     }
 

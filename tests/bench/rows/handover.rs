@@ -31,12 +31,13 @@ impl Row for Handover {
         name: "handover",
         title: "from a step's exit to its child's first instruction on the same host, median",
         unit: "ms",
-        baseline: "a loop over the Engine's API",
+        baseline: "a simple loop that calls the Docker Engine's API directly",
         goal: Goal::AtMost(10.0),
         limit: Some(
-            "Between two steps there are three messages (finished, job, accepted), each confirmed by a quorum queue, \
-             a transaction of the journal with synchronous=FULL, and the worker's record of the claim (P3, P4). Each \
-             of these operations waits for a disk before the next one begins",
+            "Several disk writes happen between the end of a step and the start of its child. RabbitMQ saves and \
+             confirms three messages (`finished`, the child's job and `accepted`). The coordinator commits a journal \
+             transaction with `synchronous=FULL`, and the worker records that it has accepted the job (P3, P4). Each \
+             write must reach the disk before the next write begins",
         ),
     }];
 

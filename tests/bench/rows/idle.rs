@@ -34,16 +34,16 @@ impl Row for Idle {
             baseline: "an idle Celery worker and its processes",
             goal: Goal::AtMost(20.0),
             limit: Some(
-                "Two thirds of the memory are pages of the program, mapped from its file and shared with other \
-                 workers on the host. The rest is the heap, the threads' stacks, and the frame buffers of two AMQP \
-                 connections",
+                "The memory-mapped `longshore` executable makes up two thirds of the worker's memory, and all workers \
+                 on a host share those pages. The remaining third is the heap, the threads' stacks, and the frame \
+                 buffers of two AMQP connections",
             ),
         },
         Figure {
             name: "ready",
             title: "from a worker's start until it takes jobs",
             unit: "ms",
-            baseline: "the start of a Celery worker",
+            baseline: "the startup time of a Celery worker",
             goal: Goal::AtMost(200.0),
             limit: None,
         },

@@ -88,7 +88,7 @@ impl Row for Inject {
         name: "inject",
         title: "copying 100 MB in 2,000 files from the coordinator into a container",
         unit: "s",
-        baseline: "docker cp",
+        baseline: "`docker cp`",
         goal: Goal::RatioAtMost(1.0),
         limit: Some(
             "The worker fetches the files from the coordinator by HTTP, hashes them, and sends them into the container \

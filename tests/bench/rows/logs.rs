@@ -34,7 +34,7 @@ impl Row for Logs {
         name: "logs",
         title: "reading a log of 10,000,000 short lines, 79 MB",
         unit: "s",
-        baseline: "docker logs > /dev/null",
+        baseline: "`docker logs > /dev/null`",
         goal: Goal::RatioAtMost(0.05),
         limit: None,
     }];

@@ -87,8 +87,9 @@ impl Row for Million {
 
     fn settings(&self) -> String {
         format!(
-            "Each side runs once, with a new coordinator and store. Every row must have one result, and must have \
-             passed. The larger run began at {:.0} rows a second.",
+            "Each side runs once, with a new coordinator and store. The benchmark checks that every data row has \
+             exactly one result and has passed. The run with 1,000,000 rows had an initial throughput of {:.0} rows a \
+             second.",
             self.rows_per_second
         )
     }
@@ -129,7 +130,7 @@ impl Row for RowOutputs {
     }
 
     fn settings(&self) -> String {
-        "Each side runs once, with a fake Engine and a new coordinator and store. Every output is different.".to_owned()
+        "Each side runs once, with a fake Engine and a new coordinator and store. Each row's output differs.".to_owned()
     }
 
     async fn finish(self) -> Result<()> {

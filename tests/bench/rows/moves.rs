@@ -17,11 +17,12 @@ const LARGE: Figure = Figure {
     name: "move300",
     title: "moving a 300 MB layer, from the parent step's end to the child's start on another Docker Engine",
     unit: "s",
-    baseline: "docker push, pull and run",
+    baseline: "`docker push`, followed by `docker pull` and `docker run`",
     goal: Goal::RatioAtMost(0.35),
     limit: Some(
-        "Longshore computes SHA-256 over the layer and over its blob, and the Engine hashes the layer again when \
-         loading it. On a CPU without SHA instructions, Longshore's part alone takes 7.7 s of CPU time",
+        "Longshore computes two SHA-256 hashes: one of the layer, and one of the packed blob that is transferred. The \
+         Docker Engine hashes the layer again when loading it. On a CPU without SHA instructions, Longshore's hashing \
+         alone takes 7.7 s of CPU time",
     ),
 };
 
@@ -29,7 +30,7 @@ const SMALL: Figure = Figure {
     name: "move1",
     title: "moving a 1 MB layer, from the parent step's end to the child's start on another Docker Engine",
     goal: Goal::RatioAtMost(0.5),
-    limit: Some("Nearly half of the time is the start of the child's container, which the baseline needs too"),
+    limit: Some("Starting the child's container takes nearly half of the time, and the baseline must do that too"),
     ..LARGE
 };
 
@@ -93,8 +94,8 @@ impl<const MB: u64> Row for Move<MB> {
     }
 
     fn settings(&self) -> String {
-        "The registry listens on the loopback interface. Each run uses new random bytes. Both sides are timed from the \
-         end of the commit to the child's first instruction."
+        "The registry listens on the loopback interface. The data to transfer is random, and is generated anew for \
+         each run. Both sides are timed from the end of the commit to the child's first instruction."
             .to_owned()
     }
 

@@ -34,21 +34,22 @@ impl Row for Output {
             name: "output",
             title: "storing 1 GB of log output from one step",
             unit: "MB/s",
-            baseline: "docker exec > /dev/null",
+            baseline: "`docker exec > /dev/null`",
             goal: Goal::RatioAtLeast(2.0),
             limit: Some(
-                "docker exec > /dev/null copies a pipe and keeps nothing. Longshore writes every byte to the \
-                 worker's disk before it is published (P16), to the broker's disk before it is confirmed, and in \
-                 compressed form to the store's disk. On the reference machine a gigabyte takes 5.7 s of CPU time in \
-                 the broker, 5 s in the worker and 8 s in the coordinator. On two cores the goal allows less than 6 \
-                 s of CPU time, which the broker alone uses up",
+                "The baseline, `docker exec > /dev/null`, discards the output, whereas Longshore writes every byte to \
+                 disk three times. The worker saves the output before sending it (P16), the broker saves it before \
+                 confirming receipt, and the coordinator stores it in compressed form. On the reference machine a \
+                 gigabyte takes 5.7 s of CPU time in the broker, 5 s in the worker and 8 s in the coordinator. To \
+                 reach the goal on two cores, all three processes together would have to use less than 6 s of CPU \
+                 time, and the broker alone needs about that much",
             ),
         },
         Figure {
             name: "output-worker-memory",
             title: "peak memory of the worker during 1 GB of log output",
             unit: "MiB",
-            baseline: "the memory of dockerd during docker exec > /dev/null",
+            baseline: "the memory of dockerd during `docker exec > /dev/null`",
             goal: Goal::AtMost(64.0),
             limit: None,
         },
@@ -56,12 +57,12 @@ impl Row for Output {
             name: "output-coordinator-memory",
             title: "peak memory of the coordinator during 1 GB of log output",
             unit: "MiB",
-            baseline: "the memory of dockerd during docker exec > /dev/null",
+            baseline: "the memory of dockerd during `docker exec > /dev/null`",
             goal: Goal::AtMost(64.0),
             limit: Some(
                 "The coordinator takes at most 3 MiB of unacknowledged output from the broker (its prefetch limit). \
-                 But it holds several copies of that output: as AMQP frames, as JSON, as parsed lines, in the \
-                 database's buffers, and in the chunk that it seals",
+                 But the coordinator holds several copies of that output: as AMQP frames, as JSON, as parsed lines, in \
+                 the database's buffers, and in the log chunk that is being compressed for storage",
             ),
         },
     ];

@@ -21,7 +21,7 @@ const WHOLE: Figure = Figure {
     name: "outputs",
     title: "passing a 100 MB output, from the end of its step to the start of a step on another Engine",
     unit: "s",
-    baseline: "docker cp out of one container and into another, including the second container's creation and start",
+    baseline: "`docker cp` out of one container and into another, plus creating and starting the second container",
     goal: Goal::RatioAtMost(1.2),
     limit: None,
 };
@@ -29,7 +29,7 @@ const WHOLE: Figure = Figure {
 const COPIES: Figure = Figure {
     name: "outputs-copies",
     title: "passing a 100 MB output, compared with only the two `docker cp` commands",
-    baseline: "docker cp out of one container and into another",
+    baseline: "`docker cp` out of one container and into another",
     ..WHOLE
 };
 
@@ -96,7 +96,7 @@ impl Row for Outputs {
 
     fn settings(&self) -> String {
         "The baseline copies the data through one file in the page cache, and its time includes each startup of the \
-         docker CLI. Each run uses new random bytes."
+         docker CLI. The data to transfer is random, and is generated anew for each run."
             .to_owned()
     }
 

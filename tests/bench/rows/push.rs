@@ -28,7 +28,7 @@ impl Row for Push {
             name: "push",
             title: "from a push's webhook to the step's first instruction, with 10,000 files and a warm mirror",
             unit: "ms",
-            baseline: "`git clone --depth 1`, `docker run`",
+            baseline: "`git clone --depth 1`, followed by `docker run`",
             goal: Goal::RatioAtMost(0.25),
             limit: None,
         },
@@ -36,7 +36,7 @@ impl Row for Push {
             name: "push_stored",
             title: "size of the sources that the coordinator stores for a push that changes 5 files",
             unit: "kB",
-            baseline: "all files of the commit",
+            baseline: "the total size of all files in the commit",
             goal: Goal::RatioAtMost(0.01),
             limit: None,
         },
@@ -44,7 +44,7 @@ impl Row for Push {
             name: "submit_uploaded",
             title: "size of the sources that `longshore submit` uploads after an edit of 5 files",
             unit: "kB",
-            baseline: "all files of the commit",
+            baseline: "the total size of all files in the commit",
             goal: Goal::RatioAtMost(0.01),
             limit: None,
         },
@@ -77,8 +77,8 @@ impl Row for Push {
     fn settings(&self) -> String {
         "Both sides use a token to fetch from one Gitea server, which runs on the same CPU cores. The files average 6 \
          kB, and each push changes 5 of them. The baseline mounts its clone, while Longshore copies the changed files \
-         into a container of its staged base. Before the measurement, Longshore packs all sources once, and a first \
-         edit makes it create the staged base."
+         into a container that starts from a snapshot of the earlier sources. Before the measurement, the benchmark \
+         has Longshore pack all sources once, and then makes a first edit so that Longshore creates that snapshot."
             .to_owned()
     }
 

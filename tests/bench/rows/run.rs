@@ -14,8 +14,9 @@ use crate::testbed::{self, IMAGE, Testbed};
 /// Each measurement is the median of this many commands, because a single command is too short to give a stable time.
 const REPEATS: usize = 7;
 
-const LISTINGS: &str = "The command lists the Engine's snapshots at its start and at its end, and the Engine reads \
-    each of them. With the 140 snapshots that earlier benchmarks leave behind, a listing takes 50 to 90 ms";
+const LISTINGS: &str = "`longshore run` asks the Docker Engine for a list of snapshots when it starts, and again \
+    before it exits. To make that list, the Engine has to read every snapshot. With the 140 snapshots that earlier \
+    benchmarks leave behind, a listing takes 50 to 90 ms";
 
 pub(crate) struct Run {
     testbed: Testbed,
@@ -29,7 +30,7 @@ impl Row for Run {
             name: "run1",
             title: "`longshore run` of one step, the whole command, no network on either side",
             unit: "s",
-            baseline: "docker run --rm --network none",
+            baseline: "`docker run --rm --network none`",
             goal: Goal::RatioAtMost(1.5),
             limit: Some(LISTINGS),
         },

@@ -84,7 +84,7 @@ impl Row for Sandboxes {
     fn settings(&self) -> String {
         format!(
             "{SETTINGS} A command's time is the median of 50 commands. A startup time is the median of 5 starts that \
-             are 2 s apart. SWE-ReX's container gets a published port and the host's `/usr`."
+             are 2 s apart. SWE-ReX's container also has a published port, and mounts the host's `/usr` read-only."
         )
     }
 
@@ -106,7 +106,7 @@ impl Row for IdleSandboxes {
             name: "sandbox-idle-memory",
             title: "memory for each of 300 idle sandboxes, in all processes of the host",
             unit: "MiB",
-            baseline: "a container that sleeps",
+            baseline: "a plain Docker container whose command only sleeps",
             goal: Goal::Shown,
             limit: None,
         },

@@ -67,7 +67,7 @@ impl Row for Start {
         name: "start",
         title: "from the start of a command in a running container to its first instruction",
         unit: "ms",
-        baseline: "docker exec",
+        baseline: "`docker exec`",
         goal: Goal::RatioAtMost(0.05),
         limit: None,
     }];

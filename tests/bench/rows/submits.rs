@@ -59,8 +59,8 @@ impl Row for Submits {
 
     fn settings(&self) -> String {
         format!(
-            "Each run has {STEPS} steps, and no worker is running. Open runs are limited with `--limit \
-             runs={OPEN_MAX}`, and exactly that many runs must be accepted."
+            "Each run has {STEPS} steps, and no worker is running. The number of unfinished runs is limited with \
+             `--limit runs={OPEN_MAX}`, and the benchmark checks that exactly that many runs are accepted."
         )
     }
 

@@ -79,7 +79,7 @@ rows:
         queries:
           "{{gate}}": p95(longshore_worker_gate_wait_seconds{instance=~"$host"}) by (gate)
       - title: Calls allowed at once
-        about: The sum of those limits, which follow the number of each host's processors.
+        about: The sum of those limits, which follow the number of each host's CPUs.
         unit: short
         queries:
           "{{gate}}": sum by (gate) (longshore_worker_gate_limit{instance=~"$host"})

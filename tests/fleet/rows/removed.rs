@@ -177,7 +177,7 @@ pub(super) async fn source_is_restored(mut scenario: Scenario, run: RunId) -> St
     nothing_ran_twice(&run.settles(RunOutcome::Passed).await);
     assert_eq!(run.log("read").await, "only the client had this\n");
     // The step notices nothing, so `why` has nothing to say.
-    scenario.fleet.coordinator().prints("restores a source").await;
+    scenario.fleet.coordinator().prints("restoring a source").await;
     scenario.finish("the coordinator restored it and logged a warning; the step ran once".to_owned()).await
 }
 

@@ -53,7 +53,7 @@ impl Findings {
             draft.persist(&file).map(drop).map_err(std::io::Error::from)
         };
         if let Err(error) = blocking(write).await {
-            tracing::debug!(%error, "cannot save what was found out about the Engine");
+            tracing::debug!(%error, "cannot save the results of probing the Engine");
         }
     }
 }

@@ -38,7 +38,7 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
         }
         match create_supervised(parts, spec, &image).await {
             Err(error) if parts.supervisors.doubt() => {
-                tracing::debug!(%error, "finding out whether supervisors still work");
+                tracing::debug!(%error, "checking whether supervisors still work");
             }
             created => break created?,
         }

@@ -69,7 +69,7 @@ impl Note {
     /// recovery.
     pub(crate) async fn close(&self, api: &Api) {
         if let Err(error) = api.remove_volume(&self.name()).await {
-            tracing::warn!(volume = self.name(), %error, "cannot remove a note");
+            tracing::warn!(volume = self.name(), %error, "cannot remove a crash recovery marker");
         }
     }
 

@@ -66,7 +66,7 @@ impl Cache {
             Err(error) => Err(error),
         };
         count(if saved.is_ok() { "miss" } else { "bypass" });
-        Ok(saved.inspect_err(|error| tracing::debug!(blob = %source.blob, %error, "cannot keep a source")).ok())
+        Ok(saved.inspect_err(|error| tracing::debug!(blob = %source.blob, %error, "cannot cache a source")).ok())
     }
 
     /// Creates an empty file for a blob of this size. The cache gives up space rather than leave the disk nearly full.

@@ -70,7 +70,7 @@ impl Blobs {
         };
         // Ask the store to verify its copy. The store drops a damaged blob, so the next submit uploads it again.
         if let Err(error) = Box::pin(self.store.verify(&source.blob)).await {
-            tracing::debug!(%error, "cannot have a damaged source checked");
+            tracing::debug!(%error, "cannot ask the blob store to verify a damaged source");
         }
         Err(failed(reason))
     }

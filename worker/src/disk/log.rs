@@ -93,7 +93,10 @@ impl RecordLog {
             rest = behind;
         }
         if !rest.is_empty() {
-            tracing::warn!(bytes = rest.len(), "the end of the records was torn by a crash and is cut off");
+            tracing::warn!(
+                bytes = rest.len(),
+                "a crash left an incomplete record at the end of the file; truncating it"
+            );
         }
         let whole = frames(&records);
         let file = replace_file(dir, NAME, &whole).map_err(failed)?;

@@ -126,7 +126,10 @@ impl FromStr for Destination {
 
     fn from_str(text: &str) -> Result<Self, String> {
         if text.contains('/') && !text.contains("//") {
-            return text.parse().map(Self::Range).map_err(|_| format!("`{text}` is no range such as `10.1.0.0/16`"));
+            return text
+                .parse()
+                .map(Self::Range)
+                .map_err(|_| format!("`{text}` is not an address range such as `10.1.0.0/16`"));
         }
         text.parse().map(Self::Host)
     }

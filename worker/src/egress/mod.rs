@@ -35,7 +35,7 @@ pub(crate) async fn serve(listener: &UnixListener, gate: &Arc<Gate>) -> ! {
                     connections.spawn(requests::serve(stream, move |target| Arc::clone(&gate).connect(target)));
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "cannot take a step's connection");
+                    tracing::debug!(%error, "the proxy cannot accept a step's connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             },

@@ -49,13 +49,13 @@ async fn keep<E: Engine>(context: &Arc<Context<E>>, orders: &Tasks) {
                     drop(orders.spawn(context.shutdown.stopped.clone().run_until_cancelled_owned(served)));
                 };
                 let error = link::accept(io, serve).await;
-                tracing::info!(%error, "lost the link of sandboxes to the coordinator, and opens it again");
+                tracing::info!(%error, "lost the connection to the coordinator for sandboxes; reconnecting");
                 pause = PAUSE_FIRST;
             }
             Err(error) if pause < PAUSE_MAX && pause * 2 >= PAUSE_MAX => {
-                tracing::warn!(%error, "cannot open the link of sandboxes to the coordinator, and keeps trying");
+                tracing::warn!(%error, "cannot connect to the coordinator for sandboxes; retrying");
             }
-            Err(error) => tracing::debug!(%error, "cannot open the link of sandboxes"),
+            Err(error) => tracing::debug!(%error, "cannot connect to the coordinator for sandboxes"),
         }
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
@@ -79,6 +79,6 @@ async fn upgrade<E: Engine>(context: &Context<E>, relay: &Relay) -> io::Result<U
     let answer = sent.await.map_err(|error| io::Error::other(first_cause(&error)))?;
     match answer.status() {
         StatusCode::SWITCHING_PROTOCOLS => answer.upgrade().await.map_err(io::Error::other),
-        status => Err(io::Error::other(format!("it answers {status}; a proxy before it must pass on `Upgrade`"))),
+        status => Err(io::Error::other(format!("it answers {status}; a proxy in front of it must forward `Upgrade`"))),
     }
 }

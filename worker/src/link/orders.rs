@@ -67,7 +67,7 @@ async fn commit_files<E: Engine>(
 ) -> Result<Reply, Failure> {
     // Check that the snapshot's name belongs to this worker, because the name comes from outside.
     if !snapshot.owner().is_some_and(|owner| owner.eq_ignore_ascii_case(context.id.as_str())) {
-        return Err(Cause::Invalid.because(format!("{snapshot} is no name for a snapshot of this worker")));
+        return Err(Cause::Invalid.because(format!("{snapshot} is not a valid name for a snapshot of this worker")));
     }
     match commit::commit(context, &sandbox.container, snapshot, policy::Cause::Sandbox).await {
         Ok(committed) => Ok(Reply::Committed(committed.bytes.unwrap_or(0))),

@@ -39,7 +39,7 @@ pub(super) async fn adopt<E: Engine>(context: &Arc<Context<E>>, records: &Record
     for result in records.finished() {
         let (end, progress) = recover_spool(context, AttemptKey::of(&result.claim)).await;
         if result.result.output != end.offsets {
-            tracing::warn!(found = ?end, expected = ?result.result.output, "a spool is shorter than its output was");
+            tracing::warn!(found = ?end, expected = ?result.result.output, "a spool file is missing some output");
         }
         finished.push((result.clone(), context.attempts.adopt_finished(result, progress)));
     }

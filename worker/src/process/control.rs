@@ -163,7 +163,7 @@ impl<E: Engine> Controller<'_, E> {
                 if let Some(answer) = self.context.keys.open(answer) {
                     attempts.give_secrets(AttemptKey::of(&claim), answer);
                 } else {
-                    tracing::warn!(attempt = %self.context.fence(&claim), "cannot open secrets, and asks for them again");
+                    tracing::warn!(attempt = %self.context.fence(&claim), "cannot decrypt secrets; asking again");
                 }
             }
             Control::Cancel { claim, by, at_once } => {
@@ -222,7 +222,7 @@ impl<E: Engine> Controller<'_, E> {
         if let Err(error) = blocking(move || disk.set_draining(draining)).await {
             tracing::warn!(%error, draining, "cannot store whether this worker is drained");
         }
-        tracing::info!("{}", if draining { "drained: takes no more jobs" } else { "takes jobs again" });
+        tracing::info!("{}", if draining { "drained: no longer accepting jobs" } else { "accepting jobs again" });
         self.context.draining.send_replace(draining);
     }
 
@@ -232,7 +232,7 @@ impl<E: Engine> Controller<'_, E> {
         if snapshot.as_str().starts_with("longshore/") {
             self.remove_later(Removal::Snapshot(snapshot));
         } else {
-            tracing::warn!(%snapshot, "does not remove a snapshot that is not Longshore's");
+            tracing::warn!(%snapshot, "refusing to remove a snapshot that is not Longshore's");
         }
     }
 

@@ -94,7 +94,7 @@ async fn touch<E: Engine>(context: &Context<E>) {
         context.shutdown.stopping.run_until_cancelled(sleep(TOUCH_AFTER)).await;
         for snapshot in used {
             if let Err(error) = context.engine.touch_snapshot(&snapshot).await {
-                tracing::debug!(%snapshot, %error, "cannot note the use of a snapshot");
+                tracing::debug!(%snapshot, %error, "cannot record the use of a snapshot");
             }
         }
     }

@@ -38,7 +38,7 @@ pub(super) async fn serve<E: Engine>(context: Arc<Context<E>>, listener: TcpList
     tokio::select! {
         biased;
         ended = server.into_future() => if let Err(error) = ended {
-            tracing::error!(%error, "the health page stopped");
+            tracing::error!(%error, "the health endpoint stopped");
         },
         () = late => {}
     }

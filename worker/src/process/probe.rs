@@ -51,7 +51,9 @@ async fn watch_engine<E: Engine>(context: &Context<E>) {
             Ok(()) => {
                 if !marked {
                     let answer = context.engine.mark(&context.id).await;
-                    marked = answer.inspect_err(|error| tracing::debug!(%error, "cannot mark the Engine")).is_ok();
+                    marked = answer
+                        .inspect_err(|error| tracing::debug!(%error, "cannot mark the Engine as this worker's"))
+                        .is_ok();
                 }
                 wait = WAIT_FIRST;
                 disk_watch::measure(context).await;

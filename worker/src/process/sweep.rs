@@ -21,7 +21,7 @@ pub(super) async fn sweep<E: Engine>(context: &Context<E>) {
     for container in found {
         // Checking after the listing is safe, because a container is marked as in use before it is created.
         if container.owner() == context.id && !context.containers.has(&container) {
-            tracing::info!(%container, "removes a leftover container");
+            tracing::info!(%container, "removing a leftover container");
             container::remove(context, &container).await;
             metrics::counter!(CONTAINERS_SWEPT).increment(1);
         }

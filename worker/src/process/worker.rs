@@ -277,7 +277,7 @@ async fn declare<E: Engine>(context: &Context<E>) -> Result<(), BrokerError> {
     let queues = context.topology.of_worker(&context.id, &context.config.pool);
     loop {
         match context.broker.declare(&queues).await {
-            Err(BrokerError::Lost { reason }) => tracing::info!(reason, "could not declare the queues and tries again"),
+            Err(BrokerError::Lost { reason }) => tracing::info!(reason, "could not declare the queues; retrying"),
             answer => return answer,
         }
         tokio::time::sleep(DECLARE_WAIT).await;
@@ -314,8 +314,8 @@ async fn drain<E: Engine>(context: &Context<E>) {
     tokio::select! {
         biased;
         () = context.attempt_tasks.wait() => {}
-        () = context.shutdown.hurry.cancelled() => tracing::info!("does not wait any longer: hands running steps back"),
-        () = tokio::time::sleep(context.config.drain) => tracing::info!("the time is over: hands running steps back"),
+        () = context.shutdown.hurry.cancelled() => tracing::info!("no longer waiting: handing running steps back"),
+        () = tokio::time::sleep(context.config.drain) => tracing::info!("drain timed out: handing running steps back"),
     }
 }
 

@@ -33,7 +33,7 @@ impl Pass {
     pub(crate) async fn renew(&self, worker: &WorkerId, pool: &PoolName, key: &PrivateKey) {
         match self.ask(worker, pool, key).await {
             Ok(answer) => *self.answer.lock() = Some(answer),
-            Err(error) => tracing::debug!(%error, "cannot renew this worker's pass"),
+            Err(error) => tracing::debug!(%error, "cannot renew this worker's temporary credential (pass)"),
         }
     }
 

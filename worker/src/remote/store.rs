@@ -101,9 +101,11 @@ impl BlobStore {
         }
         metrics::gauge!(TOKEN_REFUSED).set(f64::from(u8::from(refused)));
         if refused {
-            tracing::error!("the coordinator refuses this worker's token; no jobs are claimed until it takes it");
+            tracing::error!(
+                "the coordinator refuses this worker's token; no jobs are claimed until the token is accepted"
+            );
         } else {
-            tracing::info!("the coordinator takes this worker's token again");
+            tracing::info!("the coordinator accepts this worker's token again");
         }
     }
 

@@ -43,7 +43,9 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
             match error {
                 BrokerError::Refused { .. } => return context.fail(error.into()),
                 BrokerError::Closed => return,
-                BrokerError::Lost { .. } => tracing::info!(%error, "lost the queues of jobs and consumes them again"),
+                BrokerError::Lost { .. } => {
+                    tracing::info!(%error, "lost the subscription to the job queues; subscribing again")
+                }
             }
         }
     }

@@ -122,7 +122,7 @@ pub(super) async fn remove<E: Engine>(context: &Context<E>, job: &Job, container
     let removed = container::remove(context, container).await;
     if !removed && job.spec.exclusive {
         let lease = context.config.lease;
-        tracing::warn!(%container, seconds = lease.as_secs(), "waits until the timer has ended an exclusive step");
+        tracing::warn!(%container, seconds = lease.as_secs(), "waiting for an exclusive step's lease to expire");
         tokio::time::sleep(lease).await;
     }
 }

@@ -188,7 +188,7 @@ async fn take_parked<E: Engine>(
     if let Err(error) = context.attempts.take_container(&child.claim, &parked).await {
         // Remove the container here. It has no owner but is still marked as in use, so the periodic cleanup would not
         // remove it.
-        tracing::error!(container = %parked.container, %error, "removes a parked container: cannot record who takes it");
+        tracing::error!(container = %parked.container, %error, "removing a parked container: cannot record its reuse");
         unpark(context, &locked.row, &parked).await;
         return Err(error.into());
     }

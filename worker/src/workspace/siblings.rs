@@ -105,7 +105,7 @@ impl Workspace {
             Ok(Ok(())) => return true,
             Ok(Err(why)) => self.lose(why),
             Err(error) => {
-                tracing::info!(container = %self.container, %error, "cannot note a container's files");
+                tracing::info!(container = %self.container, %error, "cannot record a container's files");
                 self.lose(ContainerUse::ResetFailed);
             }
         }

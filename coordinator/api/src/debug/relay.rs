@@ -113,7 +113,8 @@ impl Side {
     /// Returns the response body that streams the session's output to the user. The worker sends empty requests as
     /// keep-alives, and the stream ends if those requests stop.
     pub(super) fn of_user(self, worker: WorkerId, closing: CancellationToken) -> Body {
-        let reason = format!("worker {worker} does not answer; its log says whether it reaches its --coordinator");
+        let reason =
+            format!("worker {worker} does not answer; check in its log whether it can reach its --coordinator");
         let opened = lines(&[DebugOutput::Opened { session: self.id, worker }]);
         let rest = stream::unfold(Some((self, reason)), async |state| {
             let (mut side, reason) = state?;
@@ -134,6 +135,6 @@ fn body(first: Bytes, rest: impl stream::Stream<Item = Bytes> + Send + 'static, 
 async fn send(pipe: Option<mpsc::Sender<Bytes>>, lines: Bytes) -> Result<(), ApiError> {
     match timeout(ROOM_WAIT, pipe.ok_or(ServiceError::NotFound("session"))?.send(lines)).await {
         Ok(sent) => Ok(sent.map_err(|_| ServiceError::NotFound("session"))?),
-        Err(_) => Err(ServiceError::Busy("the other side of the session does not read").into()),
+        Err(_) => Err(ServiceError::Busy("the other side of the session is not reading its messages").into()),
     }
 }

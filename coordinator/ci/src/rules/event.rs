@@ -14,7 +14,7 @@ use crate::files::File;
 /// A commit whose message contains one of these markers starts no runs automatically, as in other CI systems.
 const SKIP_MARKS: [&str; 2] = ["[skip ci]", "[ci skip]"];
 
-const UNWANTED: &str = "the `on` of no file asks for it";
+const UNWANTED: &str = "no pipeline file's `on` matches this event";
 const UNCHANGED: &str = "the files under `paths` are unchanged, and have passed before";
 const OUTDATED: &str = "before it was approved, its pull request was closed, or got a newer commit or another base";
 const WAITS: &str = "Waits for a maintainer's approval: it is this author's first pull request";

@@ -78,10 +78,13 @@ fn waits_for_turn(waits: &WaitsFor) -> Option<String> {
             format!("it needs {wanted}, and no worker of pool {pool} has {has}: start one with `--gpus`")
         }
         WaitsFor::Room { size, kept_by: Some(worker) } => {
-            format!("it waits for {size}: {} keeps room for it as its steps end", words::worker(worker))
+            format!("it waits for {size}: {} is reserving capacity for it as other steps end", words::worker(worker))
         }
         WaitsFor::Room { size, kept_by: None } => {
-            format!("it waits for {size}: the workers that can run it are full, or keep room for steps before it")
+            format!(
+                "it waits for {size}: the workers that can run it are full, or are reserving capacity for steps \
+                 ahead of it"
+            )
         }
         WaitsFor::Transfer => "it waits until a host of its pool has fetched the files that it starts from".to_owned(),
         WaitsFor::Image { reference } => format!("it waits until a worker has found or pulled the image {reference}"),
@@ -165,11 +168,11 @@ fn at_worker(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String>
     let does = if preparing { "prepares the container" } else { "runs the command" };
     let mut now = vec![format!("{owner} {does} of attempt {}", attempt.number)];
     if timeline.is_exclusive() && preparing {
-        now.push("it is exclusive: its command starts once the coordinator has sent the go (P18)".to_owned());
+        now.push("it is exclusive: its command starts once the coordinator has confirmed that it may (P18)".to_owned());
     }
     let Some(present) = present else { return now };
     if present.needs_room && preparing {
-        now.push("it waits there until other steps leave enough memory, processors or GPUs".to_owned());
+        now.push("it waits there until other steps leave enough memory, CPUs or GPUs".to_owned());
     }
     // Mention a worker's missing heartbeats only once a third of its lease has passed. Heartbeats come every few
     // seconds, so a shorter silence is normal.

@@ -203,7 +203,10 @@ impl<'a> Timeline<'a> {
         match entry {
             Entry::CancelAsked { by, .. } => self.run_cancelled(at, by),
             Entry::ClockJumped { by_ms, .. } if self.phase() != StepPhase::Settled => {
-                let text = format!("the coordinator's clock jumped ahead by {}, which no timeout counts", time(*by_ms));
+                let text = format!(
+                    "the coordinator's clock jumped ahead by {}, which does not count towards timeouts",
+                    time(*by_ms)
+                );
                 self.add(at, About::Waits, text);
             }
             Entry::RetryAsked { only, steps, .. } => self.reopened(at, only, steps),
@@ -423,7 +426,9 @@ impl<'a> Timeline<'a> {
             RetryCause::RateLimited => {
                 "it is dispatched again once the registry or another host provides the image".to_owned()
             }
-            RetryCause::GoVoid => "it is dispatched again, because the coordinator's go came too late".to_owned(),
+            RetryCause::GoVoid => {
+                "it is dispatched again, because the coordinator's permission to start came too late".to_owned()
+            }
         };
         let wait = if not_before > at { format!(", after a wait of {}", time(not_before - at)) } else { String::new() };
         self.entries.push(TimelineEntry {

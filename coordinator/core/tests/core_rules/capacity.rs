@@ -41,7 +41,7 @@ fn a_step_waits_in_the_core_and_goes_to_the_first_host_with_room() {
     assert_eq!(submitted.queues(), [own_queue("a"), own_queue("b")]);
     assert!(
         core.explained(run, "s2")
-            .ends_with("it waits for 16 GiB of memory: worker a keeps room for it as its steps end")
+            .ends_with("it waits for 16 GiB of memory: worker a is reserving capacity for it as other steps end")
     );
     assert!(core.explained(run, "s3").contains("it waits for 16 GiB of memory: the workers that can run it are full"));
     assert_eq!(core.restart().queues(), [], "a new leader knows the loads");

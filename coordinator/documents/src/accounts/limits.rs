@@ -38,7 +38,7 @@ impl TenantLimits {
                 Some(("runs", runs)) => limits.runs = Some(number(runs)?),
                 Some(("steps", steps)) => limits.steps = Some(number(steps)?),
                 Some(("bytes", size)) => limits.bytes = Some(size_bytes(size)?),
-                _ => return Err(format!("`{part}` is none of tenant=NAME, runs=N, steps=N and bytes=SIZE")),
+                _ => return Err(format!("`{part}` is not one of tenant=NAME, runs=N, steps=N and bytes=SIZE")),
             }
         }
         let known = tenant.map_or(&mut self.each, |tenant| self.named.entry(tenant.to_owned()).or_default());

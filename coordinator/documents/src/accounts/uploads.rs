@@ -73,7 +73,7 @@ impl Upload {
         let others = own.stored.values().map(|(bytes, _)| bytes).sum::<u64>() + own.arriving - self.bytes;
         if more > 0 && others + bytes > *limit {
             return Err(format!(
-                "this upload has {bytes} bytes or more, those of the last hour that no run uses have {others}, and the \
+                "this upload has {bytes} bytes or more, unused uploads of the last hour total {others}, and the \
                  limit of tenant {tenant} is {limit}"
             ));
         }

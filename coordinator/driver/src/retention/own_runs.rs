@@ -16,7 +16,7 @@ use crate::request::{Request, ask};
 #[derive(Debug, thiserror::Error)]
 pub enum CleanupError {
     /// This coordinator is not the leader, so it cannot change the store.
-    #[error("this coordinator does not lead")]
+    #[error("this coordinator is not the leader")]
     NotLeading,
     /// A store failed.
     #[error(transparent)]

@@ -28,7 +28,7 @@ impl Writer {
             // P33: with `strict_workers`, send secrets only to a worker that has a pass, which records that it has
             // presented a valid token. A worker gets its pass before it takes a job.
             if self.shared.strict_workers && !WorkerPass::exists(&*self.shared.store, &worker, &key, self.now).await? {
-                tracing::warn!(%worker, "a worker without a pass gets no secrets");
+                tracing::warn!(%worker, "a worker that has not authenticated gets no secrets");
                 let reason = format!(
                     "worker {worker} gets no secrets: it has shown no token, and the coordinator has --strict-workers"
                 );

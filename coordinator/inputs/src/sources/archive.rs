@@ -168,7 +168,7 @@ fn unpack(tar: impl Read, root: &Path, bytes_max: u64) -> io::Result<u64> {
     for entry in archive.entries()? {
         let mut entry = entry.map_err(|error| match error.kind() {
             // Replace the tar library's message, which would quote the bytes that it mistook for a header.
-            io::ErrorKind::Other => io::Error::other("it is no tar, or a damaged one"),
+            io::ErrorKind::Other => io::Error::other("it is not a tar archive, or it is damaged"),
             _ => error,
         })?;
         let name = name_of(&entry)?;
@@ -239,7 +239,7 @@ fn restore_directories(root: &Path, declared: &BTreeMap<PathBuf, (u32, u64)>) ->
 fn without_paths(name: &Path, error: &io::Error) -> io::Error {
     let reason = match error.kind() {
         io::ErrorKind::StorageFull => "the disk is full",
-        _ => "the archive ends in it, or it is behind a link that leads outside",
+        _ => "the archive ends in the middle of this file, or it is behind a link that leads outside",
     };
     io::Error::new(error.kind(), format!("`{}` cannot be unpacked: {reason}", name.display()))
 }

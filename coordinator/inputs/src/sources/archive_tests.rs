@@ -95,9 +95,9 @@ fn what_is_no_usable_archive_is_refused_with_its_cause() {
         (gzip(&tar(&[("large", &large)])), "more than"),
         (gzip(&tar(&[(&large[..2 << 20], "")])), "names is too long"),
         (tar(&[(&"a/".repeat(60_000), "")]), "names is too long"),
-        (tar(&[("cut", &large[..4096])])[..1024].to_vec(), "ends in it"),
+        (tar(&[("cut", &large[..4096])])[..1024].to_vec(), "ends in the middle of this file"),
         (b"PK\x03\x04".to_vec(), "a zip file"),
-        (large.as_bytes()[..4096].to_vec(), "no tar"),
+        (large.as_bytes()[..4096].to_vec(), "not a tar"),
         (Vec::new(), "empty"),
     ] {
         let error = plan(&archive, "", scratch.path(), "").unwrap_err();

@@ -45,7 +45,10 @@ fn link_one(build: &mut Build, named: &BTreeMap<String, Option<Build>>, count: &
             other.clone().ok_or_else(|| wrong("it differs between the instances of a matrix".to_owned()))?;
         *count += 1;
         if *count > Build::FROM_MAX {
-            return Err(wrong(format!("they begin with each other, or with more than {} others", Build::FROM_MAX)));
+            return Err(wrong(format!(
+                "the images are based on each other, or on more than {} others",
+                Build::FROM_MAX
+            )));
         }
         link_one(&mut other, named, count)?;
         bases.extend(other.bases.iter().cloned());

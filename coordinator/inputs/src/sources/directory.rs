@@ -111,7 +111,7 @@ impl Directory {
         let read = || {
             let real = self.follow(&self.base.join(path))?;
             if !real.starts_with(self.follow(&self.base.join("."))?) || !real.is_file() {
-                return Err(io::Error::other("it is no file, or a link that leads outside"));
+                return Err(io::Error::other("it is not a file, or is a link that leads outside"));
             }
             self.read(&real)
         };

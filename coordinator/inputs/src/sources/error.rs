@@ -24,7 +24,7 @@ pub enum SourceError {
     CacheFiles { step: StepName, pattern: String, reason: String },
     #[error("the Dockerfile {} does not exist", path.display())]
     NoDockerfile { path: PathBuf },
-    #[error("the image of `{build}` cannot begin with the built image `{base}`: {reason}")]
+    #[error("the image of `{build}` cannot be based on the built image `{base}`: {reason}")]
     Base { build: String, base: String, reason: String },
     #[error("{}: {reason}", path.display())]
     DockerIgnore { path: PathBuf, reason: String },

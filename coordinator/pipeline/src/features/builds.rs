@@ -67,7 +67,7 @@ pub(crate) fn read(
 pub(super) fn check(build: &Build) -> Check {
     let all = build.with_parents();
     if all.len() > Build::FROM_MAX + 1 {
-        return Err(format!("an image begins with more than {} other built images", Build::FROM_MAX));
+        return Err(format!("an image is based on more than {} other built images", Build::FROM_MAX));
     }
     all.into_iter().try_for_each(one_build)
 }

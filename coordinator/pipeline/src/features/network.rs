@@ -85,5 +85,5 @@ pub(crate) fn check(egress: &Egress) -> Check {
 }
 
 fn count(names: usize) -> Check {
-    if (1..=NAMES_MAX).contains(&names) { Ok(()) } else { Err(format!("`allow` has 1 to {NAMES_MAX} names")) }
+    if (1..=NAMES_MAX).contains(&names) { Ok(()) } else { Err(format!("`allow` must have 1 to {NAMES_MAX} names")) }
 }

@@ -53,7 +53,7 @@ pub(super) fn written_output(pattern: &str) -> Check {
     let has_choice =
         pattern.split('{').skip(1).any(|rest| rest.split_once('}').is_some_and(|(it, _)| it.contains(',')));
     let instead = match pattern.chars().next() {
-        Some('!') => "`!` excludes nothing: name what is wanted",
+        Some('!') => "`!` excludes nothing: list only the files that you want",
         Some('~') if pattern == "~" || pattern.starts_with("~/") => "`~` is not expanded: write the directory",
         Some('$') => "variables are not expanded: write the directory",
         _ if has_choice => "`{…}` is not expanded: write a pattern for each",

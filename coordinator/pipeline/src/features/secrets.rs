@@ -57,7 +57,7 @@ fn check_one(secret: &SecretUse) -> Check {
     check_secret_name(&secret.name)?;
     secret.env.as_deref().map_or(Ok(()), check_variable)?;
     if secret.env.is_some() && secret.file.is_some() {
-        return Err("a secret has `env` or `file`; for both, name it twice".to_owned());
+        return Err("a secret can have either `env` or `file`; for both, name it twice".to_owned());
     }
     secret.file.as_deref().map_or(Ok(()), |file| mount_point("the secret's file", file))
 }

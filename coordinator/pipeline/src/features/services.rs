@@ -84,7 +84,7 @@ fn read_one(
     let shape = shape::read(reader, &[(&raw.resources, place)], &mut own_limits, values);
     let shape = shape.filter(|shape| reader.check(no_gpus(shape), place.and_then(|it| it.get("gpus"))).is_some());
     let no_disk =
-        raw.resources.disk.as_ref().map_or(Ok(()), |_| Err("only a step has a limit on the `disk`".to_owned()));
+        raw.resources.disk.as_ref().map_or(Ok(()), |_| Err("only a step can have a limit on the `disk`".to_owned()));
     let shape = reader.check(no_disk, place.and_then(|it| it.get("disk"))).and(shape);
     let ready = raw.ready.as_ref().zip(node.get("ready"));
     let probe =
@@ -162,7 +162,7 @@ fn check_one(service: &Service) -> Check {
     limits::timeout_ms(service.ready_timeout_ms)?;
     limits::resources(&service.resources)?;
     if !service.shape.caches.is_empty() {
-        return Err("a service has no caches".to_owned());
+        return Err("a service cannot have caches".to_owned());
     }
     no_gpus(&service.shape)?;
     shape::check(&service.shape)

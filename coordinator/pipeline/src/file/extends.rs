@@ -60,7 +60,7 @@ impl<'a> Bases<'a> {
                 Box::new(error.at(written.head(), "here").hint(format!("{} → {name}", chain.join(" → "))))
             };
             let Some(base) = self.by_name.get(name).copied().filter(|base| base.is_map()) else {
-                let error = error("it is no step, and no mapping under a key that begins with `x-`");
+                let error = error("it is neither a step nor a mapping under a key that begins with `x-`");
                 let mut known: Vec<_> = self.by_name.keys().copied().filter(|known| *known != name).collect();
                 known.sort_unstable();
                 return Err(Box::new(error.suggest(name, known)));

@@ -85,13 +85,13 @@ impl Reader<'_> {
         let parts: Vec<_> = written.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
         let path = parts.join("/");
         if written.starts_with('/') || written.contains("://") || parts.contains(&"..") {
-            return Err("a path to include is relative, and has no `..`".to_owned());
+            return Err("a path to include must be relative, and must not contain `..`".to_owned());
         } else if self.done.contains(&path) {
             return Ok(None);
         } else if self.chain.contains(&path) {
             return Err("the files include each other".to_owned());
         } else if self.chain.len() == CHAIN_MAX || self.done.len() + self.chain.len() == FILES_MAX {
-            return Err(format!("a pipeline includes at most {FILES_MAX} files, {CHAIN_MAX} levels deep"));
+            return Err(format!("a pipeline can include at most {FILES_MAX} files, {CHAIN_MAX} levels deep"));
         } else if self.bytes > ALIASED_BYTES_MAX {
             return Err(format!("the aliases of the files expand to more than {} MiB", ALIASED_BYTES_MAX >> 20));
         }
@@ -109,7 +109,8 @@ impl Reader<'_> {
             _ => Some(root.head()),
         };
         let Some(place) = place else { return Some(()) };
-        let message = "an included file has only `steps`, `defaults`, `env`, `include`, and keys that begin with `x-`";
+        let message =
+            "an included file can have only `steps`, `defaults`, `env`, `include`, and keys that begin with `x-`";
         let chain: Vec<_> = [self.texts.name()].into_iter().chain(self.chain.iter().map(String::as_str)).collect();
         let hint = format!("it is included by {}", chain.join(" → "));
         self.diagnostics.add(Diagnostic::new(message).at(place, "not here").hint(hint));

@@ -11,7 +11,7 @@ use crate::row_value::ROW;
 
 const AS_NUMBER: &str = "make the text a number with `| int` or `| float`";
 const QUOTE_OR_NUMBER: &str = "put the other side in quotes, or make the value a number with `| int` or `| float`";
-const ORDER: &str = "compare numbers with `| int` or `| float`; for the order of the alphabet, add `| string`";
+const ORDER: &str = "compare numbers with `| int` or `| float`; for alphabetical order, add `| string`";
 const ONE_KIND: &str = "put its default in quotes, as in `default(\"false\")`, or add `| int` or `| float`";
 const JOIN: &str = "add numbers with `| int` or `| float`; join texts with `~`";
 

@@ -189,7 +189,7 @@ impl MatrixReader<'_> {
             let other = all.owner(name).filter(|other| other != key).map(|other| format!("a case of `{other}`"));
             let is_axis = matrix.axes.contains_key(name) || parent.has_name(name);
             if let Some(other) = other.or_else(|| is_axis.then(|| "the matrix".to_owned())) {
-                let error = Diagnostic::new(format!("`{name}` is a name of {other} already"));
+                let error = Diagnostic::new(format!("`{name}` is already a name in {other}"));
                 self.errors.push(error.at(value.key_span.clone(), "again").hint("give one of them another name"));
             }
         }

@@ -15,21 +15,21 @@ impl Misplaced {
     pub(super) fn error(self, code: &str) -> TemplateError {
         let (why, hint) = match self {
             Self::InScript => (
-                "cannot stand in `run`: a row's text would become shell code",
+                "cannot be used in `run`: a row's text would become shell code",
                 "put it under `env` and use the variable, or read the file $LONGSHORE_ROW",
             ),
             Self::InCondition => (
-                "cannot stand in `when`",
+                "cannot be used in `when`",
                 "let the command decide: give it the field under `env`, or read the file $LONGSHORE_ROW",
             ),
             Self::WithoutRows => (
-                "cannot stand in a step without rows",
+                "cannot be used in a step without rows",
                 "only a step with `for_each` has them, and those that continue `from` it",
             ),
             Self::Elsewhere => (
-                "cannot stand here",
-                "`row` can stand in a step's `env`, `command` and `timeout`, the name of its `image`, and its `cpus`, \
-                 `memory`, `pids` and `gpus`; the command can also read the file $LONGSHORE_ROW",
+                "cannot be used here",
+                "`row` can be used in a step's `env`, `command` and `timeout`, the name of its `image`, and its \
+                 `cpus`, `memory`, `pids` and `gpus`; the command can also read the file $LONGSHORE_ROW",
             ),
         };
         TemplateError { message: format!("`{code}` {why}"), part: code.to_owned(), hint: Some(hint.to_owned()) }

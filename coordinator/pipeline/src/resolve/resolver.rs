@@ -71,7 +71,7 @@ impl<'a> Resolver<'a> {
         let error = TemplateError {
             message: format!("`{code}` is not known until the run is under way"),
             part: code.to_owned(),
-            hint: Some("it can stand in `env`, `run`, `command`, `when` and `matrix` of a step".to_owned()),
+            hint: Some("it can be used in `env`, `run`, `command`, `when` and `matrix` of a step".to_owned()),
         };
         self.diagnostics.add(error.at(place, self.text));
     }

@@ -121,8 +121,8 @@ impl Resolver<'_> {
         let has_files = !other.outputs.is_empty() || services.is_some_and(|services| !services.is_empty());
         if !has_files {
             let error = Diagnostic::new(format!("`{}` has no `outputs`", other.name));
-            let error = error.at(link.span.clone(), "hands out nothing").may_follow();
-            self.diagnostics.add(error.hint("list there the files that other steps may get"));
+            let error = error.at(link.span.clone(), "has no output files").may_follow();
+            self.diagnostics.add(error.hint("list under `outputs` the files that other steps may get"));
         }
         has_files
     }

@@ -215,7 +215,7 @@ impl Templates {
             "git" => self.git().map_err(|reason| (format!("`{name}` is not known: {reason}"), None))?,
             "secrets" => {
                 let hint = "name it under `secrets`: the command then has it as a variable";
-                return Err(("templates do not know secrets".to_owned(), Some(hint.to_owned())));
+                return Err(("templates cannot use secrets".to_owned(), Some(hint.to_owned())));
             }
             _ => return Err(self.unknown(name, matrix)),
         };

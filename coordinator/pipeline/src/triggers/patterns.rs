@@ -59,14 +59,17 @@ impl Patterns {
             let pattern = trimmed(written);
             let pattern = if kind == Kind::Paths && pattern == "." { "**" } else { pattern };
             if !(1..=PATTERN_BYTES_MAX).contains(&pattern.len()) {
-                return Err((at, format!("a pattern has 1 to {PATTERN_BYTES_MAX} bytes")));
+                return Err((at, format!("a pattern must have 1 to {PATTERN_BYTES_MAX} bytes")));
             }
             // Rewrite `**.md`, which is common in other CI systems, as `**/*.md`. The glob library would otherwise
             // treat it as `*.md`.
             let glob = pattern.replace("**.", "**/*.");
             for ending in if kind == Kind::Paths { &["", "/**"][..] } else { &[""] } {
                 let glob = GlobBuilder::new(&format!("{glob}{ending}")).literal_separator(true).build();
-                globs.push((at, glob.map_err(|error| (at, format!("`{written}` is no pattern: {}", error.kind())))?));
+                globs.push((
+                    at,
+                    glob.map_err(|error| (at, format!("`{written}` is not a valid pattern: {}", error.kind())))?,
+                ));
             }
             if let Some(regex) = actions_syntax::regex(pattern).filter(|_| kind != Kind::Globs) {
                 let below = if kind == Kind::Paths { "(?:/.*)?" } else { "" };

@@ -71,7 +71,7 @@ impl Reader<'_> {
                 "pull_request" => triggers.pull_request = Some(Filter::default()),
                 "manual" => triggers.manual = Some(form(raw)),
                 _ => {
-                    let error = Diagnostic::new(format!("`{word}` is none of {}", WORDS.join(", ")));
+                    let error = Diagnostic::new(format!("`{word}` is not one of {}", WORDS.join(", ")));
                     let error = error.at(node.head(), "unknown event");
                     let hint = "a schedule and filters need a mapping: `on: {schedule: [{cron: 0 3 * * *}]}`";
                     self.diagnostics.add(error.hint(hint).suggest(word, WORDS));
@@ -84,7 +84,7 @@ impl Reader<'_> {
     fn events(&mut self, raw: &RawPipeline, events: &RawEvents, on: &Node) -> Triggers {
         let places = on.get("schedule").map(Node::items).unwrap_or_default();
         if let Some(beyond) = places.get(SCHEDULES_MAX) {
-            self.invalid(format!("a pipeline has at most {SCHEDULES_MAX} schedules"), beyond);
+            self.invalid(format!("a pipeline can have at most {SCHEDULES_MAX} schedules"), beyond);
         }
         let schedules = events.schedule.iter().zip(places).take(SCHEDULES_MAX);
         Triggers {

@@ -36,7 +36,7 @@ impl Schedule {
         }
         let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
         let parser = parser.sloppy_ranges(true).fixed_time_rule(FixedTimeRule::NoWildcard).build();
-        parser.parse(&self.cron).map_err(|error| format!("`{}` is no line of cron: {error}", self.cron))
+        parser.parse(&self.cron).map_err(|error| format!("`{}` is not a valid cron expression: {error}", self.cron))
     }
 
     pub(super) fn zone(&self) -> Result<TimeZone, String> {

@@ -43,7 +43,7 @@ fn reason(key: &str, written: &str) -> Option<&'static str> {
     if pattern != "." && pattern.split('/').any(|name| matches!(name, "" | "." | "..")) {
         Some("git's names and paths have no part that is empty, `.` or `..`")
     } else if key == "paths" {
-        (pattern.starts_with('^') || pattern.ends_with('$')).then_some("it is no regular expression")
+        (pattern.starts_with('^') || pattern.ends_with('$')).then_some("patterns are not regular expressions")
     } else if pattern.starts_with("refs/heads/") || pattern.starts_with("refs/tags/") {
         Some("write the name without `refs/heads/` or `refs/tags/`")
     } else if pattern.contains(['^', '|'])
@@ -51,7 +51,7 @@ fn reason(key: &str, written: &str) -> Option<&'static str> {
         || pattern.contains("\\d")
         || pattern.starts_with(".*")
     {
-        Some("it is no regular expression; write `v[0-9]+.*` or `{main,next}`")
+        Some("patterns are not regular expressions; write `v[0-9]+.*` or `{main,next}`")
     } else if pattern.contains([' ', '~', ':'])
         || pattern.contains("..")
         || pattern.starts_with('.')

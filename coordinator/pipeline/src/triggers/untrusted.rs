@@ -33,9 +33,9 @@ pub(crate) fn check(root: &Node, place_of: impl Fn(&str, &Node) -> std::ops::Ran
             if let Piece::Expression { code, whole } = piece
                 && let Some(name) = untrusted_name(code, root.get("parameters"))
             {
-                let error = Diagnostic::new(format!("`{name}` cannot stand in {what}: its text would become code"));
+                let error = Diagnostic::new(format!("`{name}` cannot be used in {what}: its text would become code"));
                 let hint = format!("put it under `env`, as in `NAME: {whole}`, and use \"$NAME\"");
-                found.add(error.at(place_of(whole, node), "others choose this text").hint(hint));
+                found.add(error.at(place_of(whole, node), "this text is untrusted input").hint(hint));
             }
         }
     }

@@ -49,8 +49,8 @@ fn every_limit_takes_a_template() {
 #[test]
 fn a_wrong_case_report_approval_or_secret_is_refused_at_its_line() {
     for (keys, says) in [
-        ("matrix: {case: {a: {cc: x}}, cc: [y]}", "`cc` is a name of the matrix already"),
-        ("matrix: {one: {a: {cc: x}}, two: {b: {cc: y}}}", "`cc` is a name of a case of `one` already"),
+        ("matrix: {case: {a: {cc: x}}, cc: [y]}", "`cc` is already a name in the matrix"),
+        ("matrix: {one: {a: {cc: x}}, two: {b: {cc: y}}}", "`cc` is already a name in a case of `one`"),
         ("matrix: {case: {a: [x]}}", "a mapping"),
         ("matrix: {case: {a: {cc: x}}, n: '${{ steps.first.all }}'}", "the matrix is computed"),
         ("matrix: {case: {a: {cc: x}, b: {cc: y}}, include: [{cc: x, o: 3}]}", "a value of the cases of `case`"),

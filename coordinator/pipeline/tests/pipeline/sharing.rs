@@ -106,7 +106,10 @@ fn circles_long_chains_and_paths_that_lead_out_are_refused_with_their_chain() {
     assert_eq!(circle, "b:2:10: cannot include `a`: the files include each other (p.yaml → a → b → a)");
     for path in ["../x", "/etc/passwd", "a/../../x", "https://example.org/x"] {
         let found = errors("include: a", &[("a", &format!("include: {path}"))]);
-        assert!(found.ends_with(&format!("is relative, and has no `..` (p.yaml → a → {path})")), "{found}");
+        assert!(
+            found.ends_with(&format!("must be relative, and must not contain `..` (p.yaml → a → {path})")),
+            "{found}"
+        );
     }
     let chain: Vec<_> = (0..20).map(|n| (format!("f{n}"), format!("include: f{}", n + 1))).collect();
     let chain: Vec<_> = chain.iter().map(|(name, text)| (&**name, &**text)).collect();

@@ -102,7 +102,9 @@ impl Client {
             let response = self.exchange(request).await?;
             if response.status == StatusCode::NOT_MODIFIED {
                 let value = kept.and_then(|kept| kept.value.downcast_ref::<T>().cloned());
-                return value.ok_or_else(|| ForgeError::Unreadable("it refers to an unknown earlier one".to_owned()));
+                return value.ok_or_else(|| {
+                    ForgeError::Unreadable("it is 304 Not Modified, but no earlier response is cached".to_owned())
+                });
             }
             if let Some(target) = self.redirect_target(&response) {
                 path = target;

@@ -36,7 +36,7 @@ impl Connection {
             let token = if let Access::Token(token) = access { Some(token) } else { None };
             return Ok(Self { address, token, forge: None });
         };
-        let (root, name) = address.on_forge().ok_or("a forge needs the address https://HOST/OWNER/NAME")?;
+        let (root, name) = address.on_forge().ok_or("a Git host needs the address https://HOST/OWNER/NAME")?;
         let account = match access {
             Access::None => String::new(),
             Access::Token(token) => token.0,

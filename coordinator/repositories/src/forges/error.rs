@@ -6,19 +6,19 @@ use std::time::Duration;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ForgeError {
     /// The Git host could not be reached, or did not respond in time.
-    #[error("the forge does not answer: {0}")]
+    #[error("the Git host does not answer: {0}")]
     Unavailable(String),
     /// The Git host reported an internal error.
-    #[error("the forge has failed: {0}")]
+    #[error("the Git host has failed: {0}")]
     Failed(String),
     /// The rate limit is exhausted, and no request may be sent for this long.
-    #[error("the forge's rate limit is used up")]
+    #[error("the Git host's rate limit is used up")]
     Limited(Duration),
     /// The credentials do not allow the request.
-    #[error("the forge refuses the token ({0}); it may be revoked, or lack a right")]
+    #[error("the Git host refuses the token ({0}); it may be revoked, or lack a permission")]
     Denied(String),
     /// The requested resource does not exist, or our token may not see it.
-    #[error("the forge has no such repository, or hides it from the token")]
+    #[error("the Git host has no such repository, or hides it from the token")]
     NotFound,
     /// The request used the repository's old name, and can be retried.
     #[error("the repository has just been renamed")]
@@ -29,9 +29,9 @@ pub enum ForgeError {
     )]
     Replaced,
     /// The Git host rejected the request, and a retry would not help.
-    #[error("the forge refuses the request: {0}")]
+    #[error("the Git host refuses the request: {0}")]
     Rejected(String),
     /// The response does not have the expected format.
-    #[error("the forge's answer cannot be read: {0}")]
+    #[error("the Git host's response cannot be read: {0}")]
     Unreadable(String),
 }

@@ -46,7 +46,7 @@ pub(super) fn host_for(kind: ForgeKind, access: Access) -> Result<Option<Box<dyn
         (ForgeKind::Gitea, Access::Token(token)) => Ok(Some(Box::new(Gitea { token }))),
         (ForgeKind::Github, Access::Token(token)) => Ok(Some(Box::new(GitHub::Token(token)))),
         (ForgeKind::Github, Access::App { id, key }) => Ok(Some(Box::new(GitHub::app(id, &key)?))),
-        (_, Access::None) => Err("a forge needs a token".to_owned()),
+        (_, Access::None) => Err("a Git host needs a token".to_owned()),
         (_, Access::App { .. }) => Err("only GitHub has Apps".to_owned()),
     }
 }

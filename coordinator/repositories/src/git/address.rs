@@ -127,7 +127,7 @@ fn without_user(written: &str) -> String {
 fn of_url(text: &str) -> Result<(String, String, String), String> {
     let url = Url::parse(text).map_err(|error| format!("{error}; {FORMS}"))?;
     if url.password().is_some() || (url.scheme() != "ssh" && !url.username().is_empty()) {
-        return Err("it has a user or a password; give the token apart from it".to_owned());
+        return Err("it has a user or a password; give the token separately".to_owned());
     }
     if !matches!(url.scheme(), "http" | "https" | "ssh" | "git") || url.query().or(url.fragment()).is_some() {
         return Err(FORMS.to_owned());

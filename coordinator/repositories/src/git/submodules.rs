@@ -90,7 +90,7 @@ impl Submodules<'_> {
         commit: &str,
         size: &mut Size,
     ) -> Result<Module, GitError> {
-        let address = parent.remote.address.submodule(url).ok_or_else(|| failure(&path, "is on another forge"))?;
+        let address = parent.remote.address.submodule(url).ok_or_else(|| failure(&path, "is on another Git host"))?;
         let remote = match self.access.remote(address).await {
             Err(GitError::Denied(why)) => return Err(failure(&path, &format!("cannot be read: {why}"))),
             remote => remote?,

@@ -14,7 +14,7 @@ pub enum ResultsError {
     #[error(transparent)]
     Blob(#[from] BlobError),
     /// Two steps have different data, and no key to pair their rows by.
-    #[error("row {number} of `{step}` is another row on each side; give both a `key` to pair their rows by")]
+    #[error("row {number} of `{step}` differs between the two sides; give both a `key` to pair their rows by")]
     NoKey {
         /// The step.
         step: StepName,

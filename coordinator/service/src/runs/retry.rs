@@ -46,7 +46,8 @@ impl Service {
                     "no step ended in that way, or each one that did needs a step that would not be retried",
                 ),
                 NotRetried::RowsAreScored => ServiceError::NothingToRetry(
-                    "a failed row has its result; `--only failed` gives such rows another try, which the summary counts",
+                    "a failed row counts as a result; `--only failed` gives such rows another try, which the summary \
+                     counts",
                 ),
                 NotRetried::RowsAreRead => ServiceError::NothingToRetry(
                     "that would repeat a step whose output gave another step its rows, and rows are read only once; \

@@ -167,7 +167,7 @@ impl Service {
 /// The document id for an idempotency key. Keys of different tenants never collide.
 pub fn key_id(tenant: &str, key: &[u8]) -> Result<String, ServiceError> {
     if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
-        return Err(ServiceError::BadRequest(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes")));
+        return Err(ServiceError::BadRequest(format!("an Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes")));
     }
     Ok(blake3::keyed_hash(blake3::hash(tenant.as_bytes()).as_bytes(), key).to_string())
 }

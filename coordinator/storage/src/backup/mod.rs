@@ -149,7 +149,7 @@ fn begin(dir: &Path, state: &Path, source: &Source) -> Result<fs::File, BackupEr
     }
     let is_foreign = |entry: fs::DirEntry| ![LOCK, "lost+found"].iter().any(|name| entry.file_name() == *name);
     if !dir.join(MANIFEST).exists() && fs::read_dir(dir)?.flatten().any(is_foreign) {
-        return Err(refused(format!("{} has files, and is no backup", dir.display()), "name a new directory"));
+        return Err(refused(format!("{} has files, and is not a backup", dir.display()), "name a new directory"));
     }
     let locked = lock(dir, fs::File::try_lock)?;
     if let Some(Manifest { database, source: earlier, .. }) = Manifest::read(dir)? {
@@ -196,7 +196,10 @@ impl Manifest {
         let Some(json) = unless_missing(fs::read(&file)).map_err(at(&file))? else { return Ok(None) };
         let known = serde_json::from_slice(&json).ok().filter(|manifest: &Self| manifest.layout == LAYOUT);
         let unknown = || {
-            refused(format!("{} is damaged, or of a newer Longshore", file.display()), "use the version that wrote it")
+            refused(
+                format!("{} is damaged, or was written by a newer Longshore", file.display()),
+                "use the version that wrote it",
+            )
         };
         known.map(Some).ok_or_else(unknown)
     }

@@ -172,7 +172,7 @@ impl Bucket {
     async fn restore(&self, hash: &BlobHash) -> io::Result<Option<ObjectMeta>> {
         let held = name(hash) + HELD;
         let Some(found) = self.head(&held).await? else { return Ok(None) };
-        tracing::warn!(blob = %hash, "restores a source that was deleted while a run needs it");
+        tracing::warn!(blob = %hash, "restoring a source that was deleted while a run needs it");
         self.store.copy(&held.into(), &name(hash).into()).await?;
         Ok(Some(found))
     }

@@ -40,7 +40,7 @@ pub(super) fn open(dir: &Path, hash: &BlobHash) -> io::Result<Option<File>> {
     }
     let open = unless_missing(File::open(held(dir, hash)))?;
     if open.is_some() {
-        tracing::warn!(blob = %hash, "restores a source that was deleted while a run needs it");
+        tracing::warn!(blob = %hash, "restoring a source that was deleted while a run needs it");
         link(&held(dir, hash), &file);
     }
     Ok(open)

@@ -203,7 +203,7 @@ impl Blobs {
             hasher.update(&piece?);
         }
         if BlobHash::finish(&hasher) != *hash {
-            tracing::warn!(blob = %hash, "removes a damaged blob");
+            tracing::warn!(blob = %hash, "removing a damaged blob");
             self.remove(&StoredBlob { hash: hash.clone(), bytes, tenants: Vec::new() }, u64::MAX).await?;
         }
         Ok(())

@@ -65,7 +65,7 @@ impl UpWriter {
     /// Closes the store, so that the next writer can start at once.
     pub async fn close(self) {
         if let Err(error) = self.store.release_epoch(self.epoch).await {
-            tracing::warn!(%error, "cannot release the epoch; it lapses by itself");
+            tracing::warn!(%error, "cannot release the leader's lease (epoch); it will expire by itself");
         }
         self.store.close().await;
     }

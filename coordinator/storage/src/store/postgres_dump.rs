@@ -70,7 +70,7 @@ pub(crate) async fn restore(
 }
 
 fn migrations(version: usize) -> Result<&'static [(&'static str, &'static str)], StoreError> {
-    POSTGRES.get(..version).ok_or_else(|| failed("its tables are those of a newer Longshore"))
+    POSTGRES.get(..version).ok_or_else(|| failed("its tables were created by a newer Longshore"))
 }
 
 /// The tables that these migrations create. The database may also have tables of other programs.

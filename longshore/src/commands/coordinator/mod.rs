@@ -116,7 +116,7 @@ fn certificate(args: &CoordinatorArgs) -> Result<Option<Arc<Certificate>>, Failu
     match [&args.tls_cert, &args.tls_key].map(|file| file.as_deref().filter(|file| !file.as_os_str().is_empty())) {
         [None, None] => Ok(None),
         [Some(chain), Some(key)] => Certificate::open(chain, key).map(Some).map_err(Failure::input),
-        _ => Err(Failure::input("--tls-cert and --tls-key need each other")),
+        _ => Err(Failure::input("--tls-cert and --tls-key must be given together")),
     }
 }
 
@@ -163,7 +163,7 @@ fn advertised_url(
     let own = || (!listen.ip().is_unspecified()).then(|| format!("{scheme}{listen}"));
     let advertise = given.filter(|url| !url.is_empty()).or_else(own);
     if has_tls && advertise.as_ref().is_some_and(|url| !url.starts_with(scheme)) {
-        return Err(Failure::input("with --tls-cert, --advertise begins with https://"));
+        return Err(Failure::input("with --tls-cert, --advertise must begin with https://"));
     }
     if advertise.is_none() && is_shared {
         return Err(Failure::input(format!("other coordinators cannot reach this one at {listen}"))

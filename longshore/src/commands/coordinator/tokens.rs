@@ -51,7 +51,7 @@ fn parse(file: &Path, text: &str, weights: &mut Weights) -> Result<Vec<(String, 
             return Err(wrong(&format!("write the tenant's weight as weight=N, N from 1 to {WEIGHT_MAX}")));
         };
         if weights.insert(tenant.to_owned(), number).is_some_and(|before| before != number) {
-            return Err(wrong(&format!("tenant {tenant} has another weight above")));
+            return Err(wrong(&format!("tenant {tenant} has a different weight in an earlier line")));
         }
     }
     Ok(tokens)
@@ -101,7 +101,7 @@ mod tests {
             ("ok red\ns3cret\n", "TOKEN TENANT [weight=N]"),
             ("ok red\ns3cret red 3\n", "weight=N"),
             ("ok red\ns3cret red weight=0\n", "from 1 to 1000"),
-            ("ok red weight=2\ns3cret red weight=3\n", "another weight"),
+            ("ok red weight=2\ns3cret red weight=3\n", "a different weight"),
         ] {
             let (message, _) = parse(file, bad, &mut BTreeMap::new()).unwrap_err().into_text_and_hint();
             assert!(message.contains("line 2") && message.contains(says), "{message}");

@@ -102,7 +102,7 @@ async fn try_container(engine: &DockerEngine, duty: WorkerSetup) -> Result<ExecM
     // Remove the exited test containers that killed `doctor` processes left behind.
     let is_doctors = |worker: &longshore_protocol::WorkerId| worker.as_str().starts_with(WORKER_PREFIX);
     if let Err(error) = engine.remove_dead(|worker, has_exited| has_exited && is_doctors(worker)).await {
-        tracing::debug!(%error, "cannot remove the container of a killed doctor");
+        tracing::debug!(%error, "cannot remove the container left by a killed `longshore doctor`");
     }
     way
 }

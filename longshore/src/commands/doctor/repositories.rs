@@ -18,7 +18,7 @@ pub(super) async fn check(remote: &Remote) -> Vec<Check> {
         let found = |message: &str| format!("{}: {}", view.repository.name, printable(message));
         for note in &view.notes {
             checks.push(if note.lasts {
-                let hint = "it is tried again by itself; `longshore repo add` gives a repository a new token";
+                let hint = "the coordinator retries automatically; `longshore repo add` gives a repository a new token";
                 Check::new(NAME, CheckState::Problem, found(&note.message)).hint(hint)
             } else {
                 Check::new(NAME, CheckState::Warning, format!("{} ({})", found(&note.message), local_time(note.at_ms)))

@@ -83,22 +83,21 @@ pub(super) async fn coordinator(remote: &Remote) -> Check {
         (!names.is_empty()).then(|| names[..names.len().min(NAMED_MAX)].join(", ") + more)
     };
     if let Some(names) = those(|worker| worker.token_refused) {
-        return Check::new(name, CheckState::Problem, format!("{found}; it refuses the token of {names}"))
-            .hint("these take no steps: restart them with one of `longshore token add NAME --scopes worker`");
+        return Check::new(name, CheckState::Problem, format!("{found}; it refuses the token of {names}")).hint(
+            "these workers take no steps: restart them with a token from `longshore token add NAME --scopes worker`",
+        );
     }
     if let Some(names) = those(|worker| worker.disk_full) {
         return Check::new(name, CheckState::Warning, format!("{found}; the disk of {names} is nearly full"))
-            .hint("these take no steps until they have room");
+            .hint("these workers take no steps until disk space is freed");
     }
     if trusts_any_worker {
-        let found = format!("{found}; any broker account gets secrets, and any token of --tokens every blob");
+        let found = format!("{found}; any broker account gets secrets, and any token in --tokens can read every blob");
         let hint = match those(|worker| !worker.capabilities.has(Capability::Guards)) {
             Some(names) => format!("upgrade {names}, then start the coordinator with --strict-workers"),
-            None => {
-                "give workers a token of `longshore token add NAME --scopes worker`, and start the coordinator with \
-                     --strict-workers"
-                    .to_owned()
-            }
+            None => "give workers a token from `longshore token add NAME --scopes worker`, and start the coordinator \
+                 with --strict-workers"
+                .to_owned(),
         };
         return Check::new(name, CheckState::Warning, found).hint(hint);
     }

@@ -117,7 +117,8 @@ fn request(args: AddArgs) -> Result<RepositoryRequest, Failure> {
         (Some((id, file)), _) => Access::App { id, key: SecretValue(pipeline_file::text_of(&file)?) },
         (None, Some(token)) => Access::Token(SecretValue(token)),
         (None, None) if url.starts_with("http") && forge != Some(ForgeKind::Git) => {
-            let token = input::asked("an access token for the forge (not shown; without one, commits get no status):")?;
+            let token =
+                input::asked("an access token for the Git host (not shown; without one, commits get no status):")?;
             token.map(SecretValue).map_or(Access::None, Access::Token)
         }
         (None, None) => Access::None,

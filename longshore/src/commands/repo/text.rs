@@ -13,7 +13,8 @@ use crate::render::table::{Align, Table};
 
 pub(super) fn added(view: &RepositoryView) -> String {
     let Repository { name, tenant, forge, .. } = &view.repository;
-    let statuses = if *forge == ForgeKind::Git { "; without a forge and its token, commits get no status" } else { "" };
+    let statuses =
+        if *forge == ForgeKind::Git { "; without a Git host and its token, commits get no status" } else { "" };
     format!(
         "{name} is connected to tenant {tenant}\nits pushes are seen by {}{statuses}\n\
          from now on, they start the files in {PIPELINES_DIR}/ that have `on: push`\n{}\n",
@@ -26,7 +27,7 @@ pub(super) fn list(all: &[RepositoryView]) -> String {
     if all.is_empty() {
         return "no repositories yet; connect one with `longshore repo add URL`\n".to_owned();
     }
-    let mut table = Table::new(["repository", "tenant", "forge", "seen by", "state"].map(|it| (it, Align::Left)));
+    let mut table = Table::new(["repository", "tenant", "Git host", "seen by", "state"].map(|it| (it, Align::Left)));
     for RepositoryView { repository, notes, waiting, .. } in all {
         let state = match waiting.len() {
             _ if notes.iter().any(|note| note.lasts) => "held up".to_owned(),
@@ -87,7 +88,7 @@ pub(super) fn lines(text: &str) -> String {
 fn way(repository: &Repository) -> String {
     match repository.webhook {
         Some(_) => "its webhook".to_owned(),
-        None => format!("a look every {}", duration_text(repository.poll_ms)),
+        None => format!("polling every {}", duration_text(repository.poll_ms)),
     }
 }
 

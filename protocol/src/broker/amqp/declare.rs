@@ -57,7 +57,9 @@ impl Declared {
         let queues: Vec<Queue> = self.queues.lock().values().cloned().collect();
         for queue in queues {
             match self.declare(session, std::slice::from_ref(&queue)).await {
-                Err(error @ BrokerError::Refused { .. }) => tracing::warn!(%error, "a queue now has other settings"),
+                Err(error @ BrokerError::Refused { .. }) => {
+                    tracing::warn!(%error, "a queue now exists with different settings")
+                }
                 other => other?,
             }
         }

@@ -48,8 +48,8 @@ pub(super) async fn open(uri: &AMQPUri) -> io::Result<Stream> {
 fn with_hint(error: io::Error) -> io::Error {
     let hint = match error.get_ref().and_then(|error| error.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(_)) => {
-            "check the host's name in the address; if the certificate is from an authority of your own, name the \
-             authority's file in SSL_CERT_FILE"
+            "check the host's name in the address; if the certificate is from your own certificate authority, name \
+             the authority's file in SSL_CERT_FILE"
         }
         Some(rustls::Error::InvalidMessage(_)) => "this port does not speak TLS; RabbitMQ's port for TLS is 5671",
         _ => return error,

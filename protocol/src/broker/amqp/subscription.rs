@@ -42,7 +42,7 @@ impl Subscription {
                 biased;
                 () = stop.cancelled() => {
                     if tokio::time::timeout(CLOSE_TIMEOUT, self.cancel(inbox)).await.is_err() {
-                        tracing::debug!(queue = %self.queue, "no cancel-ok in time: the closed channel cancels, too");
+                        tracing::debug!(queue = %self.queue, "cancelling the consumer timed out; closing its channel");
                     }
                     return Stopped::ByUs;
                 }

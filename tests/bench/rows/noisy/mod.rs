@@ -49,9 +49,10 @@ pub(crate) struct Noisy {
     noise: String,
 }
 
-const NO_FREE_CORE: &str = "The baseline's busy step leaves one of two cores free. With the noisy step, the worker, \
-    broker and coordinator also move 25 MB a second. They take about 130 s of CPU time in a whole run, including its \
-    quiet phases. So every message waits for a core";
+const NO_FREE_CORE: &str = "In the baseline, a step that prints nothing keeps one of the two CPU cores busy, and the \
+    other core is free. The noisy step also makes the worker, broker and coordinator process 25 MB of output a second. \
+    These three processes use about 130 s of CPU time in one run of the benchmark, including the phases without the \
+    noisy step. So while the noisy step is printing, every message has to wait for a free CPU core";
 
 const fn with_goal(name: &'static str, title: &'static str) -> Figure {
     Figure { name, title, unit: "ms", baseline: BUSY, goal: Goal::RatioAtMost(1.2), limit: Some(NO_FREE_CORE) }
@@ -90,7 +91,7 @@ impl Row for Noisy {
             name: "noisy-log",
             title: "size of the noisy step's stored log, with every line in the right order",
             unit: "MB",
-            baseline: "the bytes that the step has printed",
+            baseline: "the number of bytes that the noisy step printed",
             goal: Goal::RatioAtLeast(1.0),
             limit: None,
         },
@@ -121,9 +122,9 @@ impl Row for Noisy {
     fn settings(&self) -> String {
         format!(
             "One worker runs {QUIET_STEPS} quiet steps, which print a line twice a second and end one after another. \
-             They run alone for {} s, next to a busy step for {} s, and next to a noisy step for {} s. All times come \
-             from one host's clock. A worker that has no other work sends ten heartbeats a second. The broker must not \
-             raise an alarm. {}",
+             The quiet steps run alone for {} s, next to a busy step for {} s, and next to a noisy step for {} s. All \
+             times come from one host's clock. The heartbeat response time is measured with an otherwise idle worker, \
+             which sends ten heartbeats a second. The benchmark fails if RabbitMQ raises a resource alarm. {}",
             PARTS.alone.as_secs(),
             PARTS.busy.as_secs(),
             PARTS.noise.as_secs(),

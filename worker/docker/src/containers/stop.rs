@@ -70,7 +70,7 @@ async fn ended(api: &Api, container: &str) -> Result<(), EngineError> {
             ),
         ) => Ok(()),
         Some(Err(error)) => Err(api.error("wait", error)),
-        None => Err(api.lost("the Engine broke off its answer about a container's end")),
+        None => Err(api.lost("the connection to the Engine was lost while waiting for a container to exit")),
     }
 }
 

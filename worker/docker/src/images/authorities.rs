@@ -13,7 +13,7 @@ pub(super) fn read(config_dir: &Path, host: &str) -> Vec<u8> {
     for path in files.filter(|path| path.extension().is_some_and(|extension| extension == "crt")) {
         match encoding::read(&path) {
             Ok(certificates) => pem.extend(certificates.bytes().chain(*b"\n")),
-            Err(error) => tracing::warn!(path = %path.display(), %error, "cannot read a registry's authority"),
+            Err(error) => tracing::warn!(path = %path.display(), %error, "cannot read a registry's CA certificate"),
         }
     }
     pem

@@ -212,7 +212,7 @@ impl Images {
         if self.look_up(reference).await?.is_some_and(|now| now.id == before.id) {
             let untag = self.api.client().remove_image(&snapshot, None::<RemoveImageOptions>, None);
             if let Err(error) = self.api.limited("remove", QUESTION, untag).await {
-                tracing::debug!(snapshot, %error, "an unchanged image keeps a second name");
+                tracing::debug!(snapshot, %error, "cannot remove the extra tag of an unchanged image");
             }
         }
         pulled

@@ -118,7 +118,7 @@ impl Holders {
             Ok(facts) => Ok(facts.into_free_holder()),
             Err(error) => {
                 if let Err(error) = self.remove(&name).await {
-                    tracing::warn!(container = name, %error, "a useless network namespace could not be removed");
+                    tracing::warn!(container = name, %error, "an unusable network namespace could not be removed");
                 }
                 Err(error)
             }

@@ -62,7 +62,7 @@ pub(super) async fn remove(parts: &Parts, info: &SystemInfo, since_ms: u64, scra
     }
     for top in tops {
         let Some(layers) = diff_ids(&records, top) else { continue };
-        tracing::info!(layer = top, "releases a layer that no image has");
+        tracing::info!(layer = top, "releasing a layer that no image uses");
         load_present(api, parts.snapshots.draft().name(), &layers).await?;
     }
     parts.snapshots.remove_drafts(|worker| worker.as_str() == api.worker()).await

@@ -23,7 +23,7 @@ pub(super) async fn recover(parts: &Parts, scratch: &Path) -> Result<(), EngineE
     // A failure is only logged. The sync needs disk space, and a worker must be able to start on a full disk in order
     // to free some.
     if let Err(error) = settle(parts, &own, &notes).await {
-        tracing::warn!(%error, "the notes of interrupted pulls and loads stay");
+        tracing::warn!(%error, "cannot clean up after interrupted pulls and loads; keeping their recovery markers");
     }
 
     let cut: Vec<_> = notes.extract_if(.., |note| note.is_transfer() && !note.is_of(&boot)).collect();
@@ -75,7 +75,7 @@ async fn remove_orphans(parts: &Parts, since_ms: u64, scratch: &Path) -> Result<
         return Ok(false);
     }
     let removed = Box::pin(orphans::remove(parts, &info, since_ms, scratch)).await;
-    Ok(removed.inspect_err(|error| tracing::warn!(%error, "cannot remove the layers that no image has")).is_ok())
+    Ok(removed.inspect_err(|error| tracing::warn!(%error, "cannot remove the layers that no image uses")).is_ok())
 }
 
 async fn remove_image_of(parts: &Parts, note: &Note) -> Result<(), EngineError> {

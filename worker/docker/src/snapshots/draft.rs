@@ -94,7 +94,7 @@ impl Draft<'_> {
     pub(crate) async fn remove(mut self) {
         match Box::pin(self.snapshots.remove_image(&self.name)).await {
             Ok(()) => self.is_removed = true,
-            Err(error) => tracing::debug!(draft = self.name, %error, "cannot remove a draft yet"),
+            Err(error) => tracing::debug!(draft = self.name, %error, "cannot remove an unfinished snapshot yet"),
         }
     }
 }

@@ -68,7 +68,7 @@ impl Snapshots {
         };
         let made = made.await;
         if let Err(error) = self.remove_names(&names).await {
-            tracing::warn!(%container, %error, "what a snapshot was flattened with could not be removed");
+            tracing::warn!(%container, %error, "cannot clean up after flattening a snapshot");
         }
         made
     }

@@ -82,7 +82,7 @@ pub(crate) async fn watch(api: &Api) -> Result<SnapshotWatch, EngineError> {
     tokio::spawn(async move {
         let followed = api.life().run_until_cancelled(follow(&api, events, early, names, &changes)).await;
         if let Some(Err(error)) = followed {
-            tracing::debug!(%error, "the Engine's events broke off");
+            tracing::debug!(%error, "the Engine's event stream was interrupted");
         }
     });
     Ok(SnapshotWatch { here, changes: receiver })

@@ -118,11 +118,11 @@ impl Viewer {
         let options = WaitContainerOptionsBuilder::new().condition("removed").build();
         drop(timeout(END, api.client().wait_container(&name, Some(options)).next()).await);
         if let Err(error) = containers::remove(api, &name).await {
-            tracing::warn!(container = name, %error, "the viewer of the layers could not be removed");
+            tracing::warn!(container = name, %error, "cannot remove the helper container that reads layers");
         }
         let files = Arc::clone(&begun.files);
         if let Err(error) = blocking(move || files.remove_dir(&name)).await {
-            tracing::debug!(%error, "the directory of the viewer could not be removed");
+            tracing::debug!(%error, "cannot remove the directory of the helper container that reads layers");
         }
     }
 }

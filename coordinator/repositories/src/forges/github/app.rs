@@ -49,7 +49,8 @@ impl App {
     pub(super) fn new(id: String, pem: &SecretValue) -> Result<Self, String> {
         let key = PrivateKeyDer::from_pem_slice(pem.0.as_bytes()).ok().and_then(|key| any_supported_type(&key).ok());
         let signer = key.and_then(|key| key.choose_scheme(&[SignatureScheme::RSA_PKCS1_SHA256]));
-        let signer = signer.ok_or("the App's key is no private RSA key in PEM; take the file that GitHub has made")?;
+        let signer =
+            signer.ok_or("the App's key is not a private RSA key in PEM format; use the file that GitHub generated")?;
         Ok(Self { id, signer, token: Mutex::default() })
     }
 

@@ -196,5 +196,5 @@ fn outage(error: reqwest::Error) -> GitError {
 }
 
 fn malformed() -> GitError {
-    GitError::Failed("the server's answer is not one of Git LFS".to_owned())
+    GitError::Failed("the server's response is not a valid Git LFS response".to_owned())
 }

@@ -53,6 +53,6 @@ impl SqlStore {
 fn readable(rows: &[(String,)]) -> Vec<CacheRecord> {
     let records = rows.iter().map(|(record,)| from_json("a cache record", record));
     records
-        .filter_map(|record| record.inspect_err(|error| tracing::warn!(%error, "ignores a cache record")).ok())
+        .filter_map(|record| record.inspect_err(|error| tracing::warn!(%error, "ignoring a cache record")).ok())
         .collect()
 }

@@ -353,7 +353,7 @@ impl Task {
         tracing::debug!(
             container = self.identity.container,
             pid,
-            "a connection from another process than the supervisor was refused"
+            "a connection from a process other than the supervisor was refused"
         );
         Ok(())
     }
