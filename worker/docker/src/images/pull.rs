@@ -243,7 +243,7 @@ impl Images {
         digest.ok_or_else(|| no_image("the registry did not report a digest".to_owned()))
     }
 
-    /// A client that sends the login for an image's registry, and whether there is one.
+    /// Returns a client that sends the credentials for an image's registry, and whether any credentials were found.
     async fn client_for(&self, reference: &Reference) -> (Client, bool) {
         let client = self.api.client().clone();
         let Some(credentials) = credentials::find(&self.config_dir, &reference.registry).await else {
