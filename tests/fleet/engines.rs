@@ -1,4 +1,4 @@
-//! The Engines of the rows.
+//! The Docker Engines that the fleet tests use.
 
 use std::path::Path;
 
@@ -8,15 +8,15 @@ use longshore_tests::fan_out::BUSYBOX;
 use longshore_tests::private_services::{PrivateServices, import_base_images};
 use longshore_tests::services;
 
-/// The size of each disk that a row fills. It is in memory.
+/// The size of each disk that a test fills. It is in memory.
 pub(crate) const SMALL_DISK: &str = "512m";
 
-/// The addresses of the three that all rows use.
+/// The addresses of the three Docker Engines that all fleet tests share.
 pub(crate) fn shared() -> [String; 3] {
     [1, 2, 3].map(|number| services::env(&format!("LONGSHORE_TEST_DOCKER_{number}")))
 }
 
-/// Leaves the base images in them, and nothing of an earlier row.
+/// Removes everything that earlier tests left in the shared Docker Engines, except the base images.
 pub(crate) fn reset_all() {
     for engine in shared() {
         for container in containers(&engine, "") {
@@ -45,7 +45,8 @@ pub(crate) fn has_image(engine: &str, image: &str) -> bool {
     try_docker(engine, &["image", "inspect", image]).status.success()
 }
 
-/// Makes an image that no other Engine has, with a layer that holds `/marker`. The registry in its name lacks it too.
+/// Makes an image that no other Engine has, with a layer that holds `/marker`. The image cannot be pulled from the
+/// registry in its name either.
 pub(crate) fn build_local_image(engine: &str) -> String {
     let image = format!("{}/never/pushed:1", services::env("LONGSHORE_TEST_REGISTRY"));
     docker(engine, &["run", "--name", "builder", "--network", "none", BUSYBOX, "sh", "-c", "echo local > /marker"]);
@@ -54,7 +55,7 @@ pub(crate) fn build_local_image(engine: &str) -> String {
     image
 }
 
-/// An Engine of one row, on a disk that the row may fill.
+/// A Docker Engine for a single test, on a small disk that the test may fill.
 pub(crate) struct SmallEngine {
     pub(crate) address: String,
     pub(crate) disk: SmallDisk,

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use longshore_tests::Fleet;
 
-/// Everything below a directory but directories. It skips other file systems, and what is removed meanwhile.
+/// Lists everything below a directory except subdirectories. Skips other file systems, and files that are deleted
+/// during the scan.
 pub(crate) fn below(dir: &Path) -> Vec<(PathBuf, Metadata)> {
     let Ok(top) = dir.metadata() else { return Vec::new() };
     let mut files = Vec::new();

@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Serves until it is dropped.
+/// The index server, which runs until it is dropped.
 pub(crate) struct Index {
     /// Its `host:port`.
     pub(crate) address: String,
@@ -33,7 +33,7 @@ impl Index {
         Self { address, downloads, _task: AbortOnDropHandle::new(task) }
     }
 
-    /// How many files it has sent since the last call.
+    /// How many files the server has sent since the last call.
     pub(crate) fn take_downloads(&self) -> usize {
         self.downloads.swap(0, Ordering::Relaxed)
     }
@@ -56,7 +56,7 @@ async fn serve(mut client: TcpStream, dir: &Path, downloads: &AtomicUsize) -> io
         }
         ("text/html", page.into_bytes())
     };
-    // pip keeps only answers that have a date and a lifetime.
+    // pip caches only responses that have a date and a lifetime.
     let head = format!(
         "HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {}\r\nConnection: close\r\n\
          Date: Sat, 01 Jan 2000 00:00:00 GMT\r\nCache-Control: max-age=4000000000\r\n\r\n",

@@ -1,11 +1,13 @@
-//! `make test-fleet`: snapshots travel, equal steps run once, disks stay free.
+//! `make test-fleet` checks that snapshots move between hosts, that identical steps run only once, and that disks do
+//! not fill up.
 //!
-//! Each of the [`rows`] starts a fleet of its own, the [`scenario`], on the services of `scripts/test-fleet.sh`. It sees
-//! what a user sees: the API, the command line, the [`engines`] and the [`files`] on disk. It returns its evidence as one
-//! line, or panics. Some rows also [`search`] all that is stored, or serve a package [`index`].
+//! Each of the [`rows`] is one test. It starts its own fleet, the [`scenario`], on the services of
+//! `scripts/test-fleet.sh`. A test sees only what a user sees: the API, the command line, the [`engines`] and the
+//! [`files`] on disk. It returns one line of evidence, or panics. Some tests also [`search`] all stored data, or serve
+//! a package [`index`].
 //!
-//! `LONGSHORE_FLEET_ROWS` selects the rows: `all`, `short`, `list`, or names with commas between. Without it, as within
-//! `make test`, none runs.
+//! `LONGSHORE_FLEET_ROWS` selects the tests: `all`, `short`, `list`, or comma-separated names. If it is not set, as in
+//! `make test`, no test runs.
 
 mod engines;
 mod files;
@@ -47,7 +49,7 @@ fn run(rows: &[&Row]) -> ExitCode {
         println!("{:<20} {}", row.name, row.what);
         let began = Instant::now();
         engines::reset_all();
-        // In a task of its own: a panic is the result of this row only.
+        // Run each test in its own task, so that a panic fails only that test.
         let result = runtime.block_on(runtime.spawn((row.run)()));
         let verdict = if result.is_ok() { "ok" } else { "FAILED" };
         failed.extend(result.is_err().then_some(row.name));

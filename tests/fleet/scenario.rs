@@ -1,4 +1,4 @@
-//! The fleet of one row: up to three hosts, each an Engine and a worker of two slots.
+//! The fleet of one test: up to three hosts, each an Engine and a worker of two slots.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,13 +15,14 @@ use crate::engines;
 
 pub(crate) const HOSTS: [&str; 3] = ["one", "two", "three"];
 
-/// Children in another pool than their parent: its files must move.
+/// A pipeline whose child steps run in a different pool from their parent, so that the parent's files must be
+/// transferred.
 pub(crate) const MOVE: FanOut = FanOut { pool: "other", ..FanOut::of(2, 0) };
 
-/// Without parked containers, a snapshot is the only copy of a step's files.
+/// Makes workers keep no containers between steps, so that a snapshot is the only copy of a step's files.
 pub(crate) const NOTHING_PARKED: &[&str] = &["--parked", "0"];
 
-/// How often a row looks at what no event announces. Most looks start a process.
+/// The polling interval for conditions that have no event. Most polls start a process.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Describes a fleet with a host in each of these pools. Every worker gets `args`.
@@ -29,7 +30,7 @@ pub(crate) fn hosts(pools: &[&str], args: &[&str]) -> FleetBuilder {
     hosts_beside(&engines::shared(), pools, args)
 }
 
-/// The same beside other Engines.
+/// Like `hosts`, but with the given Docker Engines.
 pub(crate) fn hosts_beside(engines: &[String], pools: &[&str], args: &[&str]) -> FleetBuilder {
     let hosts = HOSTS.iter().zip(engines).zip(pools);
     hosts.fold(Fleet::new(), |fleet, ((name, engine), pool)| {
@@ -117,7 +118,7 @@ impl Scenario {
         self.fleet.run(run).passes_with_the_right_files().await
     }
 
-    /// The sentences of `why` about a step, with the hosts' names for the workers' ids.
+    /// The sentences that `longshore why` prints for a step, with worker ids replaced by host names.
     pub(crate) async fn why(&self, run: RunId, step: &str) -> Vec<String> {
         let why = self.fleet.run(run).why(step).await;
         let named = |text| self.ids.iter().fold(text, |text: String, (host, id)| text.replace(id.as_str(), host));
@@ -143,7 +144,7 @@ impl Scenario {
         self.why_says(run, "prepare", &["were lost"]).await
     }
 
-    /// Checks `replay` and the promises, and stops the fleet. Returns the row's evidence.
+    /// Checks `replay` and the promises, and stops the fleet. Returns the test's evidence.
     pub(crate) async fn finish(self, evidence: String) -> String {
         let replayed =
             self.fleet.cli(&["replay", "--state", &self.fleet.coordinator_state().display().to_string()]).await;

@@ -13,11 +13,11 @@ use crate::files;
 const ZSTD_MAGIC: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b, 0x08];
 
-/// A search through one place.
+/// A search through one storage location.
 pub(crate) struct Search {
-    /// Each form of each word, and the word.
+    /// Pairs of an encoded word and the original word, for every encoding of every word.
     forms: Vec<(String, String)>,
-    /// The words that it found, each with the name of what had it.
+    /// The words that were found, each with the name of the file or object that contained it.
     found: BTreeSet<(String, String)>,
     pub(crate) bytes: usize,
 }
@@ -28,7 +28,7 @@ impl Search {
         Self { forms: forms.collect(), found: BTreeSet::new(), bytes: 0 }
     }
 
-    /// The names of what has this word.
+    /// The names of the files or objects that contain this word.
     pub(crate) fn hits(&self, word: &str) -> Vec<&str> {
         self.found.iter().filter(|(found, _)| found == word).map(|(_, name)| name.as_str()).collect()
     }
@@ -36,12 +36,13 @@ impl Search {
     /// Reads every file below a directory.
     pub(crate) fn files(&mut self, dir: &Path) {
         for (path, _) in files::below(dir).into_iter().filter(|(_, metadata)| metadata.is_file()) {
-            // It may have been removed meanwhile.
+            // The file may have been removed meanwhile.
             self.read(&path.display().to_string(), &std::fs::read(&path).unwrap_or_default());
         }
     }
 
-    /// Reads the bytes, and every compressed stream that begins anywhere in them, as in the rows of a database.
+    /// Searches the bytes, and also every compressed stream that starts at any offset in them. Database rows, for
+    /// example, contain such streams.
     pub(crate) fn read(&mut self, name: &str, bytes: &[u8]) {
         self.read_plain(name, bytes);
         for at in memmem::find_iter(bytes, ZSTD_MAGIC) {
@@ -60,7 +61,8 @@ impl Search {
     }
 }
 
-/// The word itself, as a list of numbers in JSON and in `Debug`, and in base64 at each of its three alignments.
+/// The encodings to search for: the plain word, its bytes as a JSON list and as a `Debug` list, and base64 at each of
+/// the three alignments.
 fn forms_of(word: &str) -> [String; 6] {
     let base64 = |skipped: usize| {
         let rest = &word.as_bytes()[skipped..];

@@ -26,7 +26,7 @@ impl Process {
                 tokio::select! {
                     biased;
                     () = tokio::time::sleep(seconds(args.first().copied())) => 0,
-                    // A supervisor sends TERM to every process, so also to this one. The shell goes on to its trap.
+                    // A supervisor sends SIGTERM to every process, including this one. The shell then runs its trap.
                     _ = self.term.changed(), if !self.init && !self.ignores_term() => 128 + 15,
                 }
             }
@@ -35,12 +35,12 @@ impl Process {
                 0
             }
             ("await", [flag, ..]) => {
-                // It cannot be closed: the Engine has the sender.
+                // The channel cannot be closed, because the Engine holds the sender.
                 let _ = self.flags.wait_for(|flags| flags.contains(*flag)).await;
                 0
             }
             ("kill", [signal, "$$"]) => {
-                // PID 1 gets only those signals from inside that it handles.
+                // A signal sent from inside the container reaches PID 1 only if PID 1 has a handler for it.
                 if !self.init {
                     return Err(Stop::Signal(signal.trim_start_matches('-').parse().unwrap_or(KILL)));
                 }
@@ -57,7 +57,7 @@ impl Process {
         Ok(())
     }
 
-    /// The programs that only write. `None`: there is no such program.
+    /// Runs one of the programs that only write output. Returns `None` if there is no such program.
     async fn print(&self, program: &str, args: &[&str], sink: &Sink) -> Option<u8> {
         let text = match (program, args) {
             ("echo", ["-n", words @ ..]) => words.join(" "),
@@ -68,7 +68,7 @@ impl Process {
             ("env", _) => self.env.iter().map(|(name, value)| [name, "=", value, "\n"].concat()).collect(),
             ("head", ["-c", count, "/dev/zero"]) => {
                 let mut left = count.parse().unwrap_or(0_usize);
-                // Each piece that is appended to a file copies all of it.
+                // Write to a file in one piece, because each append copies the whole file.
                 let max = if matches!(sink, Sink::File(_)) { usize::MAX } else { PIECE_BYTES_MAX };
                 while left > 0 {
                     let piece = left.min(max);
@@ -109,7 +109,7 @@ impl Process {
         let mut last = 0;
         for path in paths {
             let mut resolved = Files::resolve(&self.dir, path);
-            // One step is enough for a test; a chain of links is nobody's here.
+            // Follow only one symbolic link. No test uses a chain of links.
             if let Some(Node::Link(to)) = lock(&self.files).get(&resolved).cloned() {
                 resolved = Files::resolve(resolved.rsplit_once('/').map_or("", |(dir, _)| dir), &to);
             }
@@ -151,7 +151,7 @@ impl Process {
         Ok(())
     }
 
-    /// Always succeeds, and may block for as long as nobody acknowledges it.
+    /// Writes output. This always succeeds, but may block until the worker acknowledges earlier output.
     async fn write(&self, sink: &Sink, mut bytes: Bytes) -> u8 {
         match sink {
             Sink::Stream(stream) => {

@@ -1,5 +1,5 @@
-//! What a command gets for as long as it runs. A cache is copied in at its start and out at its end, so commands that
-//! share one do not see each other's files meanwhile.
+//! Provides secrets and caches to a running command. A cache is copied in when the command starts and copied out when
+//! it ends, so concurrent commands that share a cache do not see each other's files.
 
 use longshore_engine::{CacheMount, ContainerName, EngineError, HostCache, Provided};
 
@@ -36,7 +36,7 @@ impl EngineState {
         Ok(())
     }
 
-    /// The command has ended.
+    /// Takes back a command's secrets and caches after it has ended.
     pub(crate) fn release(&mut self, name: &ContainerName) {
         let Some(container) = self.containers.get_mut(name) else { return };
         let provided = std::mem::take(&mut container.provided);

@@ -1,8 +1,8 @@
 //! A started command: signals, output and exit. It does a supervisor's work, in memory.
 //!
-//! The command goes on when its worker dies. Its output is kept until the worker acknowledges it (P16); behind
-//! [`KEPT_BYTES_MAX`] it blocks. Without a supervisor nothing is kept: what was read is gone, and what nobody reads is
-//! lost.
+//! The command keeps running when its worker dies. Its output is kept until the worker acknowledges it (P16), and the
+//! command blocks once [`KEPT_BYTES_MAX`] is reached. Without a supervisor no output is kept: it can be read only once,
+//! and is lost if nobody is reading.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// How much is kept of one stream, as in the real supervisor. More than the longest line, because a worker acknowledges
-/// only whole lines.
+/// How many bytes of each stream are kept, as in the real supervisor. This must exceed the longest line, because a
+/// worker acknowledges only whole lines.
 const KEPT_BYTES_MAX: u64 = 1024 * 1024;
 const _: () = assert!(KEPT_BYTES_MAX > LINE_BYTES_MAX as u64 + 1);
 
-/// A command, from its start until the next one, or until the container is cleaned.
+/// The state of one command. It exists until the next command starts or the container is cleaned.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) attempt: String,
@@ -35,12 +35,12 @@ pub(crate) struct Run {
     /// Turns true when TERM was sent.
     pub(crate) term: watch::Sender<bool>,
     pub(crate) kill: CancellationToken,
-    /// P18: its lease. `None` also once TERM was sent because of it.
+    /// P18: the command's lease, if it has one. Reset to `None` once the expiring lease has caused a SIGTERM.
     lease: watch::Sender<Option<CommandLease>>,
     out_of_lease: AtomicBool,
     direct: bool,
     kept: watch::Sender<Kept>,
-    /// For standard output and error, if the command has secrets.
+    /// Mask secrets in standard output and standard error. `None` if the command has no secrets.
     maskers: Mutex<Option<[Masker; 2]>>,
 }
 
@@ -54,14 +54,15 @@ struct Kept {
     detached: bool,
     /// The number of the present connection. Earlier ones get nothing more.
     link: u64,
-    /// How the command ended: the first answer counts.
+    /// How the command ended. Only the first value that is set counts.
     ended: Option<Result<Exit, EngineError>>,
-    /// Nothing of it runs any more.
+    /// Whether all of the command's processes have ended.
     over: bool,
 }
 
 impl Kept {
-    /// The first piece that ends behind `from`, without what lies before that, and the offsets behind it.
+    /// Returns the next piece of output after the offsets `from`, trimmed to start there, and the offsets at which that
+    /// piece ends.
     fn after(&self, from: Offsets) -> Option<(Piece, Offsets)> {
         let (start, piece) = self.pieces.iter().find(|(start, piece)| {
             let end = start + piece.bytes.len() as u64;
@@ -110,20 +111,20 @@ impl Run {
         })
     }
 
-    /// Called by the command. Blocks while too much is not acknowledged.
+    /// Called by the command to write output. Blocks while too much output is unacknowledged.
     pub(crate) async fn write(&self, stream: Stream, bytes: Bytes) {
         let len = bytes.len() as u64;
         let fits = |kept: &Kept| {
             let rest = kept.written.of(stream) - kept.acknowledged.of(stream);
             kept.detached || rest == 0 || rest + len <= KEPT_BYTES_MAX
         };
-        // It cannot be closed: this holds the sender.
+        // The channel cannot be closed, because `self` holds the sender.
         let _ = self.kept.subscribe().wait_for(fits).await;
         let masked = self.mask(stream, |masker| masker.push(&bytes));
         self.keep(stream, masked.unwrap_or(bytes));
     }
 
-    /// `None` if the command has no secrets.
+    /// Calls `mask` with the stream's masker. Returns `None` if the command has no secrets.
     fn mask(&self, stream: Stream, mask: impl FnOnce(&mut Masker) -> Vec<u8>) -> Option<Bytes> {
         let mut maskers = self.maskers.lock();
         Some(mask(&mut maskers.as_mut()?[usize::from(stream == Stream::Stderr)]).into())
@@ -159,12 +160,13 @@ impl Run {
         self.kept.borrow().ended.clone()?.ok()
     }
 
-    /// The output of both streams, of a command that no worker reads.
+    /// The combined output of both streams. Only for commands whose output no worker reads.
     pub(crate) fn output(&self) -> Vec<u8> {
         self.kept.borrow().pieces.iter().flat_map(|(_, piece)| piece.bytes.to_vec()).collect()
     }
 
-    /// Of a command that no worker reads: waits for output behind so many bytes of both streams. `None` at its end.
+    /// Waits for the output that follows the first `at` bytes of both streams combined. Returns `None` at the end of
+    /// the output. Only for commands whose output no worker reads.
     pub(crate) async fn output_from(&self, at: u64) -> Option<(Stream, Bytes)> {
         let mut changes = self.kept.subscribe();
         let kept = changes.wait_for(|kept| kept.over || kept.written.stdout + kept.written.stderr > at).await.ok()?;
@@ -185,11 +187,12 @@ impl Run {
         });
     }
 
-    /// P18: ends the command before the end of its lease: TERM, grace, KILL. Never returns.
+    /// P18: ends the command before its lease expires, with SIGTERM and, after the grace period, SIGKILL. Never
+    /// returns.
     pub(crate) async fn keep_lease(&self) {
         let mut changes = self.lease.subscribe();
         let over = loop {
-            // It cannot be closed: this holds the sender.
+            // The channel cannot be closed, because `self` holds the sender.
             let lease = *changes.borrow_and_update();
             match lease {
                 Some(lease) if lease.term_at() <= BootTime::now() => break lease,
@@ -210,17 +213,17 @@ impl Run {
         std::future::pending::<()>().await;
     }
 
-    /// Whether it was ended because of its lease.
+    /// Whether the command was stopped because its lease was expiring.
     pub(crate) fn is_out_of_lease(&self) -> bool {
         self.out_of_lease.load(Ordering::Relaxed)
     }
 
-    /// How long it has run, with the time that a test has skipped.
+    /// How long the command has run, including time that a test has skipped.
     pub(crate) fn ran(&self) -> Duration {
         self.began.elapsed() + *self.skipped.borrow()
     }
 
-    /// Makes the command older by this time.
+    /// Pretends that the command has run for this much longer.
     pub(crate) fn skip(&self, time: Duration) {
         self.skipped.send_modify(|skipped| *skipped += time);
     }
@@ -229,7 +232,7 @@ impl Run {
         self.kept.borrow().over
     }
 
-    /// Waits until nothing of it runs any more.
+    /// Waits until all of the command's processes have ended.
     pub(crate) async fn over(&self) {
         let _ = self.kept.subscribe().wait_for(|kept| kept.over).await;
     }
@@ -255,7 +258,7 @@ impl Run {
             number = kept.link;
         });
         let run = Arc::clone(self);
-        // On the worker's own runtime: a connection dies with its worker.
+        // Spawn on the worker's own runtime, so that the connection dies with the worker.
         longshore_protocol::process::spawn(async move {
             let _detach = DetachOnDrop(Arc::clone(&run));
             tokio::select! {

@@ -1,6 +1,7 @@
-//! The trait [`Sandboxes`], and a supervisor that answers calls about time and processes.
+//! Implements [`Sandboxes`], with a fake supervisor that handles calls about timeouts and processes.
 //!
-//! A pause refuses calls, but stops no process. Calls about files succeed and do nothing; there are no ports or inputs.
+//! A paused sandbox refuses calls, but its processes keep running. File operations succeed and do nothing. Ports and
+//! process input are not implemented.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,14 +24,14 @@ use crate::machine::run_to_end;
 use crate::process::{KILL, Process};
 use crate::run::{EndOnDrop, Run};
 
-/// What a socket holds.
+/// The buffer size of a simulated socket.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Sandbox {
     /// The container's command.
     own: Arc<Run>,
-    /// Until when it runs, and whether it pauses then. `None` while it is paused.
+    /// When the sandbox times out, and whether it then pauses instead of ending. `None` while it is paused.
     life: watch::Sender<Option<(Instant, bool)>>,
     /// A process's id is its index.
     processes: Mutex<Vec<(Start, Arc<Run>)>>,
@@ -63,7 +64,7 @@ impl Sandboxes for FakeEngine {
 }
 
 impl FakeEngine {
-    /// Keeps a sandbox's time on the machine, whatever happens to the worker.
+    /// Runs a sandbox's timer on the Engine's runtime, so that it keeps running if the worker dies.
     pub(crate) fn run_sandbox(&self, own: &Arc<Run>) -> Arc<Sandbox> {
         let life = watch::Sender::new(Some((Instant::now() + Duration::from_millis(UNCLAIMED_MS), false)));
         let sandbox = Arc::new(Sandbox { own: Arc::clone(own), life, processes: Mutex::default() });
@@ -114,7 +115,7 @@ impl FakeEngine {
             Call::Ping | Call::File(..) => return send(&mut caller, &Reply::Done).await,
             Call::Start(start) => {
                 let started = self.start_once(name, sandbox, start);
-                // So that a fault can strike between a start and its answer.
+                // This call lets a test inject a fault after the process has started but before the response is sent.
                 drop(self.enter("started").await);
                 started.map(|process| (process, 0))
             }

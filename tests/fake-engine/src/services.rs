@@ -1,4 +1,5 @@
-//! The trait [`Services`]. A service is a command with files of its own; without one it runs for ever.
+//! Implements [`Services`]. A fake service is a command with its own files. A service that has no command runs for
+//! ever.
 //!
 //! There is no network. A service that runs answers at every port but [`CLOSED_PORT`].
 
@@ -37,7 +38,7 @@ impl Drop for Beside {
 }
 
 impl Beside {
-    /// Waits for its end. Returns its exit code, and its output.
+    /// Waits for the process to end. Returns its exit code, and its output.
     pub(crate) async fn finish(self) -> (u8, String) {
         self.0.over().await;
         (self.exit().map_or(u8::MAX, |exit| exit.code), String::from_utf8_lossy(&self.0.output()).into_owned())
@@ -102,7 +103,7 @@ impl Services for FakeEngine {
     }
 
     async fn probe_service(&self, step: &ContainerName, service: &str, probe: &Probe) -> Result<Probed, EngineError> {
-        // A service that ends at once has ended by then.
+        // Yield, so that a service that exits immediately has ended before this function continues.
         tokio::task::yield_now().await;
         let started = {
             let state = self.enter("probe_service").await?;

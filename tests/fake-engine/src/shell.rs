@@ -19,7 +19,7 @@
 //! | `oom` | the kernel's OOM killer ends it |
 //! | `await F` | until a test has raised the flag `F` |
 //!
-//! Anything else: `not found`, 127, as a shell says.
+//! Any other command prints `not found` and exits with 127, as in a real shell.
 
 use std::sync::atomic::Ordering;
 
@@ -76,7 +76,7 @@ impl Process {
         if *self.term.borrow_and_update()
             && let Some(trap) = self.trap.take()
         {
-            // The trap was taken, so this does not recurse again.
+            // The trap has been removed before it runs, so the recursion is only one level deep.
             Box::pin(self.run_script(&trap, false)).await?;
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! The trait [`Shells`]. Commands have no input here, so there is no shell: `tests/web/test_debug.py` uses Docker.
+//! Implements [`Shells`] as a stub. Fake commands cannot read input, so there is no interactive shell, and
+//! `tests/web/test_debug.py` uses real Docker.
 
 use longshore_engine::{CommandSpec, ContainerName, EngineError, Shell, Shells};
 use longshore_protocol::debug::{Terminal, TerminalSize};

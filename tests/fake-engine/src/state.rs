@@ -19,7 +19,7 @@ use crate::image::Image;
 #[derive(Debug, Default)]
 pub(crate) struct EngineState {
     pub(crate) id: String,
-    /// A counter of everything that is made: ids, and the order of snapshots.
+    /// Counts all created objects. It provides their ids, and the order of snapshots.
     pub(crate) made: u64,
     pub(crate) pulls: u64,
     pub(crate) images: BTreeMap<String, Image>,
@@ -28,7 +28,7 @@ pub(crate) struct EngineState {
     pub(crate) containers: BTreeMap<ContainerName, Container>,
     /// The files of each cache, as the last command has left them.
     pub(crate) caches: BTreeMap<HostCache, Vec<(String, Node)>>,
-    /// The workers that have left a mark.
+    /// The workers that have recorded on this Engine that they use it.
     pub(crate) marks: BTreeSet<WorkerId>,
     /// The last call of [`Host::begin`](longshore_engine::Host::begin) of each worker.
     pub(crate) duties: BTreeMap<WorkerId, OnDuty>,
@@ -38,16 +38,16 @@ pub(crate) struct EngineState {
     /// The flags that a test has raised.
     pub(crate) flags: watch::Sender<BTreeSet<String>>,
     pub(crate) faults: Faults,
-    /// Those who follow the snapshots.
+    /// The subscribers to snapshot changes.
     pub(crate) watches: Vec<mpsc::Sender<SnapshotChange>>,
     /// When each snapshot was last used: the number from `made`, and the time of day.
     pub(crate) used: BTreeMap<String, (u64, u64)>,
     pub(crate) disk: Disk,
-    /// For every registry.
+    /// The login, which applies to every registry.
     pub(crate) login: Option<Login>,
 }
 
-/// In bytes.
+/// The simulated disk. All sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Disk {
     pub(crate) total: u64,
@@ -148,7 +148,7 @@ impl EngineState {
         tagged.map(|(id, _)| id).or_else(|| self.images.get_key_value(reference).map(|(id, _)| id))
     }
 
-    /// Newest first.
+    /// All snapshots, newest first.
     pub(crate) fn snapshots(&self) -> Vec<SnapshotId> {
         let snapshots = self.tags.iter().filter(|(tag, _)| is_snapshot(tag));
         let mut snapshots: Vec<_> = snapshots.map(|(tag, (_, made))| (*made, SnapshotId(tag.clone()))).collect();
@@ -162,7 +162,7 @@ impl EngineState {
         SnapshotWatch { here: self.snapshots(), changes: receiver }
     }
 
-    /// Whoever falls behind must begin a new watch.
+    /// Sends a change to all subscribers. A subscriber that falls behind is dropped, and must start a new watch.
     pub(crate) fn notify(&mut self, change: &SnapshotChange) {
         if let SnapshotChange::Removed(snapshot) = change {
             self.used.remove(snapshot.as_str());

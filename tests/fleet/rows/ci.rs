@@ -43,15 +43,15 @@ pub(super) async fn on_a_fleet() -> String {
     scenario.finish(evidence).await
 }
 
-/// What the pipeline needs around it.
+/// The services that the example pipeline needs.
 struct Ci<'a> {
-    /// `None`: `longshore run`.
+    /// The fleet to submit to. If `None`, the pipeline runs locally with `longshore run`.
     fleet: Option<&'a Fleet>,
     engine: String,
     index: Index,
-    /// The registry as steps see it: it wants a login.
+    /// The proxy through which steps reach the registry. It requires a login.
     registry: Proxy,
-    /// The part of the registry that this row has to itself.
+    /// The path in the registry that only this test uses.
     folder: String,
     dir: TempDir,
 }
@@ -64,7 +64,7 @@ impl<'a> Ci<'a> {
         }
         let engine = engines[0].clone();
         let folder = Uuid::new_v4().simple().to_string();
-        // As after a pull, all hosts have the same images.
+        // Give all hosts the same images, as if they had pulled them.
         let dir = tempfile::tempdir().expect("a directory");
         let archive = dir.path().join("images.tar").display().to_string();
         for other in &engines[1..hosts] {

@@ -10,24 +10,25 @@ use crate::engines::{self, SMALL_DISK, SmallEngine, has_image};
 use crate::files;
 use crate::scenario::{MOVE, NOTHING_PARKED, Scenario, hosts, hosts_beside, proxy_for, until};
 
-/// The marks for eviction, in percent. Two of the snapshots must go to get from above one to below the other.
+/// The disk usage thresholds for eviction, in percent. Two snapshots must be evicted to get from above the high
+/// threshold to below the low one.
 const HIGH: u64 = 50;
 const LOW: u64 = 45;
 
-/// 4% of a small disk.
+/// A snapshot that takes 4% of a small disk.
 const LARGE: FanOut = FanOut { bytes: 21_000_000, ..FanOut::of(1, 0) };
 
 pub(super) async fn sender() -> String {
     children_of_a_full_host(&[], &["pushed"]).await
 }
 
-/// Only a registry needs a temporary file.
+/// The sending host needs a temporary file only when it pushes to a registry.
 pub(super) async fn sender_to_registry() -> String {
     let registry = format!("{}/fleet/full", services::env("LONGSHORE_TEST_REGISTRY"));
     children_of_a_full_host(&["--registry", &registry], &["could not push", "space"]).await
 }
 
-/// `why` must have these words.
+/// Runs the children of a step whose host has a full disk. The output of `longshore why` must contain `words`.
 async fn children_of_a_full_host(args: &[&str], words: &[&str]) -> String {
     let small = SmallEngine::start();
     let [_, two, three] = engines::shared();

@@ -8,7 +8,7 @@ use longshore_tests::private_services::{PrivateServices, import_base_images};
 use crate::scenario::{HOSTS, Scenario, hosts_beside};
 
 pub(super) async fn in_a_step() -> String {
-    // Older Engines start no privileged container on a machine that itself lacks a capability.
+    // Older Docker Engines cannot start a privileged container if the machine itself lacks any capability.
     let services = PrivateServices::new("fleet-docker");
     services.start_with_newer_engines("docker-1,docker-2");
     let engines = &[1, 2].map(|number| services.env(&format!("LONGSHORE_TEST_DOCKER_{number}")));

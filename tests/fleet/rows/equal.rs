@@ -1,4 +1,4 @@
-//! Equal steps run once: at the same time, or one after the other.
+//! Identical steps run only once, whether they are submitted at the same time or one after the other.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use longshore_tests::process::Process;
 use crate::engines;
 use crate::scenario::{MOVE, Scenario, hosts};
 
-/// Ten times what a user would call at once.
+/// Ten times the delay that a user would still consider immediate.
 const AT_ONCE: Duration = Duration::from_secs(10);
 
 /// A run and its `submit --watch`.
@@ -75,7 +75,8 @@ pub(super) async fn cache_elsewhere() -> String {
     scenario.finish(format!("the hit has the first run's log and files, --no-cache new ones; {why}")).await
 }
 
-/// Two equal runs. The second comes when the first has printed half of its log and waits at its gate.
+/// Submits two identical runs. The second is submitted once the first has printed half of its log and is waiting for
+/// the test to let it continue.
 async fn leader_and_follower() -> (Scenario, Watched, Watched) {
     let scenario = Scenario::with_pools(&["default"; 3], &[]).await;
     let pipeline = format!(
@@ -108,7 +109,7 @@ steps:
     (scenario, leader, follower)
 }
 
-/// The run from which `prepare` gets its result, if that is another one.
+/// The run whose result the step `prepare` reuses, if that is a different run.
 async fn origin(scenario: &Scenario, run: RunId) -> Option<RunId> {
     Some(scenario.fleet.run(run).step("prepare").await.attempts.pop()?.origin?.run)
 }
@@ -124,7 +125,7 @@ async fn passes_with_the_log_of(scenario: &Scenario, (run, watch): Watched, exec
     assert!(code == 0 && output.iter().any(|line| line.ends_with(" 2000")), "watch: {code}, {output:?}");
 }
 
-/// The run must settle, and its `watch` end, while the command still waits at its gate.
+/// Cancels a run. The run must settle and its `watch` must exit while the step's command is still blocked.
 async fn cancel(scenario: &Scenario, (run, watch): Watched) -> String {
     let run = scenario.fleet.run(run);
     let asked = Instant::now();

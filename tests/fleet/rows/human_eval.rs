@@ -19,8 +19,8 @@ const TASKS: u64 = 164;
 /// Three samples of each task take some minutes on two processors.
 const PATIENCE: Duration = Duration::from_mins(15);
 
-/// Prints pass@1 and pass@3 as the package computes them, after it has checked that pandas reads the same from both
-/// files.
+/// A script that checks that pandas reads the same data from both result files, and then prints pass@1 and pass@3 as
+/// the `human-eval` package computes them.
 const ESTIMATE: &str = r#"
 import json, sys
 import pandas
@@ -56,7 +56,7 @@ pub(super) async fn scores() -> String {
 }
 
 pub(super) async fn kills() -> String {
-    // The other rows share their broker and Engines.
+    // This test starts its own services, because the other tests share their broker and Docker Engines.
     let own = PrivateServices::new("human-eval");
     own.start("rabbitmq,docker-1");
     let engines = [own.env("LONGSHORE_TEST_DOCKER_1"), engines::shared()[1].clone()];
@@ -130,7 +130,8 @@ impl Eval {
         records
     }
 
-    /// Waits until `test` has so many results, and returns them. Others must still be missing.
+    /// Waits until the step `test` has `count` results, and returns them. The step must not have all of its results
+    /// yet.
     async fn until_results(&self, run: RunId, count: u64) -> Vec<Value> {
         let has = |view: &RunView| view.steps[2].rows.as_ref().is_some_and(|rows| rows.counts.results() >= count);
         let run = self.scenario.fleet.run(run);

@@ -1,4 +1,4 @@
-//! The scenarios, one row each.
+//! The fleet tests. Each is one row of the table below.
 
 mod ci;
 mod disks;
@@ -18,15 +18,15 @@ use futures_util::future::BoxFuture;
 pub(crate) struct Row {
     pub(crate) name: &'static str,
     pub(crate) what: &'static str,
-    /// Whether it is part of the short form, which CI runs.
+    /// Whether the test is part of the `short` selection, which CI runs.
     pub(crate) short: bool,
-    /// Returns the evidence.
+    /// Runs the test, and returns one line that describes what it observed.
     pub(crate) run: fn() -> BoxFuture<'static, String>,
 }
 
-/// All rows, in the order in which they run.
+/// All tests, in the order in which they run.
 pub(crate) const ROWS: &[Row] = &[
-    // First: it reads all files of the broker, which grow with each row.
+    // This test runs first, because it reads all of the broker's files, and they grow with each test.
     row("secret", "a secret is in nothing that is stored", || Box::pin(secret::nowhere())).short(),
     row("ci-local", "examples/ci.yaml under `longshore run`", || Box::pin(ci::locally())),
     row("ci", "examples/ci.yaml on two hosts", || Box::pin(ci::on_a_fleet())),

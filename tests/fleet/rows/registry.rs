@@ -72,7 +72,7 @@ pub(super) async fn cut() -> String {
     scenario.finish(why).await
 }
 
-/// The fault hits a push and a fetch. `why` must have this word for both.
+/// Injects the fault into both a push and a fetch. For each, `longshore why` must mention `word`.
 async fn moves_despite(fault: Fault, word: &str) -> (Scenario, Proxy, String) {
     let (scenario, proxy) = start(&["default", "other"]).await;
     proxy.plan(Direction::Upload, fault);

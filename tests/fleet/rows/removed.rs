@@ -87,7 +87,7 @@ steps:
     run.until_running("long").await;
     run.until_running("gate").await;
     remove_top_layer(scenario.fleet.engine_of("two"), &snapshot);
-    // The gate of `long` stays shut: only its worker can end the first attempt.
+    // The test does not unblock the step `long`, so only its worker can end the first attempt.
     run.open_gate("gate").await;
     run.settles(RunOutcome::Passed).await;
     assert_eq!([run.log("long").await, run.log("later").await], ["one\n"; 2]);
@@ -98,7 +98,7 @@ steps:
 
 pub(super) async fn base_layer() -> String {
     let scenario = Scenario::with_pools(&["default"; 2], &[]).await;
-    // The first worker by id is asked first what the image's name stands for.
+    // The worker with the lowest id is the first to be asked to resolve the image name.
     let (host, _) = scenario.ids.iter().min_by_key(|(_, id)| *id).expect("two hosts");
     let engine = scenario.fleet.engine_of(host).to_owned();
     std::fs::remove_dir_all(top_layer(&engine, BUSYBOX).join("diff")).expect("the Engine named it");
@@ -110,7 +110,7 @@ pub(super) async fn base_layer() -> String {
     let retried = view.steps.iter().find(|step| step.attempts.len() > 1).expect("a step met the damaged image");
     let why = scenario.why_says(run.id, retried.step.as_str(), &["a layer is missing"]).await;
     let evidence = scenario.finish(format!("the other host ran every step; {why}")).await;
-    // All base images have this layer. The next row imports them again.
+    // All base images have this layer. The next test imports them again.
     for image in images(&engine, "longshore-test/*") {
         remove_image(&engine, &image);
     }
@@ -152,7 +152,7 @@ pub(super) async fn source() -> String {
     source_is_restored(scenario, run).await
 }
 
-/// A run whose step with a source waits behind a gate.
+/// Submits a run in which a step with a source directory cannot start until the test allows it.
 pub(super) async fn submit_with_source(scenario: &Scenario) -> RunId {
     files::write_source(&scenario.fleet, "source", "only the client had this\n");
     let pipeline = format!(
@@ -190,7 +190,7 @@ fn remove_image(engine: &str, image: &str) {
     docker(engine, &["image", "rm", "--force", image]);
 }
 
-/// Behind the Engine's back: it still lists the image.
+/// Deletes an image's top layer directly from disk, so that the Docker Engine still lists the image.
 fn remove_top_layer(engine: &str, image: &str) {
     std::fs::remove_dir_all(top_layer(engine, image)).expect("the Engine named it");
 }

@@ -1,4 +1,4 @@
-//! A fleet with `--keep-bytes` does not grow.
+//! The disk usage of a fleet with `--keep-bytes` does not grow.
 //!
 //! Every run leaves something of each kind: a source, a cache record, a snapshot on two hosts, its blobs, and logs.
 //! Files count in whole blocks. Directories do not count, because ext4 never shrinks one. Only the database and the
@@ -19,24 +19,28 @@ use crate::{engines, files};
 
 const HOSTS: [&str; 2] = ["one", "two"];
 
-/// Runs at the same time. All of them fit, so none is deleted before it was checked.
+/// How many runs are submitted at once. They all fit within `--keep-bytes`, so none is deleted before the test has
+/// checked it.
 const BATCH: usize = 4;
 
-/// With its source and journal a run has about 115 KiB. So four fit, however many digits their times have.
+/// A run takes about 115 KiB with its source and journal. Four runs therefore fit, even though the length of their
+/// timestamps varies.
 const KEEP_BYTES: &str = "512KiB";
 const RUN: FanOut =
     FanOut { bytes: 100_000, children: 1, keys: &["cache: true", "sources: [{path: source, target: /src}]"], ..MOVE };
 
-/// Longer than from an upload to its use.
+/// Longer than the time between uploading a blob and using it.
 const KEEP_UPLOADS: Duration = Duration::from_secs(5);
 
-/// SQLite reuses its write-ahead log from 4,096 pages on, 16.1 MiB. The rest is for its index and the last transactions.
+/// SQLite starts to reuse its write-ahead log at 4,096 pages, or 16.1 MiB. The margin allows for the log's index and
+/// the last transactions.
 const WAL_KIB_MAX: u64 = 18 * 1024;
 
-/// The same rows may need more pages, because random keys split B-trees differently. A leak of 730 bytes a run is more.
+/// The same rows may need more pages, because random keys split B-trees differently. A leak of 730 bytes per run would
+/// exceed this allowance.
 const PAGES_KIB_SLACK: u64 = 128;
 
-/// A worker appends to `records.log`, and rewrites it at 1 MiB. The rest is for the last append.
+/// A worker appends to `records.log`, and rewrites it at 1 MiB. The margin allows for the last append.
 const RECORDS_KIB_MAX: u64 = 1024 + 16;
 
 pub(super) async fn disk_use() -> String {
@@ -81,7 +85,7 @@ async fn usage_after(scenario: &Scenario, runs: usize) -> Usage {
         }
         fleet.cli(&["gc"]).await;
     }
-    // Garbage in the first figures would hide a leak.
+    // If the first measurement included garbage that is deleted later, it would hide a leak.
     let is_old =
         |blob: &std::fs::Metadata| blob.modified().is_ok_and(|at| at.elapsed().is_ok_and(|age| age > KEEP_UPLOADS));
     until("no upload is recent", || async { files::blobs(fleet).iter().all(|(_, blob)| is_old(blob)) }).await;
@@ -96,9 +100,9 @@ async fn usage_after(scenario: &Scenario, runs: usize) -> Usage {
 }
 
 struct Usage {
-    /// KiB of each file, by whose it is.
+    /// The size of each file in KiB, grouped by the component that owns it.
     files: [(&'static str, BTreeMap<PathBuf, u64>); 3],
-    /// By table.
+    /// The number of rows in each database table.
     rows: BTreeMap<String, u64>,
     /// The size of the database once its write-ahead log is applied, free pages included.
     pages_kib: u64,

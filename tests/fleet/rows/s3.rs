@@ -15,10 +15,10 @@ use super::travel::thirty_on_three_hosts;
 use crate::files;
 use crate::scenario::{HOSTS, Scenario, hosts, until};
 
-/// 5 MiB with 100 digits each: several sealed chunks.
+/// With 100 digits per line, this makes 5 MiB, so the log is stored as several chunks.
 const LINES: usize = 52_000;
 
-/// `--keep-uploads 1s`, and one more: S3 dates its objects in whole seconds.
+/// One second for `--keep-uploads 1s`, plus one because S3 timestamps have whole seconds.
 const UPLOADS_EXPIRED: Duration = Duration::from_secs(2);
 
 const BLOBS: &str = "s3://longshore/fleet";
@@ -37,7 +37,7 @@ pub(super) async fn fan_out() -> String {
     let restored = Instant::now();
     scenario.fleet.add_coordinator_args(&["--keep", "1s", "--keep-uploads", "1s"]);
     scenario.fleet.start_coordinator().await;
-    // The restore has just written them, and gc spares a blob for `--keep-uploads`.
+    // The restore has just written the blobs, and gc does not delete a blob that is younger than `--keep-uploads`.
     until("the restored blobs are old enough", || async { restored.elapsed() > UPLOADS_EXPIRED }).await;
     scenario.fleet.cli(&["gc"]).await;
     let log = scenario.fleet.run(long).log("print").await;
@@ -67,7 +67,7 @@ pub(super) async fn removed_source() -> String {
 /// Starts these hosts, and a coordinator with an empty bucket.
 async fn start(names: &[&'static str]) -> Scenario {
     bucket(Method::PUT, "").await;
-    // An earlier row's database owns the bucket.
+    // Empty the bucket, because it is still marked as owned by an earlier test's database.
     for name in objects().await.into_iter().chain(["fleet/owner".to_owned()]) {
         bucket(Method::DELETE, &format!("/{name}")).await;
     }
@@ -86,7 +86,7 @@ fn variables() -> [(&'static str, String); 4] {
     ]
 }
 
-/// Empties the bucket of a coordinator that was killed, between a backup and its restore.
+/// With the coordinator killed, takes a backup, empties the bucket, and restores the backup.
 async fn through_a_backup(scenario: &Scenario) {
     let run = |args: &[&str]| {
         let mut command = std::process::Command::new(longshore());
@@ -121,7 +121,8 @@ async fn objects() -> Vec<String> {
 async fn bucket(method: Method, query: &str) -> String {
     let client = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
     let request = client.request(method, format!("{}/longshore{query}", services::env("LONGSHORE_TEST_S3")));
-    // Objects are private. moto wants the key's name, and checks no signature.
+    // Objects are private, so the request needs this header. moto requires the access key's name, but does not check
+    // the signature.
     let key = "AWS4-HMAC-SHA256 Credential=tester/19700101/us-east-1/s3/aws4_request, SignedHeaders=host, Signature=0";
     body_of(request.header("authorization", key)).await
 }

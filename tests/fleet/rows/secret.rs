@@ -1,7 +1,7 @@
-//! Promise 8: steps use and print a secret, and nothing that is stored anywhere has it.
+//! Promise 8: although steps use and print a secret, it does not appear in any stored data.
 //!
-//! The steps also leave ordinary words along the same ways. Each place names those that the search must find there, so
-//! that a search which cannot read the place fails.
+//! As a control, the steps also emit ordinary words by the same routes as the secret. For each storage location, the
+//! test lists the control words that it must find there. So the test fails if it cannot actually read a location.
 
 use std::path::{Path, PathBuf};
 
@@ -18,8 +18,9 @@ use crate::engines;
 use crate::scenario::{HOSTS, Scenario, hosts};
 use crate::search::Search;
 
-/// `first` is committed, and its layer travels to the other host. The shell puts the words together, so that only
-/// `WORD-in-job` and `WORD-in-service` are in the pipeline itself. `seq` makes them compress.
+/// `first` is committed, and its layer is transferred to the other host. The shell assembles the control words at run
+/// time, so that only `WORD-in-job` and `WORD-in-service` appear in the pipeline itself. The output of `seq` ensures
+/// that they get compressed.
 const PIPELINE: &str = r#"
 name: secret
 env: {W: WORD, CONTROL: WORD-in-job}
@@ -80,7 +81,7 @@ pub(super) async fn nowhere() -> String {
 
 struct Hunt {
     secrets: [String; 2],
-    /// Stands for `WORD` in control words.
+    /// The text that replaces `WORD` in the pipeline's control words.
     word: String,
     run: RunId,
     places: usize,
@@ -110,7 +111,7 @@ impl Hunt {
 
     async fn everywhere(&mut self, fleet: &mut Fleet) {
         let sent = ["WORD-in-job", "WORD-in-log", "WORD-in-base64", "WORD-in-value"];
-        // The message that brings a worker its secrets.
+        // The search must also find the encrypted message that delivers secrets to a worker.
         self.files("the broker", &[&sent[..], &["{\"sealed\":"]].concat(), &[data("rabbitmq")]);
         let stored = [&sent[..], &["WORD-in-layer", "WORD-in-output"]].concat();
         self.files("journal, logs and blobs", &stored, &[fleet.coordinator_state()]);

@@ -1,4 +1,4 @@
-//! Snapshots and images travel, so every host works.
+//! Snapshots and images are transferred between hosts, so that every host gets work.
 
 use longshore_core::view::{RunOutcome, RunView};
 use longshore_protocol::RunId;
@@ -8,7 +8,7 @@ use longshore_tests::proxy::{Direction, Fault};
 use crate::scenario::{MOVE, Scenario, hosts, proxy_for, until};
 use crate::{engines, files};
 
-/// The promised share of the less busy one of two hosts.
+/// With two hosts, the less busy one is promised at least this share of the work.
 const PERCENT_MIN: usize = 40;
 
 /// Ten times the promised second: this is a debug build, and the machine may do something else meanwhile.
@@ -42,7 +42,8 @@ pub(super) async fn fan_out() -> String {
     scenario.finish(format!("{evidence}; {stored} bytes of blobs; no copy left")).await
 }
 
-/// Every host must run children, after one transfer each. `keys` are those of their parent.
+/// Checks that every host runs child steps, after one transfer each. `keys` are extra pipeline keys for the parent
+/// step.
 pub(super) async fn thirty_on_three_hosts(scenario: &Scenario, keys: &[&str]) -> (RunId, String) {
     let run = scenario.submit(FanOut { keys, ..THIRTY }).await;
     let view = scenario.passes(run).await;
@@ -78,7 +79,7 @@ pub(super) async fn base_of_roots() -> String {
     scenario.finish(format!("steps by host {:?}; {why}", shares(&view, 3))).await
 }
 
-/// How many children each host ran, the least first. So many hosts must have worked.
+/// Returns how many child steps each host ran, in ascending order. Checks that `hosts` hosts took part.
 fn shares(view: &RunView, hosts: usize) -> Vec<usize> {
     let mut shares: Vec<usize> = starts_by_worker(view).values().map(Vec::len).collect();
     shares.sort_unstable();

@@ -13,10 +13,10 @@ use longshore_supervisor::injection::each_entry;
 
 const NAMES: [&str; 5] = ["rows.csv", "rows.tsv", "rows.jsonl", "rows.json", "rows"];
 
-/// Unpacking more would only be slow.
+/// The size limit for archives. A higher limit would only slow fuzzing down.
 const ARCHIVE_BYTES_MAX: u64 = 1 << 20;
 
-/// One for each name, without and with a key.
+/// Two pipelines for each data file name: one without a `key`, and one with.
 static PIPELINES: LazyLock<Vec<(&str, Pipeline)>> = LazyLock::new(|| {
     let of = |name, key| {
         let text = format!("{{name: p, steps: [{{name: a, image: i, run: x, for_each: {{file: {name}{key}}}}}]}}");
@@ -25,7 +25,8 @@ static PIPELINES: LazyLock<Vec<(&str, Pipeline)>> = LazyLock::new(|| {
     NAMES.into_iter().flat_map(|name| [of(name, ""), of(name, ", key: id")]).collect()
 });
 
-/// The first byte chooses the file's name. It is refused, or gives as many rows as it says, each of them JSON.
+/// Fuzzes data files. The first byte selects the file name. The file must either be rejected, or yield as many rows as
+/// were reported, each of them valid JSON.
 pub(crate) fn rows(bytes: &[u8]) {
     let Some((choice, file)) = bytes.split_first() else { return };
     let (name, mut pipeline) = PIPELINES[usize::from(*choice) % PIPELINES.len()].clone();
@@ -41,7 +42,7 @@ pub(crate) fn rows(bytes: &[u8]) {
     }
 }
 
-/// A JUnit report is left out, or gives a line of JSON for each test that it counts.
+/// A JUnit report must either be skipped, or yield one line of JSON for each test that was counted.
 pub(crate) fn report(bytes: &[u8]) {
     let mut tar = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
@@ -54,7 +55,8 @@ pub(crate) fn report(bytes: &[u8]) {
     assert_eq!(cases.count() as u64, counts.failed + counts.flaky + counts.passed + counts.skipped);
 }
 
-/// A tar as the coordinator unpacks it, as a supervisor reads it, and as the context of a build.
+/// Reads the input as a tar in three ways: as the coordinator unpacks it, as a supervisor reads it, and as a build
+/// context.
 pub(crate) fn archive(bytes: &[u8]) {
     let bytes = &with_checksums(bytes.to_vec())[..];
     let scratch = tempfile::tempdir().unwrap();
@@ -71,7 +73,7 @@ pub(crate) fn archive(bytes: &[u8]) {
     }
 }
 
-/// Mends the checksum of each header, or no changed one would be read.
+/// Recomputes each tar header's checksum. Otherwise every header that the fuzzer has changed would be rejected.
 fn with_checksums(mut tar: Vec<u8>) -> Vec<u8> {
     for header in tar.chunks_exact_mut(512).filter(|block| &block[257..262] == b"ustar") {
         header[148..156].fill(b' ');

@@ -6,7 +6,8 @@ use longshore_pipeline::{
 use longshore_protocol::policy::{Policy, PoolRules};
 use serde_json::json;
 
-/// A file is refused with errors that can be shown, or gives a pipeline that a coordinator takes as it is.
+/// A pipeline file must either be rejected with errors that can be displayed, or yield a pipeline that a coordinator
+/// accepts unchanged.
 pub(crate) fn pipeline(bytes: &[u8]) {
     let Ok(text) = longshore_protocol::encoding::decode(bytes.to_vec()) else { return };
     drop(parse_policy("policy.yaml", &text).map_err(|errors| format!("{errors:#}")));

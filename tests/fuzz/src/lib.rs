@@ -1,6 +1,7 @@
-//! Feeds any bytes to what Longshore parses. A target panics if the code does, or breaks a promise.
+//! Feeds arbitrary bytes to Longshore's parsers. A fuzz target panics if the code under test panics or violates an
+//! invariant.
 //!
-//! `inputs/TARGET/` has the inputs that fuzzing starts from, and every one that it has found a bug with. `make test` runs
+//! `inputs/TARGET/` has the inputs that fuzzing starts from, and every input that has revealed a bug. `make test` runs
 //! them all.
 
 #![allow(clippy::unwrap_used, reason = "a panic is a finding")]
@@ -9,10 +10,10 @@ mod files;
 mod language;
 mod streams;
 
-/// Takes one input.
+/// A fuzz target, which processes one input.
 pub type Target = fn(&[u8]);
 
-/// By name.
+/// All fuzz targets, with their names.
 pub const TARGETS: [(&str, Target); 8] = [
     ("pipeline", language::pipeline),
     ("expression", language::expression),

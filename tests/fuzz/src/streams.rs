@@ -1,4 +1,5 @@
-//! What arrives in pieces: the supervisor's frames, output with secrets, and a step's requests to its proxy.
+//! Fuzz targets for data that arrives in pieces: the supervisor's frames, output with secrets, and a step's requests to
+//! its proxy.
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
@@ -10,7 +11,8 @@ use longshore_supervisor::wire::{Decoder, FromSupervisor, Message, ToSupervisor,
 use longshore_worker::egress::requests::{NoConnection, Target, Upstream, Via, serve};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
-/// The first byte is the size of the pieces. The messages do not depend on it, and each survives being sent again.
+/// The first byte sets the size of the pieces in which the input arrives. The decoded messages must not depend on that
+/// size, and each must survive encoding and decoding again.
 pub(crate) fn frames(bytes: &[u8]) {
     let Some((size, bytes)) = bytes.split_first() else { return };
     check_frames::<ToSupervisor>(bytes, usize::from(*size) + 1);
@@ -20,7 +22,7 @@ pub(crate) fn frames(bytes: &[u8]) {
 fn check_frames<M: Message + Debug + PartialEq>(bytes: &[u8], size: usize) {
     let decode = |bytes: &[u8], size| {
         let mut decoder = Decoder::<M>::new();
-        // An error is repeated for ever.
+        // Stop at the first error, because the decoder would repeat it for ever.
         let of_piece = |piece| decoder.push(piece).map_while(Result::ok).collect::<Vec<_>>();
         bytes.chunks(size).flat_map(of_piece).collect::<Vec<_>>()
     };
@@ -32,7 +34,8 @@ fn check_frames<M: Message + Debug + PartialEq>(bytes: &[u8], size: usize) {
     }
 }
 
-/// The size of the pieces, a secret up to a zero byte, and output, in which a byte 1 stands for the secret.
+/// The input has three parts: the size of the pieces, a secret that ends at a zero byte, and the output to mask. In the
+/// output, each byte with value 1 is replaced by the secret.
 pub(crate) fn mask(bytes: &[u8]) {
     let Some((size, bytes)) = bytes.split_first() else { return };
     let (secret, rest) = bytes.split_at(bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len()));
@@ -47,12 +50,12 @@ pub(crate) fn mask(bytes: &[u8]) {
     };
     let whole = masked(usize::MAX);
     assert_eq!(masked(usize::from(*size) + 1), whole);
-    // The mask itself may spell a secret with a star.
+    // Skip secrets that contain `*`, because the mask's own asterisks could form such a secret.
     assert!(secret.contains('*') || !whole.windows(secret.len()).any(|part| part == secret.as_bytes()));
 }
 
-/// The first byte says whether the operator has a proxy. Only `a.test` is allowed, and every request that arrives there, or
-/// at that proxy, names it.
+/// The first byte selects whether there is an upstream proxy. Only the host `a.test` is allowed, so every request that
+/// is forwarded, to the host or to the upstream proxy, must name `a.test`.
 pub(crate) fn proxy(bytes: &[u8]) {
     let Some((choice, request)) = bytes.split_first() else { return };
     let has_proxy = choice % 2 == 1;

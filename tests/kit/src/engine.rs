@@ -1,4 +1,5 @@
-//! An Engine's API, independent of Longshore. Starting Docker's client costs far more than the answer.
+//! Calls a Docker Engine's API without using Longshore's code. Starting the `docker` program would take far longer than
+//! the request itself.
 
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;
@@ -7,7 +8,7 @@ use std::os::unix::net::UnixStream;
 pub fn ask(engine: &str, path: &str) -> String {
     let ask = || {
         let mut connection = UnixStream::connect(engine.trim_start_matches("unix://"))?;
-        // The answer to HTTP/1.0 is not chunked, and ends with the connection.
+        // The response to HTTP/1.0 is not chunked, and ends with the connection.
         connection.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
         std::io::read_to_string(connection)
     };

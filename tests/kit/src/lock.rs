@@ -1,4 +1,4 @@
-//! Locks between tests. nextest runs each test in a process of its own, so a `Mutex` keeps none out.
+//! Locks between tests. nextest runs each test in a process of its own, so a `Mutex` would not exclude other tests.
 
 use std::fs::File;
 
@@ -16,7 +16,7 @@ pub fn lock(name: &str) -> Lock {
     let locked = || {
         std::fs::create_dir_all(&dir)?;
         let path = dir.join(name);
-        // Reading suffices, also for a file that a suite has left as root.
+        // Read access is enough for locking, and works even if a test suite has created the file as root.
         let file = File::open(&path).or_else(|_| File::create(&path))?;
         file.lock().map(|()| file)
     };

@@ -1,5 +1,6 @@
-//! RabbitMQ, Postgres, two Docker Engines and a registry for tests: those that `LONGSHORE_TEST_*` name, else new ones,
-//! which end with the last test process. A test without its service fails; none is skipped.
+//! Provides RabbitMQ, Postgres, two Docker Engines and a registry for tests. If the `LONGSHORE_TEST_*` variables name
+//! no running services, new ones are started, and they stop when the last test process ends. A test whose service is
+//! missing fails instead of being skipped.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,10 +26,10 @@ pub fn script(args: &[&str]) {
     script_with_path(args, &std::env::var("PATH").unwrap_or_default());
 }
 
-/// The same with the programs of this `PATH`.
+/// Like `script`, but with the given `PATH`.
 pub fn script_with_path(args: &[&str], path: &str) {
     let script = root().join("scripts/services.sh");
-    // With these variables set, it would use the services that run instead of starting some.
+    // Remove these variables. Otherwise the script would use the running services instead of starting new ones.
     let services = std::env::vars().filter(|(name, _)| name.starts_with("LONGSHORE_TEST_")).map(|(name, _)| name);
     let mut command = Command::new(&script);
     services.for_each(|name| {
@@ -60,7 +61,8 @@ fn own_services() -> &'static BTreeMap<String, String> {
     STARTED.get_or_init(|| {
         let dir = target_dir().join("test-services");
         let pid = std::process::id().to_string();
-        // All test processes of this checkout share them. They are stopped when the last such process has ended.
+        // All test processes of this checkout share the services. They are stopped when the last such process has
+        // ended.
         script(&["up", &dir.display().to_string(), "--while", &pid]);
         read_env(&dir)
     })

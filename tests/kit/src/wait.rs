@@ -10,8 +10,8 @@ pub async fn within_patience<T>(future: impl Future<Output = T>) -> Option<T> {
     tokio::time::timeout(PATIENCE, future).await.ok()
 }
 
-/// Checks a condition with this pause between until it holds. For what no event announces. `false` if it does not hold within
-/// [`PATIENCE`].
+/// Polls a condition until it holds, pausing for `every` between checks. Use it when there is no event to wait for.
+/// Returns `false` if the condition does not hold within [`PATIENCE`].
 pub async fn poll<F: Future<Output = bool>>(every: Duration, mut holds: impl FnMut() -> F) -> bool {
     let polling = async {
         loop {
@@ -19,7 +19,8 @@ pub async fn poll<F: Future<Output = bool>>(every: Duration, mut holds: impl FnM
             if holds().await {
                 return;
             }
-            // A check that takes longer than the interval would keep a processor from the other tests.
+            // Sleep at least as long as the check took, so that a slow check does not take a whole CPU from other
+            // tests.
             tokio::time::sleep(every.max(began.elapsed())).await;
         }
     };

@@ -26,11 +26,11 @@ pub struct LiveChecks {
     joined: BTreeMap<WorkerId, Incarnation>,
     /// When a worker joined, or its last heartbeat reached the queue.
     heard: BTreeMap<WorkerId, Instant>,
-    /// How long each worker had been silent when the last two ticks reached the queue. The coordinator counts silence
-    /// in ticks, and has not received what is behind a tick in the queue. Two, because the next tick may be published
-    /// before the entry that follows from the last one is saved.
+    /// How long each worker had been silent when each of the last two ticks reached the queue. The coordinator counts
+    /// silence in ticks, and when it handles a tick it has not yet seen the messages queued after that tick. Two ticks
+    /// are kept, because the next tick may be published before the journal entry caused by the previous one is saved.
     silent: [BTreeMap<WorkerId, Duration>; 2],
-    /// Attempts with a saved dispatch, a saved end, and a saved end of their log.
+    /// These three sets hold the attempts whose dispatch, whose end, and whose end of log have been saved.
     dispatched: BTreeSet<Key>,
     ended: BTreeSet<Key>,
     closed: BTreeSet<Key>,
@@ -39,9 +39,9 @@ pub struct LiveChecks {
     owners: BTreeMap<Key, WorkerId>,
     /// Attempts whose job reached a queue.
     queued: BTreeSet<Key>,
-    /// Attempts that a worker reported to have.
+    /// Attempts that a worker has reported as accepted.
     accepted: BTreeSet<Key>,
-    /// Attempts of which a job was acked.
+    /// Attempts whose job message was acknowledged to the broker.
     acked: BTreeSet<Key>,
     /// Attempts that a worker reported as finished.
     finished: BTreeSet<(WorkerId, Key)>,

@@ -9,7 +9,7 @@ use longshore_sim::scale::{FILES, measure};
 use longshore_sim::schedule;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Runs an eighth more schedules in the same time than the C library's allocator.
+/// With mimalloc, an eighth more schedules run in the same time than with the C library's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

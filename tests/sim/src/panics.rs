@@ -1,10 +1,11 @@
-//! Finds the panics of a schedule. Tokio catches those of a task, and a standby may hide that the leader has stopped.
+//! Collects the panics during a schedule. They could otherwise go unnoticed, because Tokio catches a task's panic, and
+//! a standby takes over from a leader that has stopped.
 
 use std::cell::RefCell;
 use std::sync::Once;
 
 thread_local! {
-    /// Those of this thread, which runs one schedule at a time.
+    /// The panics on this thread, which runs one schedule at a time.
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 

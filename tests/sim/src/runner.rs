@@ -9,7 +9,7 @@ use crate::plan::{FIRST_HISTORY, HISTORY_KINDS, KINDS, Plan};
 use crate::schedule::{self, Report};
 use crate::shrink::shrink;
 
-/// Every schedule whose seed is a multiple of this runs twice, to compare the traces.
+/// To check determinism, every schedule whose seed is a multiple of this runs twice, to compare the traces.
 const TWICE_EVERY: u64 = 50;
 
 /// Whether some schedules run twice.
@@ -23,13 +23,13 @@ enum Twice {
 #[derive(Debug, Default)]
 pub struct Total {
     pub schedules: u64,
-    /// Whether they are histories of a repository.
+    /// Whether the schedules simulate the history of a repository.
     are_histories: bool,
-    /// How many ran twice with the same trace.
+    /// How many schedules ran twice with the same trace.
     pub twice: u64,
     /// The number of faults by kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// The first schedule of each thread that failed.
+    /// For each thread, the first schedule that failed.
     pub failed: Vec<Failed>,
     pub took: Duration,
     pub simulated: Duration,
@@ -45,7 +45,7 @@ pub struct Failed {
 /// A temporary directory, in memory if possible.
 ///
 /// # Panics
-/// If there can be none.
+/// If the directory cannot be created.
 pub fn temp_dir() -> tempfile::TempDir {
     let memory = PathBuf::from("/dev/shm");
     let dir = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
@@ -133,7 +133,7 @@ impl Total {
         });
     }
 
-    /// Adds other results. The real time is that of the whole and stays.
+    /// Adds another set of results. The elapsed real time is left unchanged, because it is measured for the whole.
     fn add(&mut self, other: Self) {
         self.schedules += other.schedules;
         self.twice += other.twice;
@@ -146,7 +146,7 @@ impl Total {
 }
 
 impl Failed {
-    /// The shortest schedule that fails, too, and its result.
+    /// The shortest version of this schedule that still fails, and its result.
     pub fn shortest(&self) -> (Plan, Report) {
         let dir = temp_dir();
         let plan = shrink(&Plan::from_seed(self.seed), dir.path());

@@ -21,7 +21,8 @@ use crate::store::SimDatabase;
 use crate::user::post;
 use crate::world::World;
 
-/// The files that a worker has open: its lock, its records, and the spool of a step for writing and for reading.
+/// The number of files that a worker has open: its lock, its records, and the spool of a step for writing and for
+/// reading.
 pub const FILES: u64 = 4;
 
 /// The steps of a run: the most that one may have.
@@ -56,7 +57,7 @@ pub fn measure(workers: usize, steps: usize, dir: &Path) -> Measured {
 pub fn overload(workers: usize, time: Duration, dir: &Path) -> Vec<String> {
     let overloaded = async {
         let (world, broker, _fleet) = start_fleet(workers, dir);
-        // Each worker sends a heartbeat every 2.5 s. The coordinator receives two of five.
+        // Each worker sends a heartbeat every 2.5 s. The coordinator receives two out of every five.
         broker.deliver_within(12_500 / workers as u64);
         sleep(time).await;
         world.violations()
@@ -73,7 +74,7 @@ async fn measure_steps(workers: usize, steps: usize, dir: &Path) -> Measured {
         post(&fleet, 0, TENANTS[0], "/v1/runs", &body).await;
     }
     let (process, _) = fleet.api(0).expect("the coordinator that accepted the runs");
-    // By then some workers have had several short steps, and others run their first long one.
+    // Warm up. After this, some workers have run several short steps, and others are running their first long step.
     until_passed(&world, workers).await;
     process.measure();
     let began = Instant::now();

@@ -26,7 +26,7 @@ const SETTLED_WITHIN: Duration = Duration::from_mins(15);
 /// After all runs are settled, everything is cleaned up within this time: some heartbeats and their answers.
 const CLEAN_WITHIN: Duration = Duration::from_mins(3);
 
-/// How often the running commands are checked. Where it matters, they run for seconds.
+/// How often the running commands are checked. The commands that this check is about run for several seconds.
 const CHECK_EVERY: Duration = Duration::from_millis(400);
 
 /// The result of a schedule.
@@ -47,12 +47,12 @@ pub struct Report {
 /// Runs one schedule on this thread. `dir` must be empty, and is empty again afterwards.
 ///
 /// # Panics
-/// If this thread can have no runtime, or a directory cannot be created.
+/// If a runtime or a directory cannot be created.
 pub fn run(plan: &Plan, dir: &Path, verbose: bool) -> Report {
     let runtime = runtime();
     std::fs::create_dir_all(dir.join("blobs")).expect("the schedule's directory");
     let (mut report, panics) = panics::during(|| runtime.block_on(simulate(plan, dir, verbose)));
-    // First, since they cause other violations.
+    // List panics first, because they cause other violations.
     report.violations.splice(..0, panics);
     drop(runtime);
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -65,7 +65,7 @@ pub fn run(plan: &Plan, dir: &Path, verbose: bool) -> Report {
 /// A runtime with a simulated clock.
 ///
 /// # Panics
-/// If this thread can have none.
+/// If the runtime cannot be created.
 pub fn runtime() -> Runtime {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime without threads")
@@ -84,7 +84,7 @@ async fn simulate(plan: &Plan, dir: &Path, verbose: bool) -> Report {
     start_faults(plan, &fleet);
     let exclusive = tokio::spawn(check_exclusive(plan.clone(), fleet.clone()));
     if !plan.is_quiet() {
-        // Faults in a fleet without work find nothing, so they end with the last run.
+        // Faults in an idle fleet reveal no bugs, so stop injecting them when the last run ends.
         let users_are_done = || !plan.runs.is_empty() || users.iter().all(JoinHandle::is_finished);
         until(Duration::from_millis(FAULTS_MS), async || users_are_done() && is_settled(plan, &fleet)).await;
     }
@@ -122,7 +122,8 @@ fn start_faults(plan: &Plan, fleet: &Fleet) {
     }
 }
 
-/// Without faults, every user gets an answer, every run is settled, and nothing is left behind (promise 7).
+/// Checks that once the faults have ended, every user gets an answer, every run is settled, and nothing is left behind
+/// (promise 7).
 async fn check_recovery(plan: &Plan, fleet: &Fleet, users: Vec<JoinHandle<()>>) {
     let world = fleet.world();
     if timeout(SETTLED_WITHIN, join_all(users)).await.is_err() {

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use crate::plan::{Noise, Plan, RunPlan, StepPlan};
 use crate::schedule;
 
-/// The limit for the search: if a shortened schedule never settles, each attempt takes long.
+/// The time limit for shrinking. It is needed because each trial of a schedule that never settles takes a long time.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The shortest schedule that was found to fail, too.
+/// Returns the shortest version of the plan that was found to still fail.
 pub fn shrink(plan: &Plan, dir: &Path) -> Plan {
     let mut shortest = plan.clone();
     let began = Instant::now();

@@ -10,10 +10,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-/// Between two tries.
+/// The pause between retries.
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// Each command adds its number to it when it starts.
+/// A file to which each command appends its number when it starts.
 const STARTS: &str = "/tmp/starts";
 
 pub(crate) struct Request {
@@ -25,7 +25,7 @@ pub(crate) struct Request {
 
 /// How requests reach a coordinator.
 pub(crate) trait Transport {
-    /// One try. Returns the status, and as much of the body as has come.
+    /// Sends the request once. Returns the status, and as much of the body as arrived.
     fn send(&mut self, request: &Request) -> impl Future<Output = Option<(u16, Vec<u8>)>> + Send;
 }
 
@@ -39,17 +39,17 @@ pub(crate) struct Sandbox {
 pub(crate) enum Trouble {
     /// The sandbox has ended, for this reason.
     Gone(String),
-    /// A promise is broken.
+    /// The sandbox has violated one of Longshore's guarantees.
     Wrong(String),
 }
 
 pub(crate) struct Client<T> {
     transport: T,
-    /// How often it has found a command again.
+    /// How many times the client has reconnected to a command.
     pub(crate) reconnects: u64,
 }
 
-/// What one answer says about a command.
+/// What one response says about a command.
 #[derive(Default)]
 struct Heard {
     has_started: bool,
@@ -63,7 +63,7 @@ impl<T: Transport> Client<T> {
         Self { transport, reconnects: 0 }
     }
 
-    /// Repeats a request to the API until the answer is final. So it may be done twice.
+    /// Retries an API request until it gets a final response. The request may therefore take effect twice.
     pub(crate) async fn ask(&mut self, method: &'static str, path: &str, body: Value) -> Result<Value, Trouble> {
         let request =
             Request { method, path: format!("/e2b{path}"), headers: Vec::new(), body: body.to_string().into() };
@@ -71,7 +71,7 @@ impl<T: Transport> Client<T> {
             let (status, body) = self.transport.send(&request).await.unwrap_or((503, Vec::new()));
             let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
             match status {
-                // 409: it is paused already.
+                // 409: the sandbox is paused already.
                 409 if path.ends_with("/pause") => return Ok(answer),
                 200..300 if status == 204 || !answer.is_null() => return Ok(answer),
                 404 | 410 => return Err(Trouble::Gone(answer["message"].to_string())),
@@ -92,7 +92,8 @@ impl<T: Transport> Client<T> {
         }
     }
 
-    /// Runs a command that prints before and after a sleep, and checks its output. `false` if its start did not arrive.
+    /// Runs a command that prints before and after a sleep, and checks its output. Returns `false` if the start request
+    /// never reached the sandbox.
     pub(crate) async fn work(&mut self, sandbox: &Sandbox, number: u64, lines: u64, ms: u64) -> Result<bool, Trouble> {
         let script = format!("echo {number} >> {STARTS}; seq {lines}; sleep {}; seq {lines}", ms as f64 / 1000.0);
         let expected = (1..=lines).map(|line| format!("{line}\n")).collect::<Vec<_>>().concat().repeat(2);
@@ -102,7 +103,8 @@ impl<T: Transport> Client<T> {
         }
     }
 
-    /// No command has started twice, and each of those that `finished` has started. Returns how many others have.
+    /// Checks that no command started twice, and that every command in `finished` did start. Returns how many other
+    /// commands started.
     pub(crate) async fn check_starts(&mut self, sandbox: &Sandbox, finished: &[u64]) -> Result<usize, Trouble> {
         let script = format!("echo 0 >> {STARTS}; cat {STARTS}");
         let starts = loop {
@@ -119,7 +121,8 @@ impl<T: Transport> Client<T> {
         Ok(all.len() - finished.len())
     }
 
-    /// The output of a command that passes. `None` if its start did not arrive.
+    /// Runs a command that must pass, and returns its output. Returns `None` if the start request never reached the
+    /// sandbox.
     async fn run(&mut self, sandbox: &Sandbox, tag: &str, script: &str) -> Result<Option<String>, Trouble> {
         let start = json!({ "process": { "cmd": "/bin/sh", "args": ["-c", script] }, "tag": tag, "stdin": false });
         let mut request = sandbox.call("Start", &start);

@@ -18,20 +18,21 @@ use crate::plan::{ADMIN, Act, AgentPlan, SANDBOX_SECS};
 /// How long the SDKs wait for an answer.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Asks another coordinator after each failure.
+/// A transport that switches to another coordinator after each failure.
 struct Coordinators {
     fleet: Fleet,
     nth: usize,
 }
 
-/// `nth` is the coordinator that is asked first. Unless the schedule `may_lose` sandboxes, each lives for all its time.
+/// Plays one sandbox user. `nth` selects the coordinator that is tried first. Unless `may_lose` is set, no sandbox may
+/// be lost before its timeout.
 pub async fn use_sandbox(fleet: Fleet, plan: AgentPlan, nth: usize, may_lose: bool) {
     sleep(Duration::from_millis(plan.begins_ms)).await;
     let began = Instant::now();
     let mut client = Client::new(Coordinators { fleet: fleet.clone(), nth });
     let mut made = Vec::new();
     let mut result = act(&fleet, &mut client, &plan, &mut made).await;
-    // One that is paused would stay.
+    // Kill the sandboxes if the plan says so, or if it pauses them, because a paused sandbox never times out.
     for sandbox in made.iter().filter(|_| plan.kills || plan.pauses()) {
         result = result.and(client.kill(sandbox).await);
     }
@@ -80,7 +81,7 @@ async fn act(
             }
         }
     }
-    // A start that its client has given up may still arrive from a coordinator that was frozen.
+    // A start request that the client has given up on may still arrive later, through a coordinator that was frozen.
     client.check_starts(&sandbox, &finished).await.map(drop)
 }
 
@@ -103,7 +104,7 @@ impl Coordinators {
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, value));
         let request = request.body(Body::from(body.clone())).expect("INVARIANT: the request is valid");
         let (sent, mut received) = mpsc::unbounded_channel();
-        // A task of the coordinator's process, which may be stopped or killed meanwhile.
+        // Serve the request in a task of the coordinator's process, which may be stopped or killed meanwhile.
         let served = process.spawn(async move {
             let Ok(answer) = router.oneshot(request).await;
             let status = answer.status().as_u16();

@@ -21,7 +21,7 @@ use crate::world::{digest, elsewhere};
 pub struct SimClient(Arc<Connection>);
 
 impl SimBroker {
-    /// Connects a process. Tests have none.
+    /// Connects a simulated process to the broker. Tests that have no such process pass `None`.
     pub fn client(&self, process: Option<Process>) -> SimClient {
         SimClient(Arc::new(Connection::new(self.clone(), process)))
     }
@@ -37,13 +37,13 @@ impl SimClient {
         self.0.id
     }
 
-    /// The server's part of a publish. Returns the error for the first message that it returned.
+    /// The server side of a publish. Returns an error for the first message that could not be routed.
     fn receive<'a>(&self, messages: impl Iterator<Item = &'a Outgoing>) -> Option<PublishError> {
         let world = self.0.world();
         let mut returned = None;
         for (index, message) in messages.enumerate() {
-            // Not the content of heartbeats: they contain the free bytes of the real disk, which do not follow from the
-            // seed.
+            // Leave the content of heartbeats out of the trace. They contain the real disk's free space, which the seed
+            // does not determine.
             let heartbeat = message.to.exchange.ends_with(".heartbeats");
             let number = if heartbeat { 0 } else { digest(&message.body) };
             world.note("publish", number, || {
@@ -105,7 +105,8 @@ impl Broker for SimClient {
             let subscribe = |server: &mut Server| {
                 server.declare(queue)?;
                 let id = server.consume(self.id(), &queue.name, prefetch.max(1).into());
-                // Created at once, so that a caller that drops the future before the answer arrives holds no messages.
+                // Create the channel at once, so that a caller that drops the future before the answer arrives holds no
+                // messages.
                 Ok(Channel::new(Arc::clone(&self.0), id))
             };
             let channel = self.0.request(Purpose::Consuming, subscribe).await?;

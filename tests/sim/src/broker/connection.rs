@@ -1,4 +1,4 @@
-//! A client's way to the server: two connections over a network with delays and losses.
+//! A client's link to the server: two connections over a network with delays and losses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use super::server::{Purpose, Server, lost};
 use super::{LATENCY_MS, SimBroker};
 use crate::world::World;
 
-/// How long a delayed message takes at most: less than a lease, more than a heartbeat's resend.
+/// The longest delay of a message. It is shorter than a lease, but longer than the time after which a heartbeat is
+/// resent.
 const DELAY_MS: u64 = 2_000;
 
 /// How often lost packets are sent again.
@@ -47,7 +48,7 @@ impl Connection {
         &self.broker.world
     }
 
-    /// The process may be killed or stopped here.
+    /// Marks a point at which the simulator may kill or suspend the process.
     pub(super) async fn point(&self) {
         if let Some(process) = &self.process {
             process.point().await;

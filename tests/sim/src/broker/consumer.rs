@@ -20,7 +20,7 @@ use crate::world::elsewhere;
 #[derive(Debug)]
 pub(super) struct Channel {
     connection: Arc<Connection>,
-    /// The server's number of the consumer.
+    /// The number by which the server identifies the consumer.
     consumer: u64,
 }
 
@@ -141,8 +141,8 @@ struct SimAcker {
 }
 
 impl SimAcker {
-    /// Sends an answer without waiting for a reaction. Returns whether it arrives; a client does not notice that it is
-    /// lost.
+    /// Sends a reply to a delivery without waiting for a response. Returns whether the reply arrives. A real client
+    /// would not notice its loss.
     async fn send(&self) -> Result<bool, BrokerError> {
         let connection = &self.channel.connection;
         connection.point().await;

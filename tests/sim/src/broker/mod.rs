@@ -19,7 +19,7 @@ pub use self::client::SimClient;
 use self::server::{Purpose, Server};
 use crate::world::{World, lock};
 
-/// How long a message takes at most, in ms: some time, as in a data centre.
+/// The maximum latency of a message in ms. It is small but not zero, as in a data centre.
 const LATENCY_MS: u64 = 3;
 
 /// When the broker closes the connections of a client that does not answer: after two to three heartbeats of 3 s (P21).

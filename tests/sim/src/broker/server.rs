@@ -1,4 +1,5 @@
-//! The server: queues, bindings, consumers, and the state of each client's connections. Nothing here waits.
+//! The server: queues, bindings, consumers, and the state of each client's connections. No function in this module
+//! blocks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,11 +26,11 @@ pub enum Purpose {
 pub struct Client {
     /// The number of each current connection.
     pub connections: BTreeMap<Purpose, Option<u64>>,
-    /// Whether messages to it arrive.
+    /// Whether messages to the client arrive.
     pub hears: bool,
-    /// Whether messages from it arrive.
+    /// Whether messages from the client arrive.
     pub speaks: bool,
-    /// Its process is stopped.
+    /// Whether the client's process is suspended.
     pub absent: bool,
     pub closed: bool,
     /// Notified when a connection or the network changes.
@@ -42,7 +43,7 @@ pub struct Entry {
     pub body: Arc<Vec<u8>>,
     pub headers: BTreeMap<String, String>,
     since: Instant,
-    /// How often it was returned to its queue.
+    /// How many times the message was returned to its queue.
     pub returns: u32,
 }
 
@@ -57,13 +58,13 @@ pub struct ConsumerState {
     pub client: u64,
     pub queue: String,
     prefetch: usize,
-    /// The number of its last delivery.
+    /// The sequence number of the last delivery to this consumer.
     served: u64,
-    /// INVARIANT: at most `prefetch`.
+    /// The unacknowledged messages. INVARIANT: there are at most `prefetch` of them.
     pub unacked: BTreeMap<u64, Entry>,
-    /// Those of them that the client has not taken, each with the time when it arrives.
+    /// The unacknowledged messages that the client has not taken, each with the time when it arrives.
     pub inbox: VecDeque<(u64, Instant)>,
-    /// Whether it receives more deliveries.
+    /// Whether the consumer still receives deliveries.
     pub open: bool,
     pub changed: Arc<Notify>,
 }
@@ -74,7 +75,7 @@ pub struct Server {
     queues: BTreeMap<String, QueueState>,
     bindings: BTreeMap<(String, String), BTreeSet<String>>,
     pub consumers: BTreeMap<u64, ConsumerState>,
-    /// The consumers of each queue in the order of their turns: `served` and number.
+    /// The consumers of each queue in round-robin order. Each entry is a consumer's `served` value and its number.
     ///
     /// INVARIANT: contains every consumer with its current `served`.
     turns: BTreeMap<String, BTreeSet<(u64, u64)>>,
@@ -82,7 +83,7 @@ pub struct Server {
     /// The last number given to a client, connection, consumer or delivery.
     last: u64,
     pub down: bool,
-    /// A memory alarm: it reads nothing from publishing connections.
+    /// Whether there is a memory alarm, during which the server reads nothing from publishing connections.
     pub alarm: bool,
     /// How long a delivery takes at most.
     pub delivery_ms: u64,
@@ -93,7 +94,7 @@ pub fn lost(reason: &str) -> BrokerError {
     BrokerError::Lost { reason: reason.to_owned() }
 }
 
-/// The number of no client.
+/// A client number that no client has.
 const NOBODY: u64 = u64::MAX;
 
 /// The kind of a queue by its name, for instance `jobs`.
@@ -226,7 +227,8 @@ impl Server {
         Ok(())
     }
 
-    /// Puts a message into the queues that are bound to its address. `false` if there is none: it is returned (P2).
+    /// Puts a message into the queues that are bound to its address. Returns `false` if there is no such queue, in
+    /// which case the message goes back to the publisher (P2).
     pub fn publish(&mut self, message: &Outgoing) -> bool {
         let address = (message.to.exchange.clone(), message.to.routing_key.clone());
         let names: Vec<String> = self.bindings.get(&address).into_iter().flatten().cloned().collect();
@@ -416,7 +418,7 @@ impl ConsumerState {
     }
 }
 
-/// Removes a consumer from the turns of its queue.
+/// Removes a consumer from the round-robin order of its queue.
 fn remove_turn(turns: &mut BTreeMap<String, BTreeSet<(u64, u64)>>, id: u64, consumer: &ConsumerState) {
     if let Some(turns) = turns.get_mut(&consumer.queue) {
         turns.remove(&(consumer.served, id));

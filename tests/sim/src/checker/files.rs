@@ -19,9 +19,9 @@ pub(super) struct Lineage {
     /// The files after each attempt that has a result.
     written: BTreeMap<Key, Files>,
     snapshots: BTreeMap<SnapshotId, Files>,
-    /// Attempts of cached steps without a resolved image. Other attempts commit under the same name.
+    /// Attempts of cached steps whose image was not resolved. Other attempts may commit a snapshot under the same name.
     keyless: BTreeSet<Key>,
-    /// The entry from which on the coordinator knows that an attempt may have a snapshot.
+    /// For each attempt, the journal entry at which the coordinator first knew that the attempt may have a snapshot.
     known_since: BTreeMap<Key, u64>,
     retried_at: BTreeMap<RunId, u64>,
     /// Orders to remove or evict a snapshot, each with the entries of its transaction.
@@ -94,7 +94,7 @@ impl Checker<'_> {
             if !passed || of.id != run.id || step.from.is_none_or(|at| run.steps[at].name != planned.name) {
                 self.violated(format!("#{seq} {} starts from {parent:?}, which is no pass of its parent", step.name));
             }
-            // Nobody could foresee what a rebuild needs.
+            // Skip rebuilds, because the coordinator cannot know in advance which snapshots a rebuild will need.
             if let Some(snapshot) = snapshot.as_ref().filter(|_| !self.is_rebuild(key.0)) {
                 let since =
                     self.lineage.known_since[&parent].max(self.lineage.retried_at.get(&run.id).copied().unwrap_or(0));
@@ -128,7 +128,7 @@ impl Checker<'_> {
 pub fn may_stay(plan: &Plan, host: &str, snapshot: &SnapshotId) -> bool {
     let mut steps = plan.runs.iter().flat_map(|run| run.steps.iter().map(move |step| (run, step)));
     match snapshot.owner() {
-        // That of a fork which a fault has cut short goes after an hour.
+        // If a fault interrupts the forking of a sandbox, the fork's snapshot is removed only after an hour.
         _ if !plan.agents.is_empty() => snapshot.is_image() || !plan.is_quiet(),
         None => {
             snapshot.is_image()
@@ -140,7 +140,7 @@ pub fn may_stay(plan: &Plan, host: &str, snapshot: &SnapshotId) -> bool {
             !plan.is_quiet()
                 || steps.any(|(run, step)| step.always && snapshot.as_str().contains(&run.execution(step).to_hex()))
         }
-        // The order for a copy is repeated to each incarnation, and by each leader.
+        // The order to remove a transferred copy is sent again after each worker restart, and by each new leader.
         Some(_) => plan
             .faults
             .iter()

@@ -1,4 +1,4 @@
-//! Checks that all steps of a run get one content under the name of their image (P24).
+//! Checks that an image name resolves to the same content for all steps of a run (P24).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,11 +9,12 @@ use super::{Checker, Key};
 
 #[derive(Default)]
 pub(super) struct Pins {
-    /// The runs that have asked for their image.
+    /// The runs that have asked a worker to resolve their image.
     asked: BTreeSet<RunId>,
-    /// For their attempts that start from the image: the run's content when each began, if it had one.
+    /// For each attempt that starts from the image: the image content that its run had resolved when the attempt began,
+    /// if any.
     of_attempt: BTreeMap<Key, Option<ImageHash>>,
-    /// The runs whose content an attempt has used.
+    /// The runs whose resolved image has been used by an attempt.
     used: BTreeSet<RunId>,
 }
 

@@ -15,7 +15,7 @@ struct Group {
 }
 
 impl Checker<'_> {
-    /// Promises 1 and 4, and P5, P11, P14 and P21 as far as the journal shows them.
+    /// Checks promises 1 and 4, and P5, P11, P14 and P21 as far as the journal shows them.
     pub(super) fn check_journal(&mut self) {
         let steps = self.plan.runs.iter().flat_map(|run| run.executions(|step| step.grouped)).collect();
         let mut group = Group { steps, running: BTreeSet::new() };

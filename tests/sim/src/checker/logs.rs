@@ -128,7 +128,8 @@ impl Checker<'_> {
     }
 }
 
-/// For files that a worker found in its own cache: the journal does not say which run wrote them.
+/// Removes the writers' names from the output. This is needed for files that a worker found in its own cache, because
+/// the journal does not say which run wrote them.
 fn without_writers(output: &str) -> String {
     output.split_inclusive('\n').map(|line| line.split_once(" @").map_or(line, |(what, _)| what)).collect()
 }

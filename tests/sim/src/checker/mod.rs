@@ -76,9 +76,9 @@ struct AttemptFacts {
     end: Option<End>,
     /// How the log was closed.
     closed: Option<LogGap>,
-    /// The attempt that ran the command, if this one did not.
+    /// If this attempt reused another attempt's result, the attempt that actually ran the command.
     follows: Option<Key>,
-    /// The files that it starts from, if the journal says who wrote them.
+    /// The files that the attempt starts from, if the journal says which attempts wrote them.
     files: Option<Files>,
 }
 
@@ -102,7 +102,7 @@ impl Checker<'_> {
         self.attempts.range((execution, Attempt(0))..=(execution, Attempt(u32::MAX))).next_back()
     }
 
-    /// Replaying the journal gives the runs as they are shown.
+    /// Checks that replaying the journal reproduces the runs that users are shown.
     fn check_replay(&self) {
         let mut core = Core::new(CoreConfig { lease_ticks: LEASE_TICKS, ..CoreConfig::default() });
         for (seq, row) in &self.tables.journal {

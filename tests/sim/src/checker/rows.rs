@@ -1,4 +1,5 @@
-//! P32: each row has one result, which is that of its own command on its own files, and closed rows have left the journal.
+//! Checks P32: each row has exactly one result, produced by its own command on its own files, and the entries of
+//! finished rows have been removed from the journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,8 @@ impl Checker<'_> {
         }
     }
 
-    /// A row opens once, and once more for each retry of the user. No more are open than the step allows.
+    /// Checks that each row is opened once, plus once for each retry by the user, and that no more rows are open at a
+    /// time than the step allows.
     fn check_openings(&self, rows: &RowsPlan) {
         let mut opened = BTreeSet::new();
         let mut open = BTreeSet::new();
@@ -62,7 +64,8 @@ impl Checker<'_> {
         if member.rows.as_ref().map(|shown| &shown.counts.verdicts) != Some(&verdicts) {
             self.violated(format!("{member:?} counts other results than {verdicts:?} (P32)"));
         }
-        // Rows that never opened end with their step. A step can lose them only with their blob.
+        // Rows that never started end together with their step. Their results may be missing only if the blob with the
+        // rows was lost.
         let may_lack = match &member.outcome {
             Some(Outcome::Cancelled { .. }) => true,
             Some(Outcome::Infra { .. } | Outcome::Skipped { .. }) => !self.is_faultless(),

@@ -10,17 +10,18 @@ use super::{Checker, Key};
 use crate::plan::Cache;
 use crate::store::Saved;
 
-/// Without faults, a detached attempt ends within this time after its last follower.
+/// An attempt that only keeps running for other runs must end within this time after the last of them stops waiting for
+/// it, unless there are faults.
 const ENDED_WITHIN_MS: Millis = 2_000;
 
 #[derive(Default)]
 pub(super) struct Sharing {
-    /// The dispatched attempts of steps with a key, in order.
+    /// The dispatched attempts of steps with a cache key, in order.
     leaders: Vec<(Key, Identity)>,
-    /// When each whole log was closed.
+    /// When each log was closed, for logs that have no gap.
     whole_at: BTreeMap<Key, Millis>,
     detached: BTreeSet<Key>,
-    /// When a follower of each attempt was last withdrawn.
+    /// For each attempt, when a step last stopped waiting for its result.
     left_at: BTreeMap<Key, Millis>,
     /// Runs that were cancelled or lost their image: their attempts may give no result.
     disturbed: BTreeSet<RunId>,
@@ -37,7 +38,7 @@ impl Sharing {
 struct Identity {
     tenant: &'static str,
     image: ImageHash,
-    /// The execution whose result the nearest cached ancestor has.
+    /// The execution that produced the result of the step's nearest cached ancestor.
     continues: Option<ExecutionId>,
     recipe: Vec<(String, bool)>,
 }
@@ -77,7 +78,7 @@ impl Checker<'_> {
         }
     }
 
-    /// `None` for a step that shares nothing.
+    /// The step's identity, or `None` if the step cannot share a result.
     fn identity(&self, execution: ExecutionId) -> Option<Identity> {
         let (run, step) = self.steps[&execution];
         let image = self.images.get(&run.id).filter(|_| step.cache.is_some() && !self.is_rebuild(execution))?.image;
@@ -92,7 +93,8 @@ impl Checker<'_> {
         step.always || run.children(step).any(|child| !self.settled.contains_key(&run.execution(child)))
     }
 
-    /// A step gets a job only if it can neither follow the newest equal attempt nor take its result.
+    /// Checks that a step is dispatched only if it can neither wait for the newest identical attempt nor reuse that
+    /// attempt's result.
     fn check_must_run(&self, seq: u64, execution: ExecutionId, identity: &Identity) {
         let (run, step) = self.steps[&execution];
         let equal = || self.sharing.leaders.iter().filter(|(_, other)| other == identity).map(|(key, _)| *key);
@@ -108,7 +110,8 @@ impl Checker<'_> {
         let facts = &self.attempts[&newest];
         let recorded =
             facts.result().is_some_and(|result| result.outcome.is_passed()) && facts.closed == Some(LogGap::None);
-        // The record may be too old, or that of an earlier attempt which ended later. Its snapshot may be gone.
+        // A cache miss can be legitimate: the record may have expired, it may belong to an earlier attempt that ended
+        // later, or its snapshot may be gone.
         let may_miss = matches!(step.cache, Some(Cache::Ttl { .. }))
             || equal().any(is_useless)
             || ((step.always || step.exclusive) && !self.plan.is_quiet());
@@ -151,7 +154,7 @@ impl Checker<'_> {
         }
     }
 
-    /// A command runs as long as somebody follows it, and no longer.
+    /// Checks that a shared command keeps running exactly as long as some step is waiting for its result.
     fn check_left(&mut self, seq: u64, key: Key, end: &End, now: Millis) {
         if let Some(ran) = self.attempts[&key].follows {
             let leader = &self.attempts[&ran];

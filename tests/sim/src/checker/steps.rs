@@ -8,7 +8,7 @@ use super::{Checker, Key};
 use crate::plan::{Image, RunPlan, StepPlan};
 
 impl Checker<'_> {
-    /// Each step is shown as it was settled last.
+    /// Checks that each step is displayed with the outcome with which it last settled.
     pub(super) fn check_shown(&self) {
         for run in &self.plan.runs {
             let Some(state) = self.tables.run(run.id) else { continue };
@@ -38,7 +38,8 @@ impl Checker<'_> {
         }
     }
 
-    /// The same for an attempt that has ended. P12: a result is its owner's.
+    /// Like `check_settled`, but for an attempt that has ended. P12: the result must come from the worker that owns the
+    /// attempt.
     pub(super) fn check_result(&self, (execution, attempt): Key) {
         let (run, step) = self.steps[&execution];
         let facts = &self.attempts[&(execution, attempt)];
@@ -55,7 +56,8 @@ impl Checker<'_> {
             self.violated(format!("{name}: {snapshot:?} is not its owner's (P12)"));
         }
         let ran_for_its_step = !(self.is_rebuild(execution) || (*cached && step.cache.is_some()));
-        // The run of a detached attempt is settled: it keeps no files for it, and may be retried.
+        // A detached attempt keeps running for other runs after its own run has settled. Its own run no longer keeps
+        // files for it, and may be retried.
         let was_left = self.sharing.is_detached((execution, attempt))
             && (outcome.cause() == Some(InfraCause::SnapshotLost) || matches!(outcome, Outcome::Cancelled { .. }));
         if ran_for_its_step && !was_left {
@@ -69,7 +71,7 @@ impl Checker<'_> {
         let built = self.plan.image != Image::InRegistry;
         let may_not_repeat =
             |step: &StepPlan| step.exclusive || step.fails > 0 || step.runs_ms >= step.timeout_s * 1_000;
-        // The one host that has the run's content may be down, or unable to export it.
+        // The only host that has the run's image may be down, or unable to export it.
         let only_copy = built && !quiet;
         match cause {
             _ if !self.plan.is_mild() || (is_attempt && !quiet) => true,
@@ -99,7 +101,7 @@ impl Checker<'_> {
             Outcome::Cancelled { .. } | Outcome::Skipped { .. } => {
                 another_failed || run.cancelled_ms.is_some() || run.timeout_s.is_some()
             }
-            // P16: output that the supervisor may forget is on the worker's disk.
+            // P16: the supervisor may discard output only once that output is on the worker's disk.
             Outcome::Infra { reason, .. } => {
                 self.may_be_infra(run, step, outcome.cause(), attempt.is_some()) && !reason.contains("is not here from")
             }

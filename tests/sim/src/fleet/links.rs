@@ -1,4 +1,5 @@
-//! P34: the links of workers, by the coordinators' own route. A link breaks when either of its processes is killed.
+//! P34: connects workers to coordinators for sandbox traffic, through the coordinators' real HTTP route. A link breaks
+//! when the process at either end is killed.
 
 use std::io;
 use std::sync::Arc;
@@ -19,11 +20,11 @@ use tower::ServiceExt as _;
 use super::Fleet;
 use crate::plan::ADMIN;
 
-/// What a connection holds.
+/// The buffer size of a simulated connection.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 impl Fleet {
-    /// Each try goes to the next coordinator.
+    /// Each connection attempt goes to the next coordinator.
     pub(super) fn dial(&self, worker: usize) -> Dial {
         let fleet = self.clone();
         let tries = AtomicUsize::new(0);

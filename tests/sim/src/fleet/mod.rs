@@ -40,7 +40,7 @@ const CALLS_MS: [(&str, u64); 10] = [
     ("reset", 3),
     ("read_layers", 100),
     ("load", 200),
-    // Far longer than in a real sandbox, so that faults strike there.
+    // This takes far longer than in a real sandbox, so that faults often strike during it.
     ("started", 300),
 ];
 
@@ -59,9 +59,9 @@ struct Inner {
     is_quiet: bool,
     workers: Vec<WorkerHost>,
     coordinators: Vec<Machine<Router>>,
-    /// No more faults: whatever is down starts at once.
+    /// Set once all faults have ended. From then on, any process that is down restarts at once.
     healed: Mutex<bool>,
-    /// Notified when noise has killed a process.
+    /// Notified when a random fault has killed a process.
     killed: Notify,
 }
 
@@ -71,7 +71,7 @@ struct WorkerHost {
     machine: Machine<FakeEngine>,
 }
 
-/// Runs one process at a time.
+/// A simulated machine, which runs one process at a time.
 struct Machine<T> {
     running: Mutex<Option<Running<T>>>,
     /// How much the wall clock differs from the schedule's time.
@@ -136,7 +136,7 @@ impl Fleet {
         }))
     }
 
-    /// Starts all processes, and restarts those that noise kills.
+    /// Starts all processes, and restarts those that random faults kill.
     pub fn start(&self) {
         let seed = self.0.world.rng().next_u64();
         outside(Some(Process::new("outside", WALL_MS, seed, Arc::new(|_| ()))));
@@ -214,7 +214,7 @@ impl Fleet {
         });
     }
 
-    /// A process on this machine. Noise may kill it before and after each of its effects.
+    /// Creates a process on this machine. A random fault may kill it before or after any of its side effects.
     fn new_process<T>(&self, machine: &Machine<T>, member: Member) -> Process {
         let start = {
             let mut starts = lock(&machine.starts);
@@ -245,7 +245,7 @@ impl Fleet {
         Process::new(name, wall_ms, seed, Arc::new(point))
     }
 
-    /// Restarts the processes that noise has killed.
+    /// Restarts the processes that random faults have killed.
     fn restart_killed(&self) {
         for member in self.members() {
             if self.running(member).is_some_and(|(process, _)| process.is_dead()) {
@@ -308,7 +308,7 @@ impl Fleet {
         }
     }
 
-    /// The API of a coordinator, and its process. `nth` counts through all coordinators again and again.
+    /// The API of a coordinator, and its process. `nth` is taken modulo the number of coordinators.
     pub fn api(&self, nth: usize) -> Option<(Process, Router)> {
         let machine = &self.0.coordinators[nth % self.0.coordinators.len()];
         let running = lock(&machine.running);
@@ -321,7 +321,7 @@ impl Fleet {
         self.0.workers.iter().enumerate().map(|(which, host)| (format!("w{which}"), &host.engine))
     }
 
-    /// `None` unless the schedule is a history.
+    /// The simulated Git host. `None` unless this schedule simulates the history of a repository.
     pub fn git_host(&self) -> Option<&Arc<Mutex<GitHost>>> {
         self.0.git_host.as_ref()
     }

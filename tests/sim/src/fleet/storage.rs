@@ -46,7 +46,8 @@ impl Fleet {
         true
     }
 
-    /// Blobs are in directories named by their first two digits. Logs stay.
+    /// Deletes all blobs, but keeps the logs. Blobs are in directories that are named after the first two digits of
+    /// their hash.
     fn remove_blobs(&self) {
         let dirs = std::fs::read_dir(self.0.dir.join("blobs")).into_iter().flatten().flatten();
         for dir in dirs.filter(|dir| dir.file_name().len() == 2) {

@@ -30,7 +30,7 @@ use crate::world::lock;
 
 const NAME: &str = "git.test/team/app";
 
-/// Stores what `repo add` would for an empty repository, and a policy that lets forks run.
+/// Stores what `repo add` would store for an empty repository, and a policy that lets forks run.
 pub fn connect(database: &SimDatabase) {
     let document = |value: Value| Document { json: value.to_string(), expires_at_ms: None };
     let repository = json!({

@@ -10,17 +10,17 @@ pub const SANDBOX_SECS: u64 = 90;
 pub struct AgentPlan {
     pub begins_ms: u64,
     pub acts: Vec<Act>,
-    /// Otherwise its sandboxes end with their time.
+    /// Whether the user kills its sandboxes. If not, they end when they time out.
     pub kills: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub enum Act {
-    /// A command that prints so many lines before and after a sleep.
+    /// A command that prints `lines` lines before and after a sleep.
     Run { lines: u64, ms: u64 },
-    /// And resume.
+    /// Pauses the sandbox, and then resumes it.
     Pause { memory: bool },
-    /// And go on in the fork.
+    /// Forks the sandbox, and continues in the copy.
     Fork,
 }
 
@@ -41,7 +41,8 @@ impl AgentPlan {
 }
 
 impl Plan {
-    /// Whether a sandbox may end before its time. It outlives every fault of coordinator, store, broker, worker and network.
+    /// Whether this plan's faults may end a sandbox before its timeout. A sandbox must survive every fault of the
+    /// coordinator, store, broker, worker and network.
     pub fn may_lose_sandboxes(&self) -> bool {
         self.faults.iter().any(|(_, fault)| {
             matches!(

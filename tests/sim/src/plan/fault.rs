@@ -3,7 +3,7 @@
 use super::StorageFault;
 use crate::rng::Rng;
 
-/// Faults that strike at random. Each number is the probability in a thousand for one publish, ack, transaction or
+/// Faults that strike at random. Each number is the probability, in thousandths, for one publish, ack, transaction or
 /// effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Noise {
@@ -53,7 +53,8 @@ pub enum Fault {
         which: usize,
         ms: u64,
     },
-    /// Messages to the process (`hears`), from it (`speaks`), or both are lost for `ms` if the field is false.
+    /// A network partition for `ms`. Messages to the process are lost if `hears` is false, and messages from it are
+    /// lost if `speaks` is false.
     PartitionCoordinator {
         which: usize,
         hears: bool,
@@ -117,7 +118,8 @@ pub enum Fault {
     },
 }
 
-/// Every kind of fault, noise included, then what the fleet must have done at least once for the checks to mean anything.
+/// The names of all counters: first every kind of scheduled or random fault, then the things that the fleet must do at
+/// least once for the checks to be meaningful.
 pub const KINDS: [&str; 53] = [
     "message lost before its confirm",
     "confirm lost",
@@ -223,7 +225,7 @@ impl Fault {
     pub(super) fn random(rng: &mut Rng, coordinators: u64, workers: u64) -> Self {
         let worker = rng.index(workers);
         let coordinator = rng.index(coordinators);
-        // Some are shorter than a lease, some longer.
+        // Some faults are shorter than a lease, some longer.
         let ms = if rng.permille(600) { rng.between(100, 6_000) } else { rng.between(6_000, 30_000) };
         let by_ms = |rng: &mut Rng| {
             let by = i64::try_from(rng.between(1_000, 7_200_000)).unwrap_or_default();

@@ -2,10 +2,11 @@
 
 use crate::rng::Rng;
 
-/// The schedules from this seed on are histories of a repository.
+/// Schedules with this seed or a higher one simulate the history of a Git repository.
 pub const FIRST_HISTORY: u64 = 1_000_000_000;
 
-/// What many histories must have had. A count of zero means that they have stopped testing it.
+/// The events that must occur in any large set of simulated histories. A count of zero means that the simulator no
+/// longer tests that event.
 pub const HISTORY_KINDS: [&str; 17] = [
     "commit breaks",
     "commit fixes",
@@ -26,7 +27,7 @@ pub const HISTORY_KINDS: [&str; 17] = [
     "worker killed",
 ];
 
-/// One thing that somebody does. `seed` chooses its branch and its file among those that exist then.
+/// One action on the repository. `seed` selects a branch and a file from those that exist when the action happens.
 #[derive(Clone, Copy, Debug)]
 pub struct Action {
     pub after_ms: u64,
@@ -56,7 +57,8 @@ impl Action {
             11 | 12 => ActionKind::ChangeBase,
             _ => ActionKind::Cancel,
         };
-        // From before the last action's run has started until after it has ended.
+        // The delay varies so that the action can come before, during or after the run that the previous action
+        // triggered.
         Self { after_ms: rng.below(5_000), kind, seed: rng.next_u64() }
     }
 }

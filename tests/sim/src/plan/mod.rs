@@ -29,7 +29,7 @@ pub const LEASE_TICKS: u32 = 15;
 /// Faults stop after this time at the latest.
 pub const FAULTS_MS: u64 = 32_000;
 
-/// Each one's name is its token too.
+/// The tenants. Each tenant's name is also its token.
 pub const TENANTS: [&str; 2] = ["ours", "theirs"];
 
 /// The token of workers and of the users of sandboxes.
@@ -41,7 +41,7 @@ pub struct Plan {
     /// The seed of all random numbers while the schedule runs.
     pub seed: u64,
     pub runs: Vec<RunPlan>,
-    /// The users of sandboxes. INVARIANT: then there are no runs.
+    /// The users of sandboxes. INVARIANT: if there are any, there are no runs.
     pub agents: Vec<AgentPlan>,
     /// What happens to a repository. INVARIANT: unless this is empty, there are no runs and no agents.
     pub history: Vec<Action>,
@@ -54,19 +54,19 @@ pub struct Plan {
     pub faults: Vec<(u64, Fault)>,
 }
 
-/// Where the image is that all steps name.
+/// Where the image that all steps use is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Image {
-    /// Every host pulls the same one.
+    /// Every host pulls the same image.
     InRegistry,
-    /// Every host has built its own, which names the host.
+    /// Every host has built its own version of the image, which contains the host's name.
     OnEachHost,
-    /// Only this host has built it.
+    /// Only this host has built the image.
     OnHost(usize),
 }
 
 impl Image {
-    /// The fake Engine's registry has no image whose name ends in `missing`.
+    /// The image's name. The fake Engine's registry does not have images whose name ends in `missing`.
     pub fn reference(self) -> &'static str {
         if self == Self::InRegistry { "sim:latest" } else { "missing:latest" }
     }
@@ -86,13 +86,13 @@ pub struct RunPlan {
     pub id: RunId,
     pub tenant: &'static str,
     pub no_cache: bool,
-    /// Whether the user retries it as soon as it is settled.
+    /// Whether the user retries the run as soon as it is settled.
     pub retried: bool,
     pub submitted_ms: u64,
     pub cancelled_ms: Option<u64>,
     pub timeout_s: Option<u64>,
     pub steps: Vec<StepPlan>,
-    /// INVARIANT: then it has no other steps, and is the only run.
+    /// The run's data rows, if any. INVARIANT: a run with rows has no other steps, and is the only run in the plan.
     pub rows: Option<RowsPlan>,
 }
 
@@ -111,13 +111,14 @@ pub struct StepPlan {
     pub runs_ms: u64,
     /// How many attempts fail before one passes.
     pub fails: u32,
-    /// Their exit code.
+    /// The exit code of the attempts that fail.
     pub code: u8,
     pub retries: u32,
     pub keep_going: bool,
     pub always: bool,
     pub cache: Option<Cache>,
-    /// Whether it writes another file than most ancestors. If that is new, a sibling can reuse its container.
+    /// Whether the step writes to a different file than most of its ancestors. If that file is new, a sibling step can
+    /// reuse the container.
     pub adds: bool,
     pub exclusive: bool,
     /// Whether it belongs to the concurrency group, of which one step at a time may run.
@@ -126,8 +127,8 @@ pub struct StepPlan {
 }
 
 impl Plan {
-    /// Whether every run must end as it would without faults: there is at most one, and another copy or a rebuild
-    /// repairs it.
+    /// Whether every run must end as it would without faults. That is the case if the plan has at most one fault, and a
+    /// second copy of the files or a rebuild can repair it.
     pub fn is_mild(&self) -> bool {
         self.noise == Noise::default()
             && match self.faults[..] {

@@ -18,7 +18,7 @@ pub struct ExpectedOutput {
 /// The contents of the files that commands print. Each line says after ` @` who wrote it.
 #[derive(Clone, Debug, Default)]
 pub struct Files {
-    /// Part of an image that a host has built.
+    /// The file that is part of an image which a host has built.
     pub host: String,
     chain: String,
     added: String,

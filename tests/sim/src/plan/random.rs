@@ -9,10 +9,11 @@ use super::{
 };
 use crate::rng::Rng;
 
-/// The last fault starts before this: early enough that a lease can end.
+/// The last fault starts before this time, which leaves enough time for a lease to expire.
 const LAST_FAULT_MS: u64 = 18_000;
 
-/// One schedule in so many has rows, and another one sandboxes. Each takes about as long as three others.
+/// Out of this many schedules, one has data rows and one has sandboxes. Each of the two takes about as long as three
+/// ordinary schedules.
 const SPECIAL_EVERY: u64 = 16;
 
 impl Plan {
@@ -33,7 +34,7 @@ impl Plan {
         let (runs, agents) = match seed % SPECIAL_EVERY {
             _ if actions > 0 => (Vec::new(), Vec::new()),
             15 => (vec![RunPlan::with_rows(&mut rng)], Vec::new()),
-            // Even, so that some of them run twice.
+            // The remainder is even, so that some of these schedules are among those that run twice (`TWICE_EVERY`).
             6 => (Vec::new(), (0..rng.between(1, 3)).map(|_| AgentPlan::random(&mut rng)).collect()),
             _ => (random_runs(&mut rng, fans_out), Vec::new()),
         };
@@ -48,7 +49,8 @@ impl Plan {
             .collect();
         faults.extend((0..storage).map(|_| StorageFault::random(&mut rng, hosts)));
         let seed = rng.next_u64();
-        // Consumers declare a deleted queue again at once. So the broker returns a job only while they are down (P2).
+        // Consumers declare a deleted queue again at once. So the broker can return a job as unroutable only while the
+        // consumers are down (P2).
         if general > 0 && runs.len() > 1 && rng.permille(60) {
             let at = runs[1].submitted_ms.saturating_sub(10);
             faults.extend((0..workers.len()).map(|which| (at, Fault::KillWorker { which, ms: 3_000 })));
@@ -130,7 +132,8 @@ impl RunPlan {
         }
     }
 
-    /// One of several runs of these steps, at once or later. They differ in what is no part of a cache key.
+    /// Makes one of several runs with these steps, submitted at the same time or later. The runs differ only in
+    /// settings that are not part of the cache key.
     fn nearly_equal(rng: &mut Rng, mut steps: Vec<StepPlan>, first_ms: u64) -> Self {
         if rng.permille(200) {
             steps.truncate(1 + rng.index(steps.len() as u64));
@@ -167,7 +170,8 @@ impl Cache {
 
 impl StepPlan {
     fn random(rng: &mut Rng, at: usize) -> Self {
-        // As many chains as forks, because only a step with one child is parked without a commit.
+        // Generate about as many chains as branches, because a container is kept without a commit only if its step has
+        // exactly one child.
         let from = (at > 0 && rng.permille(700)).then(|| if rng.permille(600) { at - 1 } else { rng.index(at as u64) });
         let needs = (0..at).filter(|before| Some(*before) != from && rng.permille(150)).collect();
         let exclusive = rng.permille(100);
@@ -182,7 +186,7 @@ impl StepPlan {
             runs_ms: if slow { rng.between(3_000, if exclusive { 20_000 } else { 10_000 }) } else { rng.below(2_000) },
             fails,
             code: u8::try_from(rng.between(3, 120)).unwrap_or(3),
-            // Also for steps that pass, so that a rebuild may fail where the step had passed (P20).
+            // Steps that pass may get retries too, so that a rebuild may fail where the step had passed (P20).
             retries: if rng.permille(if fails > 0 { 600 } else { 150 }) { 2 } else { 0 },
             keep_going: rng.permille(150),
             always: rng.permille(100),

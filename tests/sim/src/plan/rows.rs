@@ -34,12 +34,13 @@ impl RowsPlan {
         }
     }
 
-    /// The steps that stand for rows.
+    /// The names of the steps that run once per row.
     pub fn members(&self) -> &'static [&'static str] {
         if self.has_check { &["answer", "check"] } else { &["answer"] }
     }
 
-    /// Each member hands out the file that `prepare` began as its values. So those show whose files it had.
+    /// The run's steps. Each per-row step outputs, as its values, the content of the file that `prepare` created. The
+    /// values therefore show which files the step started from.
     pub(super) fn steps(&self, image: Image) -> Vec<serde_json::Value> {
         let seconds = self.runs_ms as f64 / 1_000.0;
         let fails = self.fails;

@@ -6,7 +6,7 @@ use crate::rng::Rng;
 /// A fault of one host. Transfers are short, so a fault with a `call` waits for that call of the host's Engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StorageFault {
-    /// The next so many calls fail.
+    /// The next few calls fail.
     TransferError {
         call: &'static str,
         times: u64,
@@ -25,7 +25,7 @@ pub enum StorageFault {
         nth: usize,
     },
     RemoveImage,
-    /// The disk stays above its high mark, so the host offers every snapshot for eviction.
+    /// The disk usage stays above the eviction threshold, so the host proposes every snapshot for eviction.
     DiskPressure,
     /// The disk is full for `ms`, or for ever.
     FullDisk {
@@ -61,7 +61,7 @@ impl StorageFault {
             4 | 5 => (at, Self::RemoveSnapshot { nth: rng.index(2) }),
             6 => (at, Self::RemoveImage),
             7 | 8 => (0, Self::DiskPressure),
-            // One host must have room in the end.
+            // Host 0's disk is never full for ever, so that at least one host eventually has space.
             _ => (at, Self::FullDisk { ms: (which == 0 || rng.permille(500)).then_some(ms) }),
         };
         (at, Fault::Storage { which, fault })

@@ -1,5 +1,5 @@
-//! A simulated database. Transactions take time; noise lets them fail, or loses their answer. It passes the contract
-//! tests of SQLite (`tests/simulator/contracts.rs`).
+//! A simulated database. Transactions take time; random faults make them fail or lose their response. It passes the
+//! contract tests of SQLite (`tests/simulator/contracts.rs`).
 //!
 //! Several processes can use it. It has a clock of its own (P21).
 
@@ -38,7 +38,7 @@ use crate::world::{World, elsewhere, lock};
 /// How long a transaction takes at most, in ms.
 const SAVE_MS: u64 = 5;
 
-/// The same on a slow disk: long enough that the epoch may lapse meanwhile.
+/// How long a transaction takes at most on a slow disk, in ms. The leader's epoch may expire during that time.
 const SLOW_MS: u64 = 4_000;
 
 /// The database. Clones refer to the same one.
@@ -63,7 +63,7 @@ impl SimDatabase {
         Self { tables: Arc::new(Mutex::new(Tables::default())), down: Arc::default(), world }
     }
 
-    /// Connects a process. Tests have none.
+    /// Connects a simulated process to the database. Tests that have no such process pass `None`.
     pub fn connect(&self, process: Option<Process>) -> SimStore {
         SimStore { database: self.clone(), process, closed: Mutex::default() }
     }

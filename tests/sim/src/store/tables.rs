@@ -25,7 +25,7 @@ use tokio::time::Instant;
 pub struct Saved {
     pub at_ms: Millis,
     pub entry: Entry,
-    /// The epoch of the writer, and the current one at that time.
+    /// The writer's epoch. The next field is the epoch that was current when the entry was written.
     pub by: Epoch,
     pub epoch: Epoch,
 }
@@ -72,9 +72,9 @@ pub struct Tables {
     heard: BTreeMap<WorkerId, u64>,
     pub runs: BTreeMap<RunId, RunRow>,
     steps: BTreeMap<(RunId, usize), (u64, StepView)>,
-    /// Each with whether it keeps blobs or snapshots.
+    /// The results of rows. The flag says whether a result keeps any blobs or snapshots alive.
     pub results: BTreeMap<(RunId, StepName, RowId), (StoredResult, bool)>,
-    /// For the checker: the entries that have left the journal with their rows.
+    /// For the checker: the entries that were removed from the journal when their rows finished.
     pub archived: BTreeMap<u64, Saved>,
     pub outbox: BTreeMap<i64, OutboxRow>,
     logs: BTreeMap<LogKey, LogRow>,
@@ -89,7 +89,7 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// The leader, as it called itself when it took the epoch.
+    /// The name that the leader gave when it took the epoch.
     pub fn holder(&self, lapse_ms: u64) -> Option<String> {
         let leads = self.renewed.is_some_and(|renewed| renewed.elapsed().as_millis() < u128::from(lapse_ms));
         leads.then(|| self.holder.clone())
@@ -269,7 +269,7 @@ impl Tables {
             Entry::EventsProcessed { .. } => false,
             entry => entry.run().is_none_or(|of| of == run),
         });
-        // The entries about workers count only up to the run's last one.
+        // Leave out entries about workers that come after the run's last entry.
         let last = rows.iter().rposition(|row| row.entry.run().is_some());
         rows.truncate(last.map_or(0, |last| last + 1));
         rows
@@ -390,7 +390,7 @@ impl Tables {
         Ok(found)
     }
 
-    /// The logs of a whole run lack those of its data rows.
+    /// A query for the logs of a whole run leaves out the logs of its data rows.
     fn is_left_out(&self, of: &Selection, row: &LinesRow) -> bool {
         let log = self.logs.get(&(row.execution, row.attempt)).filter(|_| of.execution.is_none());
         let name = log.and_then(|log| log.step.as_str().split('~').next()).unwrap_or_default();
