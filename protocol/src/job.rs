@@ -239,7 +239,7 @@ pub struct Delta {
 
 impl Source {
     /// Creates a source that consists of one complete tar, without deltas.
-    pub fn whole((blob, bytes): Blob, target: &str) -> Self {
+    pub fn whole(blob: BlobHash, bytes: u64, target: &str) -> Self {
         Self { blob, bytes, target: target.to_owned(), manifest: None, deltas: Vec::new() }
     }
 

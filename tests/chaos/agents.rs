@@ -18,7 +18,14 @@ const IMAGE: &str = "longshore-test/sandbox:latest";
 
 /// Two series of commands run side by side in a sandbox. Each entry gives a command's line count and duration in ms. A
 /// fault then strikes during a long command, and between two short ones.
-const LANES: [(u64, u64); 2] = [(20_000, 4_000), (10, 20)];
+const LANES: [Work; 2] = [Work { lines: 20_000, ms: 4_000 }, Work { lines: 10, ms: 20 }];
+
+/// How many lines a command prints, and how long it runs.
+#[derive(Clone, Copy)]
+struct Work {
+    lines: u64,
+    ms: u64,
+}
 
 /// Whether the clients notice a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,11 +101,11 @@ impl Agents {
     }
 }
 
-async fn run_lane(api: Http, sandbox: Sandbox, first: u64, (lines, ms): (u64, u64), stop: CancellationToken) -> Lane {
+async fn run_lane(api: Http, sandbox: Sandbox, first: u64, work: Work, stop: CancellationToken) -> Lane {
     let mut client = Client::new(api);
     let mut lane = Lane::default();
     for number in (first..).step_by(LANES.len()).take_while(|_| !stop.is_cancelled()) {
-        if must(client.work(&sandbox, number, lines, ms)).await {
+        if must(client.work(&sandbox, number, work.lines, work.ms)).await {
             lane.finished.push(number);
         } else {
             lane.unsent += 1;

@@ -137,7 +137,8 @@ impl Format for LogDecoder {
         Ok(items)
     }
 
-    fn id((id, _): &Self::Item) -> Option<&str> {
+    fn id(item: &Self::Item) -> Option<&str> {
+        let (id, _) = item;
         id.as_deref()
     }
 }

@@ -225,7 +225,8 @@ impl SourceDir {
 
     /// Converts the directory to the [`Source`] that is sent to workers in a job. `None` until the directory is packed.
     pub fn packed(&self) -> Option<Source> {
-        let whole = Source::whole(self.blob.clone()?, &self.target);
+        let (hash, bytes) = self.blob.clone()?;
+        let whole = Source::whole(hash, bytes, &self.target);
         Some(Source { manifest: self.manifest.clone(), deltas: self.deltas.clone(), ..whole })
     }
 

@@ -12,7 +12,7 @@ fn partial(offset: u64, text: &str) -> Vec<Segment> {
 }
 
 /// Type and text of an event.
-fn summary((_, event): &(String, Value)) -> (&str, &str) {
+fn summary(event: &Value) -> (&str, &str) {
     (event["type"].as_str().unwrap(), event["text"].as_str().unwrap_or_default())
 }
 
@@ -26,17 +26,17 @@ async fn an_unfinished_line_is_shown_and_never_twice() {
     let path = format!("/v1/runs/{run}/logs?step=build&follow=true");
     let mut events = fleet.events(&format!("{path}&partial=true"), None).await;
     worker.output_with_partial(&claim(&job), vec![line(0, "begun")], partial(6, "wait")).await;
-    assert_eq!(summary(&events.next().await.unwrap()), ("line", "begun"));
+    assert_eq!(summary(&events.next().await.unwrap().1), ("line", "begun"));
     let (place, event) = events.next().await.unwrap();
     assert_eq!((event["type"].as_str(), event["text"].as_str()), (Some("partial"), Some("wait")));
     // A repeated partial line is not shown again. A partial line after missing output is not shown at all.
     worker.output_with_partial(&claim(&job), vec![], partial(6, "wait")).await;
     worker.output_with_partial(&claim(&job), vec![], partial(99, "later")).await;
     worker.output_with_partial(&claim(&job), vec![], partial(6, "waiting...")).await;
-    assert_eq!(summary(&events.next().await.unwrap()), ("partial", "waiting..."));
+    assert_eq!(summary(&events.next().await.unwrap().1), ("partial", "waiting..."));
     // A new reader gets the partial line too, even if it resumes after the earlier part.
     let mut late = fleet.events(&format!("{path}&partial=true"), Some(&place)).await;
-    assert_eq!(summary(&late.next().await.unwrap()), ("partial", "waiting..."));
+    assert_eq!(summary(&late.next().await.unwrap().1), ("partial", "waiting..."));
     // Once the line has ended, a late part of it is not shown.
     worker.output(&claim(&job), vec![line(6, "waiting... ready")]).await;
     worker.output_with_partial(&claim(&job), vec![], partial(6, "waiting... re")).await;
@@ -44,11 +44,14 @@ async fn an_unfinished_line_is_shown_and_never_twice() {
     worker.finished(&job, Outcome::Passed, Offsets { stdout: 27, stderr: 0 }).await;
     let rest = [("line", "waiting... ready"), ("line", "end"), ("end", "")];
     for events in [events, late] {
-        assert_eq!(events.rest().await.iter().map(summary).collect::<Vec<_>>(), rest);
+        assert_eq!(events.rest().await.iter().map(|(_, event)| summary(event)).collect::<Vec<_>>(), rest);
     }
     // Without `partial=true`, and in plain text, there are only whole lines.
     let lines = fleet.events(&path, None).await.rest().await;
-    assert_eq!(lines.iter().map(summary).collect::<Vec<_>>(), [&[("line", "begun")][..], &rest].concat());
+    assert_eq!(
+        lines.iter().map(|(_, event)| summary(event)).collect::<Vec<_>>(),
+        [&[("line", "begun")][..], &rest].concat()
+    );
     assert_eq!(fleet.text(&format!("{path}&partial=true")).await, b"begun\nwaiting... ready\nend\n");
 }
 
@@ -63,7 +66,7 @@ async fn the_unfinished_line_of_a_lost_worker_stays_in_the_log() {
     silent.output_with_partial(&claim(&job), vec![line(0, "begun")], partial(6, "waiting...")).await;
     assert_eq!(job.attempt, Attempt::FIRST);
     let mut events = fleet.events(&format!("/v1/runs/{run}/logs?step=build&attempt=1&follow=true"), None).await;
-    assert_eq!(summary(&events.next().await.unwrap()), ("line", "begun"));
+    assert_eq!(summary(&events.next().await.unwrap().1), ("line", "begun"));
     let (_, last) = events.next().await.unwrap();
     assert_eq!((last["text"].as_str(), last["ending"].as_str()), (Some("waiting..."), Some("eof")));
     let (_, gap) = events.next().await.unwrap();

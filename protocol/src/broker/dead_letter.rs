@@ -17,7 +17,7 @@ pub const QUEUE_HEADER: &str = "x-longshore-queue";
 pub const DEAD_LETTERS_METRIC: MetricDoc = MetricDoc {
     name: "longshore_dead_letters_total",
     kind: MetricKind::Counter,
-    help: "Messages that could not be read and were moved to the dead letters, by what the queue is for",
+    help: "Unreadable messages moved to the dead-letter queue, by the type of queue they came from",
     labels: &[("queue", &Topology::PURPOSES)],
 };
 

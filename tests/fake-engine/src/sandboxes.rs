@@ -123,7 +123,7 @@ impl FakeEngine {
             _ => Err(Cause::Invalid.because("the fake Engine does not serve this call")),
         };
         match followed {
-            Ok((process, from)) => follow(&mut caller, process, from).await,
+            Ok(((pid, run), from)) => follow(&mut caller, pid, run, from).await,
             Err(failure) => send(&mut caller, &Reply::Failed(failure)).await,
         }
     }
@@ -176,7 +176,7 @@ impl Sandbox {
     }
 }
 
-async fn follow(caller: &mut DuplexStream, (pid, run): (u32, Arc<Run>), mut at: u64) -> std::io::Result<()> {
+async fn follow(caller: &mut DuplexStream, pid: u32, run: Arc<Run>, mut at: u64) -> std::io::Result<()> {
     send(caller, &Reply::Started { pid, has_terminal: false }).await?;
     while let Some((stream, bytes)) = run.output_from(at).await {
         let mut frame = Vec::new();

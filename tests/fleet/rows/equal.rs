@@ -16,12 +16,15 @@ use crate::scenario::{MOVE, Scenario, hosts};
 const AT_ONCE: Duration = Duration::from_secs(10);
 
 /// A run and its `submit --watch`.
-type Watched = (RunId, Process);
+struct Watched {
+    run: RunId,
+    watch: Process,
+}
 
 pub(super) async fn at_once() -> String {
     let (scenario, leader, follower) = leader_and_follower().await;
-    let executed = leader.0;
-    let followed = follower.0;
+    let executed = leader.run;
+    let followed = follower.run;
     scenario.fleet.run(executed).open_gate("prepare").await;
     passes_with_the_log_of(&scenario, leader, executed).await;
     passes_with_the_log_of(&scenario, follower, executed).await;
@@ -31,7 +34,7 @@ pub(super) async fn at_once() -> String {
 
 pub(super) async fn cancel_follower() -> String {
     let (scenario, leader, follower) = leader_and_follower().await;
-    let executed = leader.0;
+    let executed = leader.run;
     let cancelled = cancel(&scenario, follower).await;
     scenario.fleet.run(executed).open_gate("prepare").await;
     passes_with_the_log_of(&scenario, leader, executed).await;
@@ -40,7 +43,7 @@ pub(super) async fn cancel_follower() -> String {
 
 pub(super) async fn cancel_leader() -> String {
     let (scenario, leader, follower) = leader_and_follower().await;
-    let executed = leader.0;
+    let executed = leader.run;
     let cancelled = cancel(&scenario, leader).await;
     scenario.fleet.run(executed).open_gate("prepare").await;
     passes_with_the_log_of(&scenario, follower, executed).await;
@@ -100,12 +103,12 @@ steps:
     let submit = || async {
         let (run, mut watch) = scenario.fleet.submit_and_watch(&file);
         watch.prints(" 1000").await;
-        (run, watch)
+        Watched { run, watch }
     };
     let leader = submit().await;
     let follower = submit().await;
-    assert_eq!(origin(&scenario, follower.0).await, Some(leader.0));
-    assert!(processes_of(&[follower.0]).is_empty(), "the follower runs its command too");
+    assert_eq!(origin(&scenario, follower.run).await, Some(leader.run));
+    assert!(processes_of(&[follower.run]).is_empty(), "the follower runs its command too");
     (scenario, leader, follower)
 }
 
@@ -114,7 +117,7 @@ async fn origin(scenario: &Scenario, run: RunId) -> Option<RunId> {
     Some(scenario.fleet.run(run).step("prepare").await.attempts.pop()?.origin?.run)
 }
 
-async fn passes_with_the_log_of(scenario: &Scenario, (run, watch): Watched, executed: RunId) {
+async fn passes_with_the_log_of(scenario: &Scenario, Watched { run, watch }: Watched, executed: RunId) {
     let run = scenario.fleet.run(run);
     nothing_ran_twice(&run.settles(RunOutcome::Passed).await);
     let expected = std::iter::once(executed.to_string()).chain((1..=2000).map(|n| n.to_string()));
@@ -126,7 +129,7 @@ async fn passes_with_the_log_of(scenario: &Scenario, (run, watch): Watched, exec
 }
 
 /// Cancels a run. The run must settle and its `watch` must exit while the step's command is still blocked.
-async fn cancel(scenario: &Scenario, (run, watch): Watched) -> String {
+async fn cancel(scenario: &Scenario, Watched { run, watch }: Watched) -> String {
     let run = scenario.fleet.run(run);
     let asked = Instant::now();
     run.cancel().await;

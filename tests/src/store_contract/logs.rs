@@ -46,15 +46,15 @@ pub async fn p14_log_rows_of_a_run_are_returned_in_storage_order(database: &impl
     assert!(matches!(&rows[0].content, StoredContent::Open(packed) if unpack(packed).unwrap() == [lines(0, "a\n")]));
     assert!(matches!(rows[1].content, StoredContent::Gap(found) if found == gap));
     assert_eq!((rows[1].step.as_str(), rows[1].first_line, rows[1].lines), ("s0", 2, 0));
-    let mixed = async |execution, attempt, between| {
+    let mixed = async |execution, attempt, after, before| {
         let of = Selection { run, execution, attempt };
-        store.is_mixed(&of, (one.execution, one.attempt), between).await.unwrap()
+        store.is_mixed(&of, one.execution, one.attempt, after, before).await.unwrap()
     };
-    assert!(mixed(None, None, (2, 4)).await, "another step's row is between them");
-    assert!(!mixed(None, None, (3, 5)).await, "the rows at both ends do not count");
-    assert!(!mixed(Some(one.execution), None, (2, 4)).await);
-    assert!(mixed(Some(one.execution), None, (4, 6)).await, "a later attempt's row is between them");
-    assert!(!mixed(Some(one.execution), Some(one.attempt), (4, 6)).await);
+    assert!(mixed(None, None, 2, 4).await, "another step's row is between them");
+    assert!(!mixed(None, None, 3, 5).await, "the rows at both ends do not count");
+    assert!(!mixed(Some(one.execution), None, 2, 4).await);
+    assert!(mixed(Some(one.execution), None, 4, 6).await, "a later attempt's row is between them");
+    assert!(!mixed(Some(one.execution), Some(one.attempt), 4, 6).await);
     let before: Vec<u64> =
         store.rows_before(&of_one, 4, 10).await.unwrap().into_iter().map(|place| place.change).collect();
     assert_eq!(before, [2]);

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::TestDatabase;
 use super::rows::{claim, log_row, run_row, step_row};
 
-fn result(run: RunId, step: &str, (number, repeat): (u64, u32), key: &str, end: Option<(&str, u64)>) -> ResultRow {
+fn result(run: RunId, step: &str, number: u64, repeat: u32, key: &str, end: Option<(&str, u64)>) -> ResultRow {
     let mut view = step_row(1, run, 0, StepPhase::Settled).view;
     view.attempts.extend(end.map(|(_, exec_ms)| {
         let phases = json!({ "prepare_ms": 0, "exec_ms": exec_ms, "snapshot_ms": 0 });
@@ -32,14 +32,14 @@ pub async fn results_are_read_page_by_page_in_every_order(database: &impl TestDa
     let run = RunId::new();
     let step = "solve".into();
     let results = vec![
-        result(run, "solve", (1, 1), "b", Some(("passed", 30))),
-        result(run, "solve", (1, 2), "b", Some(("failed", 10))),
-        result(run, "solve", (2, 1), "B", Some(("failed", 30))),
-        result(run, "solve", (3, 1), "bé", None),
-        result(run, "solve", (4, 1), "c", Some(("infra", 0))),
-        result(run, "solve", (10, 1), "a%", Some(("failed", 9))),
-        result(run, "other", (5, 1), "b", Some(("failed", 1))),
-        result(RunId::new(), "solve", (6, 1), "b", Some(("failed", 1))),
+        result(run, "solve", 1, 1, "b", Some(("passed", 30))),
+        result(run, "solve", 1, 2, "b", Some(("failed", 10))),
+        result(run, "solve", 2, 1, "B", Some(("failed", 30))),
+        result(run, "solve", 3, 1, "bé", None),
+        result(run, "solve", 4, 1, "c", Some(("infra", 0))),
+        result(run, "solve", 10, 1, "a%", Some(("failed", 9))),
+        result(run, "other", 5, 1, "b", Some(("failed", 1))),
+        result(RunId::new(), "solve", 6, 1, "b", Some(("failed", 1))),
     ];
     store.save(epoch, &Batch { runs: vec![run_row(1, run, false)], results, ..Batch::default() }).await.unwrap();
     for (rows, expected) in [

@@ -68,7 +68,7 @@ const WAIT_SECONDS: &str = "longshore_worker_gate_wait_seconds";
 pub const LIMIT_METRIC: MetricDoc = MetricDoc {
     name: LIMIT,
     kind: MetricKind::Gauge,
-    help: "How many calls of a kind the Engine may handle at once; 0 before the first call.",
+    help: "Current limit on concurrent Docker Engine calls of each kind; 0 before the first call.",
     labels: &[KINDS],
 };
 
@@ -76,7 +76,7 @@ pub const LIMIT_METRIC: MetricDoc = MetricDoc {
 pub const WAIT_METRIC: MetricDoc = MetricDoc {
     name: WAIT_SECONDS,
     kind: MetricKind::Histogram,
-    help: "Time that calls waited in line before they went to the Engine.",
+    help: "Time that Docker Engine calls spent queued because of the concurrency limit.",
     labels: &[KINDS],
 };
 

@@ -18,26 +18,26 @@ pub const NAMESPACE_METRICS: [MetricDoc; 5] = [
     MetricDoc {
         name: POOLED,
         kind: MetricKind::Gauge,
-        help: "Network namespaces that are kept for containers.",
+        help: "Network namespaces in the pool, by whether they are free or in use.",
         labels: &[("state", &["free", "used"])],
     },
     MetricDoc {
         name: ASKED,
         kind: MetricKind::Counter,
-        help: "Containers that could have joined a pooled network namespace, by whether one was ready.",
+        help: "Requests for a pooled network namespace, by whether one was available.",
         labels: &[("result", &["kept", "none"])],
     },
-    MetricDoc { name: MADE, kind: MetricKind::Counter, help: "Network namespaces made to be kept.", labels: &[] },
+    MetricDoc { name: MADE, kind: MetricKind::Counter, help: "Network namespaces created for the pool.", labels: &[] },
     MetricDoc {
         name: REUSED,
         kind: MetricKind::Counter,
-        help: "Pooled network namespaces that a container left empty, so that another may have them.",
+        help: "Network namespaces returned to the pool for reuse after a container left them clean.",
         labels: &[],
     },
     MetricDoc {
         name: DISCARDED,
         kind: MetricKind::Counter,
-        help: "Pooled network namespaces that are not given out again, by why.",
+        help: "Network namespaces discarded from the pool, by reason.",
         labels: &[("because", &["sockets", "disorder", "tenant", "dead", "unknown", "surplus", "outdated"])],
     },
 ];

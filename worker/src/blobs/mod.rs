@@ -78,7 +78,8 @@ impl Blobs {
     /// Reads a small metadata blob into memory: a source's manifest, or the record of how a cached step changed its
     /// sources. The error is a human-readable message.
     pub(crate) async fn read(&self, blob: Blob) -> Result<Vec<u8>, String> {
-        let source = Source::whole(blob, "");
+        let (hash, bytes) = blob;
+        let source = Source::whole(hash, bytes, "");
         if source.bytes > MANIFEST_BYTES_MAX {
             return Err(format!("manifest {} has more than {MANIFEST_BYTES_MAX} bytes", source.blob));
         }
@@ -104,7 +105,7 @@ mod tests {
     use super::*;
 
     fn source(content: &[u8]) -> Source {
-        Source::whole((BlobHash::of(content), content.len() as u64), "/src")
+        Source::whole(BlobHash::of(content), content.len() as u64, "/src")
     }
 
     async fn fetched(from: BlobSource, source: &Source) -> Result<Vec<u8>, BlobError> {

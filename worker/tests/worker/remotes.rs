@@ -102,7 +102,7 @@ fn source(server: &Server, name: &str) -> Source {
     header.set_mode(0o644);
     tar.append_data(&mut header, name, &[][..]).unwrap();
     let tar = tar.into_inner().unwrap();
-    let source = Source::whole((BlobHash::of(&tar), tar.len() as u64), "/src");
+    let source = Source::whole(BlobHash::of(&tar), tar.len() as u64, "/src");
     server.content.send_modify(|content| drop(content.blobs.insert(source.blob.to_string(), tar)));
     source
 }

@@ -244,7 +244,7 @@ async fn sources_are_injected_and_checked_against_their_hash() {
     tar.append_data(&mut header, "f", &b"words"[..]).unwrap();
     let bytes = tar.into_inner().unwrap();
     let blob = BlobHash::of(&bytes);
-    let source = Source::whole((blob.clone(), bytes.len() as u64), "/src/deep");
+    let source = Source::whole(blob.clone(), bytes.len() as u64, "/src/deep");
     let path = fleet.blobs().join(&blob.as_str()[..2]);
     std::fs::create_dir_all(&path).unwrap();
     std::fs::write(path.join(blob.as_str()), &bytes).unwrap();

@@ -122,10 +122,16 @@ impl<T> Audience<T> {
 }
 
 /// Identifies an [`Audience`] by the logs that it follows, and by whether it wants unfinished lines.
-type Key = (RunId, Option<ExecutionId>, Option<Attempt>, bool);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct AudienceKey {
+    run: RunId,
+    execution: Option<ExecutionId>,
+    attempt: Option<Attempt>,
+    with_partials: bool,
+}
 
 /// All groups of log followers that use one response format.
-pub(crate) struct Audiences<T>(Mutex<BTreeMap<Key, Weak<Audience<T>>>>);
+pub(crate) struct Audiences<T>(Mutex<BTreeMap<AudienceKey, Weak<Audience<T>>>>);
 
 impl<T> Default for Audiences<T> {
     fn default() -> Self {
@@ -137,7 +143,8 @@ impl<T> Audiences<T> {
     pub(super) fn join(&self, logs: &Selection, with_partials: bool) -> Arc<Audience<T>> {
         let mut all = self.0.lock();
         all.retain(|_, audience| audience.strong_count() > 0);
-        let known = all.entry((logs.run, logs.execution, logs.attempt, with_partials)).or_default();
+        let key = AudienceKey { run: logs.run, execution: logs.execution, attempt: logs.attempt, with_partials };
+        let known = all.entry(key).or_default();
         let audience = known.upgrade().unwrap_or_else(Audience::new);
         *known = Arc::downgrade(&audience);
         audience

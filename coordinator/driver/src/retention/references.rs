@@ -183,7 +183,8 @@ impl References {
              GROUP BY id HAVING MIN(goes) ORDER BY id LIMIT $2",
         );
         let query = query.bind(after.map_or("", |(id, _)| id.as_str())).bind(sql(PAGE as u64));
-        query.fetch_all(self.open().await?).await?.into_iter().map(snapshot).collect()
+        let rows: Vec<(String, String)> = query.fetch_all(self.open().await?).await?;
+        rows.into_iter().map(|(id, description)| snapshot(id, &description)).collect()
     }
 
     /// Looks up each snapshot's description in the first [selected](Self::choose) run that refers to the snapshot.
@@ -195,8 +196,9 @@ impl References {
                 values.push_bind(id.to_string());
             });
             let query = query.push(" ORDER BY place DESC").build_query_as().persistent(false);
-            for row in query.fetch_all(self.open().await?).await? {
-                kept.extend([snapshot(row)?]);
+            let rows: Vec<(String, String)> = query.fetch_all(self.open().await?).await?;
+            for (id, description) in rows {
+                kept.extend([snapshot(id, &description)?]);
             }
         }
         Ok(kept)
@@ -236,6 +238,6 @@ impl References {
     }
 }
 
-fn snapshot((id, kept): (String, String)) -> Result<(SnapshotId, KeptSnapshot), StoreError> {
-    Ok((SnapshotId(id), from_json("a snapshot", &kept)?))
+fn snapshot(id: String, description: &str) -> Result<(SnapshotId, KeptSnapshot), StoreError> {
+    Ok((SnapshotId(id), from_json("a snapshot", description)?))
 }

@@ -62,14 +62,14 @@ impl Packed {
         let bytes = manifest.encode();
         let file = tempfile::tempfile_in(scratch)?;
         file.write_all_at(&bytes, 0)?;
-        Ok(Self::of_file(file, (BlobHash::of(&bytes), bytes.len() as u64)))
+        Ok(Self::of_file(file, BlobHash::of(&bytes), bytes.len() as u64))
     }
 
     pub(super) fn blob(&self) -> Blob {
         (self.hash.clone(), self.bytes)
     }
 
-    pub(super) fn of_file(file: File, (hash, bytes): Blob) -> Self {
+    pub(super) fn of_file(file: File, hash: BlobHash, bytes: u64) -> Self {
         Self { file, hash, bytes, entries: 1, special: Vec::new(), vanished: Vec::new(), dockerfile: None }
     }
 }

@@ -48,7 +48,7 @@ pub(super) fn read_all(pipeline: &mut Pipeline, base: &Directory) -> Result<Vec<
         for_each.check_count(data.count).map_err(|reason| failed(RowsError::Refused { line: None, reason }))?;
         for_each.data = Some(data.clone());
     }
-    Ok(packs.into_iter().map(|(blob, file)| Packed::of_file(file, blob)).collect())
+    Ok(packs.into_iter().map(|((hash, bytes), file)| Packed::of_file(file, hash, bytes)).collect())
 }
 
 /// Reads a step's rows. `written` is the path from the pipeline file: a file, a directory of shards, or a pattern that

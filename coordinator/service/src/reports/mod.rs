@@ -18,10 +18,14 @@ pub use self::run::run_tests;
 const BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 /// Identifies a test by its suite and its name.
-type Key = (String, String);
+#[derive(PartialEq, Eq, Hash)]
+struct TestKey {
+    suite: String,
+    name: String,
+}
 
-fn key(case: &TestCase) -> Key {
-    (case.suite.clone(), case.name.clone())
+fn key(case: &TestCase) -> TestKey {
+    TestKey { suite: case.suite.clone(), name: case.name.clone() }
 }
 
 /// Reads the lists of test cases in test reports, up to a total size limit for one API response.

@@ -16,7 +16,7 @@ use longshore_wire::reports::{FlakyTest, RepositoryTests, SlowTest};
 use longshore_wire::repositories::labels::{BRANCH, COMMIT, FILE, REPEATS, REPOSITORY};
 use longshore_wire::repositories::{Overview, Repository};
 
-use super::{Key, Lists, key};
+use super::{Lists, TestKey, key};
 
 /// How many runs are examined. The search stops earlier when it reaches `STEPS_MAX` steps or `LISTS_MAX` test lists.
 const RUNS: u32 = 100;
@@ -88,7 +88,7 @@ async fn flaky(blobs: &Blobs, newest_first: &[Reported<'_>]) -> Vec<FlakyTest> {
         by_commit.entry(([COMMIT, FILE].map(|key| it.run.labels.get(key)), &it.step)).or_default().push(it);
     }
     let mut lists = Lists::new(blobs);
-    let mut found = IndexMap::<Key, FlakyTest>::new();
+    let mut found = IndexMap::<TestKey, FlakyTest>::new();
     for tries in by_commit.values() {
         for (case, of) in flaky_among(&mut lists, tries).await {
             let new = |case| FlakyTest { run: of.run.run, step: of.step.clone(), case, times: 0 };
@@ -106,7 +106,7 @@ async fn flaky(blobs: &Blobs, newest_first: &[Reported<'_>]) -> Vec<FlakyTest> {
 /// stopped early.
 async fn flaky_among<'a>(lists: &mut Lists<'_>, tries: &[&'a Reported<'a>]) -> Vec<(TestCase, &'a Reported<'a>)> {
     let mut suspects = IndexMap::new();
-    let mut failed_in = HashMap::<Key, HashSet<usize>>::new();
+    let mut failed_in = HashMap::<TestKey, HashSet<usize>>::new();
     let has_others = tries.len() > 1;
     let tries = || tries.iter().copied().filter(|it| it.report.counts.failed <= FAILURES_MAX).enumerate();
     for (n, of) in tries().filter(|(_, it)| has_others || it.report.counts.flaky > 0) {
@@ -118,7 +118,7 @@ async fn flaky_among<'a>(lists: &mut Lists<'_>, tries: &[&'a Reported<'a>]) -> V
     let mut passed = HashSet::new();
     for (n, of) in tries().filter(|(n, _)| failed_in.values().any(|failed| !failed.contains(n))) {
         let note = |case: TestCase| {
-            let key = (case.suite, case.name);
+            let key = TestKey { suite: case.suite, name: case.name };
             if case.state == TestState::Passed && failed_in.get(&key).is_some_and(|failed| !failed.contains(&n)) {
                 passed.insert(key);
             }

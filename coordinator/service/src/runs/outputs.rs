@@ -27,7 +27,7 @@ impl Service {
         let Some(attempt) = step.attempts.last() else { return Ok(LogExcerpt::default()) };
         let selection = || Selection { run, execution: Some(step.execution), attempt: Some(attempt.attempt) };
         let reader = || LogReader::new(Arc::clone(store), self.chunks.clone(), selection());
-        Ok(self.excerpts.of((step.execution, attempt.attempt), attempt.log_closed, reader).await?)
+        Ok(self.excerpts.of(step.execution, attempt.attempt, attempt.log_closed, reader).await?)
     }
 
     /// Lists one page of a step's output files. Their tar never changes, so the cursor is simply an offset.

@@ -35,10 +35,12 @@ impl Excerpts {
     /// Returns the excerpt of an attempt's log. Each call of `reader` must return a reader at the start of that log.
     pub async fn of(
         &self,
-        key: (ExecutionId, Attempt),
+        execution: ExecutionId,
+        attempt: Attempt,
         is_closed: bool,
         reader: impl Fn() -> LogReader,
     ) -> Result<LogExcerpt, ChunkError> {
+        let key = (execution, attempt);
         if let Some(known) = self.0.lock().get(&key) {
             return Ok(known.clone());
         }

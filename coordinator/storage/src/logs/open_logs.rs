@@ -19,27 +19,33 @@ const ROW_BYTES: usize = 256 * 1024;
 /// How many bytes of a log's last line are kept: enough to tell errors apart.
 const LAST_LINE_BYTES: usize = 200;
 
-type Key = (RunId, ExecutionId, Attempt);
-
-fn key(claim: &AttemptId) -> Key {
-    (claim.run, claim.execution, claim.attempt)
+/// Identifies an attempt's log. Keys sort by run first, which [`OpenLogs::forget_run`] relies on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LogKey {
+    run: RunId,
+    execution: ExecutionId,
+    attempt: Attempt,
 }
 
-fn claim((run, execution, attempt): Key) -> AttemptId {
-    AttemptId { run, execution, attempt }
+fn key(claim: &AttemptId) -> LogKey {
+    LogKey { run: claim.run, execution: claim.execution, attempt: claim.attempt }
+}
+
+fn claim(key: LogKey) -> AttemptId {
+    AttemptId { run: key.run, execution: key.execution, attempt: key.attempt }
 }
 
 /// The logs that can still grow, and the closed logs that still have lines to move into chunk files.
 #[derive(Debug, Default)]
 pub struct OpenLogs {
-    open: BTreeMap<Key, OpenEnd>,
+    open: BTreeMap<LogKey, OpenEnd>,
     /// Closed logs that still have enough lines in the store to fill a chunk.
-    closed: BTreeMap<Key, OpenEnd>,
+    closed: BTreeMap<LogKey, OpenEnd>,
     /// The logs with new lines that have not been added to a database batch yet.
-    unwritten: BTreeSet<Key>,
+    unwritten: BTreeSet<LogKey>,
     /// The logs that have enough lines to fill a chunk file. A log stays in this set until [`OpenLogs::to_seal`]
     /// requests that the chunk be written.
-    due: BTreeSet<Key>,
+    due: BTreeSet<LogKey>,
 }
 
 /// The state of one log's *open end*: the lines that are not in a chunk file yet.
@@ -235,8 +241,9 @@ impl OpenLogs {
     /// Removes a finished run's logs from memory. At this point, a log can still be open only if no worker ever claimed
     /// its attempt.
     pub fn forget_run(&mut self, run: RunId) {
-        let first = (run, ExecutionId(uuid::Uuid::nil()), Attempt(0));
-        let keys: Vec<Key> = self.open.range(first..).map(|(key, _)| *key).take_while(|key| key.0 == run).collect();
+        let first = LogKey { run, execution: ExecutionId(uuid::Uuid::nil()), attempt: Attempt(0) };
+        let keys: Vec<LogKey> =
+            self.open.range(first..).map(|(key, _)| *key).take_while(|key| key.run == run).collect();
         for key in keys {
             self.open.remove(&key);
         }
@@ -258,7 +265,7 @@ impl OpenEnd {
     }
 
     /// Puts the unwritten output into the batch, in rows of about [`ROW_BYTES`].
-    fn write(&mut self, of: Key, change: &mut u64, batch: &mut Batch) {
+    fn write(&mut self, of: LogKey, change: &mut u64, batch: &mut Batch) {
         let mut first_line = self.lines + 1 - std::mem::take(&mut self.unwritten_lines);
         let mut row = Vec::new();
         let mut row_bytes = 0;
@@ -276,7 +283,7 @@ impl OpenEnd {
         }
     }
 
-    fn write_row(&mut self, of: Key, first_line: &mut u64, row: &[Segment], change: &mut u64, batch: &mut Batch) {
+    fn write_row(&mut self, of: LogKey, first_line: &mut u64, row: &[Segment], change: &mut u64, batch: &mut Batch) {
         *change += 1;
         let lines = row.iter().map(Segment::count).sum();
         self.open_bytes += row.iter().map(|run| run.weight() as u64).sum::<u64>();
@@ -285,7 +292,7 @@ impl OpenEnd {
         *first_line += lines;
     }
 
-    fn log_end(&self, of: Key, closed: bool) -> LogEnd {
+    fn log_end(&self, of: LogKey, closed: bool) -> LogEnd {
         LogEnd { claim: claim(of), stored: self.stored, lines: self.lines, closed }
     }
 }

@@ -150,8 +150,15 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// [`log_rows`](Self::log_rows).
     fn rows_before<'a>(&'a self, of: &'a Selection, before: u64, limit: u32) -> Answer<'a, Vec<RowPlace>>;
 
-    /// Whether any selected log other than `log` has rows between the two change numbers.
-    fn is_mixed<'a>(&'a self, of: &'a Selection, log: (ExecutionId, Attempt), between: (u64, u64)) -> Answer<'a, bool>;
+    /// Whether any selected log other than this attempt's has rows strictly between the two change numbers.
+    fn is_mixed<'a>(
+        &'a self,
+        of: &'a Selection,
+        execution: ExecutionId,
+        attempt: Attempt,
+        after: u64,
+        before: u64,
+    ) -> Answer<'a, bool>;
 
     /// The chunks of one log: first line and number of lines of each.
     fn chunks(&self, execution: ExecutionId, attempt: Attempt) -> Answer<'_, Vec<(u64, u64)>>;

@@ -14,13 +14,19 @@ use super::event::PartialLine;
 #[derive(Debug, Default)]
 pub struct Text {
     /// How many bytes of each unfinished line were written.
-    begun: BTreeMap<Key, usize>,
+    begun: BTreeMap<StreamKey, usize>,
     /// Set if the written text ends in an unfinished line. Holds the key of that line's stream, and the byte offset in
     /// the output buffer at which the line stops.
-    within: Option<(Key, usize)>,
+    within: Option<(StreamKey, usize)>,
 }
 
-type Key = (StepName, Attempt, Stream);
+/// Identifies one output stream of one attempt.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct StreamKey {
+    step: StepName,
+    attempt: Attempt,
+    stream: Stream,
+}
 
 impl Text {
     /// Writes some lines of one log.
@@ -35,7 +41,11 @@ impl Text {
         for run in runs {
             let mut bytes = &run.bytes[..];
             // Usually there is no unfinished line, so avoid cloning the step's name for the lookup.
-            let begun = if self.begun.is_empty() { None } else { Some((step.clone(), attempt, run.stream)) };
+            let begun = if self.begun.is_empty() {
+                None
+            } else {
+                Some(StreamKey { step: step.clone(), attempt, stream: run.stream })
+            };
             if let Some((key, written)) = begun.and_then(|key| self.begun.remove_entry(&key)) {
                 let end = memchr::memchr(b'\n', bytes).map_or(bytes.len(), |newline| newline + 1);
                 self.rest(&key, &bytes[written.min(end)..end], prefix, out);
@@ -50,7 +60,7 @@ impl Text {
 
     /// Writes the bytes of an unfinished line that have not been written yet.
     pub fn partial(&mut self, line: &PartialLine, prefix: Option<&str>, out: &mut Vec<u8>) {
-        let key = (line.step.clone(), line.attempt, line.stream);
+        let key = StreamKey { step: line.step.clone(), attempt: line.attempt, stream: line.stream };
         let written = self.begun.get(&key).copied().unwrap_or_default();
         let Some(new) = line.data.0.get(written..).filter(|new| !new.is_empty()) else { return };
         if !self.is_at_end(&key, out) {
@@ -77,7 +87,7 @@ impl Text {
     }
 
     /// Writes the rest of an unfinished line.
-    fn rest(&mut self, key: &Key, rest: &[u8], prefix: Option<&str>, out: &mut Vec<u8>) {
+    fn rest(&mut self, key: &StreamKey, rest: &[u8], prefix: Option<&str>, out: &mut Vec<u8>) {
         if self.is_at_end(key, out) {
             self.within = None;
             out.extend_from_slice(rest);
@@ -93,7 +103,7 @@ impl Text {
     }
 
     /// Whether the written text ends with the unfinished line that `key` identifies.
-    fn is_at_end(&self, key: &Key, out: &[u8]) -> bool {
+    fn is_at_end(&self, key: &StreamKey, out: &[u8]) -> bool {
         self.within.as_ref().is_some_and(|(within, at)| within == key && *at == out.len())
     }
 

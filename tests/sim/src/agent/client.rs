@@ -128,7 +128,8 @@ impl<T: Transport> Client<T> {
         let mut request = sandbox.call("Start", &start);
         let mut earlier = Vec::<Heard>::new();
         loop {
-            let heard = self.transport.send(&request).await.map(Heard::of).unwrap_or_default();
+            let response = self.transport.send(&request).await;
+            let heard = response.map(|(status, body)| Heard::of(status, &body)).unwrap_or_default();
             self.reconnects += u64::from(heard.has_started && !earlier.is_empty());
             let message = heard.error["message"].as_str().unwrap_or_default();
             match heard.exit {
@@ -175,12 +176,12 @@ impl Sandbox {
 }
 
 impl Heard {
-    fn of((status, body): (u16, Vec<u8>)) -> Self {
+    fn of(status: u16, body: &[u8]) -> Self {
         if status != 200 {
-            return Self { error: serde_json::from_slice(&body).unwrap_or_default(), ..Self::default() };
+            return Self { error: serde_json::from_slice(body).unwrap_or_default(), ..Self::default() };
         }
         let mut heard = Self::default();
-        let mut rest = body.as_slice();
+        let mut rest = body;
         while let Some(([_, length @ ..], frames)) = rest.split_first_chunk::<5>()
             && let Some((json, frames)) = frames.split_at_checked(u32::from_be_bytes(*length) as usize)
         {

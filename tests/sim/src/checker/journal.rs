@@ -35,7 +35,7 @@ impl Checker<'_> {
                 Entry::Ended { execution, attempt, end, .. } => {
                     group.running.remove(&(*execution, *attempt));
                     self.check_ended(*seq, (*execution, *attempt), end);
-                    self.check_result((*execution, *attempt));
+                    self.check_result(*execution, *attempt);
                 }
                 Entry::LogClosed { execution, attempt, gap, .. } => {
                     self.check_log_closed(*seq, (*execution, *attempt), *gap);

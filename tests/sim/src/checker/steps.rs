@@ -4,7 +4,7 @@ use longshore_protocol::event::AttemptResult;
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::{Attempt, ExecutionId, Fence, Outcome, SnapshotId};
 
-use super::{Checker, Key};
+use super::Checker;
 use crate::plan::{Image, RunPlan, StepPlan};
 
 impl Checker<'_> {
@@ -40,7 +40,7 @@ impl Checker<'_> {
 
     /// Like `check_settled`, but for an attempt that has ended. P12: the result must come from the worker that owns the
     /// attempt.
-    pub(super) fn check_result(&self, (execution, attempt): Key) {
+    pub(super) fn check_result(&self, execution: ExecutionId, attempt: Attempt) {
         let (run, step) = self.steps[&execution];
         let facts = &self.attempts[&(execution, attempt)];
         let Some(AttemptResult { outcome, cached, snapshot, .. }) = facts.result() else { return };

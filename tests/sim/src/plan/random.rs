@@ -1,5 +1,7 @@
 //! Draws a plan from a seed.
 
+use std::ops::RangeInclusive;
+
 use longshore_protocol::RunId;
 use uuid::Uuid;
 
@@ -70,10 +72,10 @@ fn random_runs(rng: &mut Rng, fans_out: bool) -> Vec<RunPlan> {
         let first_ms = rng.below(2_000);
         return (0..rng.between(2, 3)).map(|_| RunPlan::nearly_equal(rng, steps.clone(), first_ms)).collect();
     }
-    let mut runs = vec![RunPlan::random(rng, steps, (0, 2_000))];
+    let mut runs = vec![RunPlan::random(rng, steps, 0..=2_000)];
     if !fans_out && rng.permille(400) {
         let steps = random_steps(rng);
-        runs.push(RunPlan::random(rng, steps, (0, 8_000)));
+        runs.push(RunPlan::random(rng, steps, 0..=8_000));
     }
     runs
 }
@@ -104,10 +106,10 @@ fn fan_out(rng: &mut Rng) -> Vec<StepPlan> {
 }
 
 impl RunPlan {
-    fn random(rng: &mut Rng, steps: Vec<StepPlan>, (from_ms, to_ms): (u64, u64)) -> Self {
+    fn random(rng: &mut Rng, steps: Vec<StepPlan>, submitted_within_ms: RangeInclusive<u64>) -> Self {
         let id =
             RunId(Uuid::from_u64_pair(rng.next_u64() & 0xffff_ffff_ffff_0fff | 0x7000, rng.next_u64() >> 2 | 1 << 63));
-        let submitted_ms = rng.between(from_ms, to_ms);
+        let submitted_ms = rng.between(*submitted_within_ms.start(), *submitted_within_ms.end());
         let cancelled_ms = rng.permille(120).then(|| submitted_ms + rng.between(1, 20_000));
         let timeout_s = rng.permille(80).then(|| rng.between(3, 20));
         let retried = rng.permille(80);
@@ -128,7 +130,7 @@ impl RunPlan {
         Self {
             rows: Some(RowsPlan::random(rng)),
             retried: rng.permille(400),
-            ..Self::random(rng, Vec::new(), (0, 2_000))
+            ..Self::random(rng, Vec::new(), 0..=2_000)
         }
     }
 
@@ -147,7 +149,7 @@ impl RunPlan {
             }
         }
         let within_ms = if rng.permille(650) { 1_000 } else { 12_000 };
-        let mut run = Self::random(rng, steps, (first_ms, first_ms + within_ms));
+        let mut run = Self::random(rng, steps, first_ms..=first_ms + within_ms);
         run.tenant = TENANTS[usize::from(rng.permille(100))];
         run.no_cache = rng.permille(100);
         if rng.permille(250) {

@@ -426,8 +426,8 @@ impl Tables {
         rows.take(limit as usize).map(|(change, row)| place(*change, row)).collect()
     }
 
-    pub fn is_mixed(&self, of: &Selection, log: LogKey, (after, before): (u64, u64)) -> bool {
-        let mut others = self.selected(of).filter(|(_, row)| (row.execution, row.attempt) != log);
+    pub fn is_mixed(&self, of: &Selection, execution: ExecutionId, attempt: Attempt, after: u64, before: u64) -> bool {
+        let mut others = self.selected(of).filter(|(_, row)| row.execution != execution || row.attempt != attempt);
         others.any(|(change, _)| (after + 1..before).contains(change))
     }
 

@@ -154,7 +154,7 @@ pub(crate) async fn run<E: Engine>(
     let Some((blob, bytes)) = build.blob.clone() else {
         return Err(EngineError::BuildFailed { reason: format!("the directory `{}` was not uploaded", build.path) });
     };
-    let source = &Source::whole((blob, bytes), "");
+    let source = &Source::whole(blob, bytes, "");
     let context = images.context;
     let Renamed { names: mut parents, missing } = rename_bases(images, build).await?;
     for parent in &build.from {

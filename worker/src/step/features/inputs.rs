@@ -35,7 +35,7 @@ async fn inject_input<E: Engine>(
     input: &Input,
 ) -> Result<(), End> {
     let Input { from, files, path, target, optional } = input;
-    let source = Source::whole((files.blob.clone(), files.bytes), target);
+    let source = Source::whole(files.blob.clone(), files.bytes, target);
     let broken = |reason: String| EngineError::Input { reason: format!("the outputs of `{from}`: {reason}") };
     let call = || async {
         let (whole, to_select) = duplex(CHUNK_BYTES);

@@ -42,13 +42,12 @@ impl LogReader {
         if skip > 0 || !matches!(row.content, StoredContent::Sealed { chunk } if chunk == first) {
             return Ok(None);
         }
-        let log = (row.execution, row.attempt);
         let Some(lines) = self.lines_of_chunk(row.execution, row.attempt, first).await? else { return Ok(None) };
         let Some(last) = self.store.row_of_line(row.execution, row.attempt, first + lines - 1).await? else {
             return Ok(None);
         };
         if last.first_line + last.lines != first + lines
-            || self.store.is_mixed(&self.selection, log, (row.change, last.change)).await?
+            || self.store.is_mixed(&self.selection, row.execution, row.attempt, row.change, last.change).await?
         {
             return Ok(None);
         }

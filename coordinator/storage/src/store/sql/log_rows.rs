@@ -84,7 +84,7 @@ impl SqlStore {
         .bind(sql(line))
         .fetch_optional(&self.readers)
         .await?;
-        Ok(row.map(place))
+        Ok(row.map(|(change, first_line, lines)| place(change, first_line, lines)))
     }
 
     pub(super) async fn rows_before(
@@ -120,14 +120,16 @@ impl SqlStore {
                     .await?
                 }
             };
-        Ok(rows.into_iter().map(place).collect())
+        Ok(rows.into_iter().map(|(change, first_line, lines)| place(change, first_line, lines)).collect())
     }
 
     pub(super) async fn is_mixed(
         &self,
         of: &Selection,
-        (execution, attempt): (ExecutionId, Attempt),
-        (after, before): (u64, u64),
+        execution: ExecutionId,
+        attempt: Attempt,
+        after: u64,
+        before: u64,
     ) -> Result<bool, StoreError> {
         let query = match (of.execution, of.attempt) {
             (Some(_), Some(_)) => return Ok(false),
@@ -157,7 +159,7 @@ impl SqlStore {
     }
 }
 
-fn place((change, first_line, lines): (i64, i64, i64)) -> RowPlace {
+fn place(change: i64, first_line: i64, lines: i64) -> RowPlace {
     RowPlace { change: count(change), first_line: count(first_line), lines: count(lines) }
 }
 

@@ -163,8 +163,15 @@ impl Store for SqlStore {
         within(READ_MAX, self.rows_before(of, before, limit))
     }
 
-    fn is_mixed<'a>(&'a self, of: &'a Selection, log: (ExecutionId, Attempt), between: (u64, u64)) -> Answer<'a, bool> {
-        within(READ_MAX, self.is_mixed(of, log, between))
+    fn is_mixed<'a>(
+        &'a self,
+        of: &'a Selection,
+        execution: ExecutionId,
+        attempt: Attempt,
+        after: u64,
+        before: u64,
+    ) -> Answer<'a, bool> {
+        within(READ_MAX, self.is_mixed(of, execution, attempt, after, before))
     }
 
     fn chunks(&self, execution: ExecutionId, attempt: Attempt) -> Answer<'_, Vec<(u64, u64)>> {

@@ -27,7 +27,7 @@ impl SqlStore {
         )
         .fetch_all(&self.readers)
         .await?;
-        rows.into_iter().map(journal_row).collect()
+        rows.into_iter().map(|(seq, at_ms, entry)| journal_row(seq, at_ms, &entry)).collect()
     }
 
     pub(super) async fn entries_to_recall(&self, run: RunId) -> Result<Vec<(Millis, Entry)>, StoreError> {
@@ -42,7 +42,7 @@ impl SqlStore {
             sqlx::query_as("SELECT seq, at_ms, entry FROM journal WHERE run IS NULL ORDER BY seq")
                 .fetch_all(&self.readers)
                 .await?;
-        rows.into_iter().map(journal_row).collect()
+        rows.into_iter().map(|(seq, at_ms, entry)| journal_row(seq, at_ms, &entry)).collect()
     }
 
     pub(super) async fn journal_and_view(&self, run: RunId) -> Result<Option<(Vec<JournalRow>, RunState)>, StoreError> {
@@ -172,11 +172,11 @@ async fn entries_to_recall(reading: &mut Connection, run: RunId) -> Result<Vec<J
     .bind(run.to_string())
     .fetch_all(reading)
     .await?;
-    rows.into_iter().map(journal_row).collect()
+    rows.into_iter().map(|(seq, at_ms, entry)| journal_row(seq, at_ms, &entry)).collect()
 }
 
-fn journal_row((seq, at_ms, entry): (i64, i64, String)) -> Result<JournalRow, StoreError> {
-    Ok(JournalRow { seq: count(seq), at_ms: count(at_ms), entry: from_json("a journal entry", &entry)? })
+fn journal_row(seq: i64, at_ms: i64, entry: &str) -> Result<JournalRow, StoreError> {
+    Ok(JournalRow { seq: count(seq), at_ms: count(at_ms), entry: from_json("a journal entry", entry)? })
 }
 
 struct OpenLogRow(AttemptId, Offsets, u64);

@@ -105,7 +105,8 @@ impl<'a> Layers<'a> {
         let mut tars = vec![(source.blob.clone(), source.bytes)];
         tars.extend(source.deltas.iter().map(|delta| delta.tar.clone()));
         for (layer, tar) in tars.into_iter().enumerate().skip(self.skips_base.into()) {
-            let tar = Source::whole(tar, &source.target);
+            let (hash, bytes) = tar;
+            let tar = Source::whole(hash, bytes, &source.target);
             let choose = |name: &[u8]| match self.changes.get(name) {
                 // Skip an entry that another layer replaces, unless it is a directory. A directory must precede its
                 // contents in every layer, and its last entry sets its mode and time.

@@ -114,7 +114,7 @@ impl Content {
         let mut changes = Layers::load(context, source).await?.changes;
         changes.retain(|_, change| change.kind == Kind::Removed);
         Ok(Self::Base {
-            source: Source::whole((source.blob.clone(), source.bytes), &source.target),
+            source: Source::whole(source.blob.clone(), source.bytes, &source.target),
             has_new_deletions: changes.values().any(|change| change.layer == source.deltas.len()),
             deleted: changes.into_keys().collect(),
         })
