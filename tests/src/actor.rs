@@ -22,7 +22,7 @@ pub enum Flavour {
 
 /// The name of an image with the actor on this Engine. Builds it if it is not there.
 pub fn image(engine: &str, flavour: Flavour) -> String {
-    // Two tests at once would both build it.
+    // Take a lock, so that concurrent tests do not both build the image.
     let _building = lock("actor");
 
     let tag = match flavour {
@@ -67,7 +67,7 @@ fn version() -> &'static str {
     })
 }
 
-/// The program. Builds it first if its sources are newer.
+/// The path of the actor program. Rebuilds the program first if its sources have changed.
 fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
@@ -102,7 +102,8 @@ fn compile(source: &Path, output: &Path) {
 
 #[cfg(test)]
 mod tests {
-    /// `scripts/test-platforms.sh` runs this first: its Debians have no compiler.
+    /// `scripts/test-platforms.sh` runs this test first to build the actor, because the Debian systems that it tests on
+    /// have no compiler.
     #[test]
     fn the_actor_is_built() {
         assert!(super::binary().is_file());

@@ -17,7 +17,8 @@ use crate::process::{self, Process};
 use crate::run::Run;
 use crate::wait::poll;
 
-/// How often workers are looked at. Nothing announces their changes; heartbeats bring one about every second.
+/// The interval for polling workers. There is no event for their changes, and heartbeats update them about once a
+/// second.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Fleet {
@@ -103,7 +104,7 @@ impl Fleet {
         assert!(output.status.success(), "longshore secret set {name}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Runs `longshore get RUN STEP` into a new directory, and returns that.
+    /// Runs `longshore get RUN STEP` into a new directory, and returns the directory.
     pub async fn download(&self, run: RunId, step: &str) -> PathBuf {
         let dir = self.dir().join(format!("outputs-{}", uuid::Uuid::new_v4().simple()));
         self.cli(&["get", &run.to_string(), step, "-o", &dir.display().to_string()]).await;
@@ -160,7 +161,7 @@ impl Fleet {
     }
 }
 
-/// The body of the answer, which must be a success.
+/// Sends the request, which must succeed, and returns the response body.
 pub async fn body_of(request: RequestBuilder) -> String {
     let response = request.send().await.expect("the server answers");
     let url = response.url().clone();

@@ -7,8 +7,8 @@ use std::sync::OnceLock;
 
 use crate::services;
 
-/// Its path. Builds it first if it is not up to date, with the profile of this test. A script that has built it
-/// names it in `LONGSHORE_TEST_BINARY`.
+/// Returns the binary's path. If the binary is out of date, builds it first with this test's Cargo profile. A script
+/// that has already built it can pass the path in `LONGSHORE_TEST_BINARY`.
 pub fn longshore() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
@@ -16,7 +16,8 @@ pub fn longshore() -> &'static Path {
             return built.into();
         }
         let test = std::env::current_exe().expect("a running test has a path");
-        // …/target/debug/deps/faults-0123 or …/target/dist/longshore-bench: one or two levels up.
+        // Find the profile's directory, which is one or two levels above this program: …/target/dist/longshore-bench or
+        // …/target/debug/deps/faults-0123.
         let mut profile_dir = test.parent().expect("a program lies in a directory").to_owned();
         if profile_dir.ends_with("deps") {
             profile_dir.pop();
@@ -32,8 +33,8 @@ fn build(profile: &OsStr) {
     if profile != "debug" {
         cargo.arg("--profile").arg(profile);
     }
-    // Cargo sets these for a test of its own package. Some build scripts run again when they change, and then
-    // everything that depends on them is rebuilt: here, and once more by the next cargo without them.
+    // Remove the variables that Cargo sets for the package under test. Some build scripts rerun when these change,
+    // which would rebuild all their dependents: once here, and again in the next ordinary cargo command.
     let is_of_package = |name: &OsStr| {
         let name = name.as_bytes();
         name.starts_with(b"CARGO_PKG_") || name.starts_with(b"CARGO_MANIFEST_")

@@ -106,7 +106,7 @@ impl FleetBuilder {
         self
     }
 
-    /// The fleet, without a running process.
+    /// Creates the fleet without starting any process.
     pub fn prepare(mut self) -> Fleet {
         let dir = tempfile::tempdir().expect("a directory");
         if self.keeps_secrets {
@@ -142,7 +142,7 @@ impl FleetBuilder {
         }
     }
 
-    /// The fleet, with every process ready.
+    /// Starts the fleet, and waits until every process is ready.
     pub async fn start(self) -> Fleet {
         let mut fleet = self.prepare();
         fleet.start().await;

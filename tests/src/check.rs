@@ -1,5 +1,6 @@
-//! The checker that every end-to-end test ends with: each run settled once, one result for each row, no line missing, no process left, and
-//! no container but the stopped ones of failed steps, until their worker stops.
+//! The checks that every end-to-end test ends with. Each run must have settled once, each data row must have one
+//! result, and no log line may be missing. No process or container may be left, except that a worker keeps the stopped
+//! containers of failed steps until it exits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,10 +18,10 @@ use crate::wait::poll;
 /// How many journal entries there are of each type and execution.
 type EntryCounts = BTreeMap<(String, String), u32>;
 
-/// Counts each step that a `retry_asked` entry names, as if it had an entry of its own.
+/// A pseudo entry type, under which each step named in a `retry_asked` entry is counted.
 const STEP_RETRIED: &str = "step_retried";
 
-/// Counts each `evaluated` entry that appends the instances of a computed matrix, as if it had a type of its own.
+/// A pseudo entry type, which counts the `evaluated` entries that add the instances of a computed matrix.
 const EXPANDED: &str = "expanded";
 
 impl Fleet {
@@ -105,8 +106,9 @@ impl Fleet {
         assert!(left.is_empty(), "containers left by {name}: {left:?}");
     }
 
-    /// A worker's containers beyond those that it keeps when all runs are settled: its network namespaces, and the
-    /// stopped containers of failed steps (P31). Workers remove containers in the background, so this waits for that.
+    /// The containers that a worker should not have once all runs have settled. It may keep only the containers that
+    /// hold its network namespaces, and the stopped containers of failed steps (P31). Workers remove containers in the
+    /// background, so this waits for the removals.
     pub async fn containers_left(&self, name: &str, worker: &WorkerId) -> Vec<String> {
         let engine = self.engine_of(name);
         let prefix = format!("longshore.{worker}.");
@@ -128,10 +130,12 @@ impl Fleet {
             let view = self.with_rows(self.get(&format!("/v1/runs/{run}")).await).await;
             failed.extend(all_attempts(&view).filter(has_failed).filter_map(|attempt| attempt.container.clone()));
             for step in view.steps.iter().filter(|step| step.attempts.iter().any(|attempt| has_failed(&attempt))) {
-                // A step that fails may also have done so on a worker whose lease had ended: that attempt is `infra`.
+                // A failing step may also have failed on a worker whose lease had expired. That attempt's outcome is
+                // `infra`.
                 let is_lost = |attempt: &AttemptView| matches!(attempt.outcome, Some(Outcome::Infra { .. }));
                 for attempt in step.attempts.iter().filter(|attempt| has_failed(attempt) || is_lost(attempt)) {
-                    // One whose command could not start names no container, but one was created for it.
+                    // An attempt whose command could not start reports no container, although a container was created
+                    // for it.
                     failed.insert(format!("{prefix}{}.{}", step.execution.to_hex(), attempt.attempt));
                 }
             }

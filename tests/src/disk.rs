@@ -1,4 +1,4 @@
-//! Small disks, which a row fills.
+//! Small disks that a test can fill.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -28,7 +28,7 @@ impl SmallDisk {
         Self { at: dir.to_owned() }
     }
 
-    /// Keeps it full for this long. Returns how many bytes that took.
+    /// Keeps the disk full for this long. Returns how many bytes that took.
     pub async fn keep_full(&self, secs: u32) -> u64 {
         let mut bytes = self.fill();
         let mut refill = tokio::time::interval(Duration::from_millis(REFILL_MS));
@@ -39,7 +39,7 @@ impl SmallDisk {
         bytes
     }
 
-    /// Fills it once. Returns how many bytes that took.
+    /// Fills the disk once. Returns how many bytes that took.
     pub fn fill(&self) -> u64 {
         let mut file = File::options().create(true).append(true).open(self.ballast()).expect("a file");
         let mut bytes = 0;
@@ -52,13 +52,13 @@ impl SmallDisk {
         }
     }
 
-    /// Fills it up to this percentage. Call it once.
+    /// Fills the disk up to this percentage. Call this only once.
     pub fn fill_to(&self, percent: u64) {
         let missing = self.df("size") * percent / 100 - self.df("used");
         run_command("fallocate", &["--length", &missing.to_string(), &self.ballast().display().to_string()]);
     }
 
-    /// How much of it is used, rounded down.
+    /// The percentage of the disk that is used, rounded down.
     pub fn percent_used(&self) -> u64 {
         self.df("used") * 100 / self.df("size")
     }
@@ -73,7 +73,7 @@ impl SmallDisk {
     pub fn is_full(&self) -> bool {
         let file = self.at.join("one-more");
         let full = std::fs::write(&file, BLOCK).is_err_and(|error| error.kind() == ErrorKind::StorageFull);
-        // The file may exist and be empty.
+        // Even a failed write may have left an empty file.
         let _ = std::fs::remove_file(file);
         full
     }
@@ -90,7 +90,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazy: a failed row may have left a process there, which ends a moment later.
+        // Unmount lazily, because a failed test may have left a process that uses the disk for a moment longer.
         let _ = std::process::Command::new("umount").arg("--lazy").arg(&self.at).status();
     }
 }

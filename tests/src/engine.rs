@@ -15,16 +15,17 @@ pub fn docker(engine: &str, args: &[&str]) -> String {
 
 /// Like [`docker`], but it may fail.
 pub fn try_docker(engine: &str, args: &[&str]) -> Output {
-    // The client that came with Debian's Engine: newer ones, earlier in the PATH, refuse old Engines.
+    // Prefer the client that came with Debian's Docker Engine. Newer clients, which may come first in PATH, refuse to
+    // talk to old Engines.
     let debian = Path::new("/usr/bin/docker");
     let client = if debian.exists() { debian } else { Path::new("docker") };
     let mut command = Command::new(client);
-    // A context of the user who runs the tests would win over the address.
+    // Unset the user's Docker context, which would override `DOCKER_HOST`.
     command.env_remove("DOCKER_CONTEXT").env("DOCKER_HOST", engine).args(args);
     command.output().unwrap_or_else(|e| panic!("docker: {e}"))
 }
 
-/// The Engine's answer to a GET. For what tests ask again and again.
+/// The Docker Engine's response to a GET request. Tests use this instead of the `docker` program for frequent queries.
 fn get(engine: &str, path: &str) -> Value {
     let answer = longshore_test_kit::engine::ask(engine, path);
     let body = answer.split_once("\r\n\r\n").filter(|(head, _)| head.starts_with("HTTP/1.0 200"));
@@ -36,7 +37,7 @@ pub fn containers(engine: &str, prefix: &str) -> Vec<String> {
     with_prefix(&get(engine, "/containers/json?all=1"), prefix)
 }
 
-/// The same of the running ones only.
+/// Like `containers`, but lists only running containers.
 pub fn running_containers(engine: &str, prefix: &str) -> Vec<String> {
     with_prefix(&get(engine, "/containers/json"), prefix)
 }
@@ -47,7 +48,8 @@ fn with_prefix(containers: &Value, prefix: &str) -> Vec<String> {
     names.filter(|name| name.starts_with(prefix)).map(str::to_owned).collect()
 }
 
-/// Whether a container of this name holds a network namespace, or views the layers. It belongs to a worker and to no attempt.
+/// Whether this is the name of one of a worker's helper containers, which belong to no attempt. They hold a network
+/// namespace or give access to image layers.
 pub fn belongs_to_worker(name: &str) -> bool {
     matches!(name.strip_prefix("longshore.").and_then(|rest| rest.split('.').nth(1)), Some("net" | "view"))
 }

@@ -37,7 +37,7 @@ pub fn provide_batch(dir: &Path, [first, second]: [&str; 2]) {
     let wheel = human_eval().join("human-eval.whl");
     run_command("cp", &["-r", &services::root().join("examples/batch").display().to_string(), &dir]);
     run_command(&format!("{dir}/batch/fetch.py"), &[&wheel.display().to_string()]);
-    // As after a pull, both hosts have the same image.
+    // Give both hosts the same image, as if they had pulled it.
     make_image(first, "python");
     docker(first, &["save", "--output", &format!("{dir}/python.tar"), "python:3.11-slim"]);
     docker(second, &["load", "--input", &format!("{dir}/python.tar")]);

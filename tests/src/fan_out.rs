@@ -21,23 +21,24 @@ pub struct FanOut<'a> {
     pub bytes: u64,
     /// More keys of `prepare`, as lines of YAML.
     pub keys: &'a [&'a str],
-    /// How many children.
+    /// The number of child steps.
     pub children: u32,
-    /// How long each takes.
+    /// How long each child step takes.
     pub secs: u32,
-    /// Their pool. Any but `default` forces a move.
+    /// The pool of the child steps. Any pool other than `default` forces a transfer of the parent's files.
     pub pool: &'a str,
-    /// If set, they also wait for a step `gate` in this pool: see [`Run::open_gate`].
+    /// If set, the child steps also wait for a step `gate` in this pool: see [`Run::open_gate`].
     pub gate: Option<&'a str>,
 }
 
 impl FanOut<'_> {
-    /// So many children of this duration, on a layer of 1 MB.
+    /// A pipeline with `children` child steps that take `secs` seconds each, and a parent that writes a layer of 1 MB.
     pub const fn of(children: u32, secs: u32) -> Self {
         Self { image: BUSYBOX, bytes: 1_000_000, keys: &[], children, secs, pool: "default", gate: None }
     }
 
-    /// The pipeline file. The layer has a removed file, links, an owner and a mode beside its bytes.
+    /// The pipeline file. Besides the random bytes, the parent's layer contains a deleted file, links, and a changed
+    /// owner and mode.
     pub fn pipeline(&self) -> String {
         let Self { image, bytes, secs, pool, .. } = self;
         let keys = self.keys.join("\n    ");
@@ -109,7 +110,7 @@ pub fn starts_by_worker(view: &RunView) -> BTreeMap<&WorkerId, Vec<u64>> {
     starts
 }
 
-/// Checks that each child ran once and nothing was rebuilt: a transfer fails no attempt.
+/// Checks that each child ran once and nothing was rebuilt, because a transfer must never make an attempt fail.
 pub fn nothing_ran_twice(view: &RunView) {
     for step in &view.steps {
         let claimed = step.attempts.iter().filter(|attempt| attempt.accepted_at_ms.is_some());

@@ -28,9 +28,9 @@ pub struct Fleet {
     pub(crate) amqp: String,
     pub(crate) lease_secs: u32,
     pub(crate) dir: TempDir,
-    /// The coordinator's.
+    /// The coordinator's address.
     pub(crate) address: String,
-    /// The journal, if the coordinators were started apart from this fleet.
+    /// The database with the journal, if the coordinators were started separately from this fleet.
     pub(crate) database: Option<Database>,
     pub(crate) coordinator: Option<Process>,
     pub(crate) coordinator_args: Vec<String>,
@@ -47,7 +47,7 @@ pub(crate) struct Worker {
     pub(crate) spec: WorkerSpec,
     pub(crate) state: PathBuf,
     pub(crate) metrics: String,
-    /// How it reaches the coordinator, if not by the fleet's address.
+    /// The coordinator address that this worker uses, if it differs from the fleet's.
     pub(crate) coordinator: Option<String>,
     pub(crate) process: Option<Process>,
 }
@@ -55,14 +55,14 @@ pub(crate) struct Worker {
 /// How to start a worker.
 #[derive(Debug)]
 pub(crate) struct WorkerSpec {
-    /// The address of the Engine beside it.
+    /// The address of the worker's Docker Engine.
     pub(crate) engine: String,
     pub(crate) slots: u32,
-    /// More arguments for it.
+    /// Extra command-line arguments for the worker.
     pub(crate) args: Vec<String>,
-    /// Its network namespace, if not this process's own.
+    /// The worker's network namespace, if not this process's own.
     pub(crate) namespace: Option<PathBuf>,
-    /// How it reaches the broker, if not by the fleet's address.
+    /// The broker address that this worker uses, if it differs from the fleet's.
     pub(crate) amqp: Option<String>,
 }
 
@@ -197,7 +197,7 @@ impl Fleet {
         &self.amqp
     }
 
-    /// The prefix of its queues' names.
+    /// The prefix of the fleet's queue names.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
@@ -230,7 +230,7 @@ impl Fleet {
         engines
     }
 
-    /// The runs that were submitted to it.
+    /// The runs that were submitted to the fleet.
     pub fn runs(&self) -> Vec<RunId> {
         self.runs.lock().expect("no panic while it is held").clone()
     }

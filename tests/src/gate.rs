@@ -1,4 +1,5 @@
-//! Holds a step until its test is ready. Works where the test sees the Engine's processes.
+//! A gate blocks a step until the test lets it continue. This works only if the test can see the Docker Engine's
+//! processes.
 
 use std::time::Duration;
 
@@ -6,7 +7,8 @@ use crate::host::processes_with;
 use crate::run::Run;
 use crate::wait::poll;
 
-/// A line of shell that waits for [`Run::open_gate`]. Its file is in memory: no snapshot has it, and the disk may be full.
+/// A shell command that waits for [`Run::open_gate`]. It uses a file in memory, so the file is in no snapshot, and the
+/// gate works on a full disk.
 pub const GATE: &str = "until rm /dev/shm/gate 2>/dev/null; do sleep 0.1; done";
 
 impl Run<'_> {

@@ -10,16 +10,17 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How often each coordinator is asked whether it leads: a tenth of a takeover.
+/// How often each coordinator is asked whether it is the leader. This is a tenth of the time that a takeover takes.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// A frozen coordinator does not answer.
+/// The timeout for each request. It is needed because a frozen coordinator never responds.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
-/// After so many timeouts in a row the leader counts as gone, even without a successor. A busy machine may delay some.
+/// After this many consecutive timeouts, the leader counts as gone even if it has no successor. A busy machine alone
+/// may cause a few timeouts.
 const TIMEOUTS_MAX: u32 = 6;
 
-/// Forwards until it is dropped.
+/// The proxy, which forwards connections until it is dropped.
 #[derive(Debug)]
 pub struct LeaderProxy {
     leader: watch::Receiver<Option<usize>>,
@@ -60,7 +61,8 @@ async fn watch_leader(coordinators: Arc<Vec<String>>, leader: watch::Sender<Opti
         let timed_out = |index: &usize| answers[*index].as_ref().is_err_and(reqwest::Error::is_timeout);
         let known = *leader.borrow();
         timeouts = if known.as_ref().is_some_and(timed_out) { timeouts + 1 } else { 0 };
-        // Two may claim it for a moment: one that was frozen does not know its successor yet.
+        // Two coordinators may both claim to lead for a moment, because one that was frozen does not know about its
+        // successor yet.
         let same = known.filter(is_leading);
         let another = || (0..answers.len()).find(is_leading);
         let silent = || known.filter(|known| timed_out(known) && timeouts < TIMEOUTS_MAX);
@@ -69,7 +71,8 @@ async fn watch_leader(coordinators: Arc<Vec<String>>, leader: watch::Sender<Opti
     }
 }
 
-/// A standby is ready as well, so the status alone does not tell.
+/// Whether this coordinator is the leader. The HTTP status alone does not tell, because a standby also reports that it
+/// is ready.
 async fn leads(client: &Client, address: &str) -> reqwest::Result<bool> {
     let answer = client.get(format!("http://{address}/readyz")).send().await?;
     let ready = answer.status().is_success();

@@ -20,7 +20,7 @@ pub struct CoordinatorPair {
     pub(crate) endpoints: Endpoints,
     members: [Member; 2],
     proxy: LeaderProxy,
-    /// The state directory of both: what is not in the database.
+    /// The state directory that both coordinators share. It holds everything that is not in the database.
     state: TempDir,
 }
 
@@ -29,7 +29,7 @@ pub struct CoordinatorPair {
 pub(crate) struct Endpoints {
     pub(crate) prefix: String,
     pub(crate) amqp: String,
-    /// The proxy's.
+    /// The address of the proxy in front of the coordinators.
     pub(crate) address: String,
     pub(crate) database: Database,
 }
@@ -44,17 +44,17 @@ impl CoordinatorPair {
     /// The lease of leader and workers.
     pub const LEASE: Duration = Duration::from_secs(LEASE_SECS as u64);
 
-    /// Starts both on a new database and waits until one leads.
+    /// Starts both coordinators on a new database and waits until one leads.
     pub async fn start() -> Self {
         Self::start_on(Database::create().await).await
     }
 
-    /// The same on this database.
+    /// Like `start`, but uses the given database.
     pub async fn start_on(database: Database) -> Self {
         Self::restore(database, tempfile::tempdir().expect("a directory")).await
     }
 
-    /// The same on this database and the state directory that belongs to it.
+    /// Like `start`, but uses an existing database and its state directory.
     pub async fn restore(database: Database, state: TempDir) -> Self {
         let prefix = unique_prefix();
         let amqp = services::env("LONGSHORE_TEST_AMQP");
@@ -73,7 +73,7 @@ impl CoordinatorPair {
         pair
     }
 
-    /// Starts one of them without waiting for it.
+    /// Starts one coordinator without waiting for it.
     pub fn spawn(&mut self, index: usize) {
         let state = self.state.path().display().to_string();
         let lease = LEASE_SECS.to_string();
@@ -87,17 +87,17 @@ impl CoordinatorPair {
         self.members[index].process = Some(Process::start(&format!("coordinator {index}"), &args));
     }
 
-    /// The process of one of them, which must be running.
+    /// The process of one coordinator, which must be running.
     pub fn process(&mut self, index: usize) -> &mut Process {
         self.members[index].process.as_mut().expect("it runs")
     }
 
-    /// The address of one of them, without the proxy.
+    /// The address of one coordinator, without the proxy.
     pub fn address_of(&self, index: usize) -> &str {
         &self.members[index].address
     }
 
-    /// The database of both.
+    /// The database that both coordinators share.
     pub fn database(&self) -> &Database {
         &self.endpoints.database
     }
@@ -107,18 +107,18 @@ impl CoordinatorPair {
         self.database().epoch().await
     }
 
-    /// Waits until one of them leads.
+    /// Waits until one of the coordinators leads.
     pub async fn leader(&self) -> usize {
         self.until_leader("one of them leads", |leader| leader.is_some()).await.expect("waited for")
     }
 
-    /// Waits until another one than `old` leads.
+    /// Waits until a coordinator other than `old` leads.
     pub async fn successor_of(&self, old: usize) -> usize {
         let other = |leader: Option<usize>| leader.is_some_and(|leader| leader != old);
         self.until_leader("the other one takes over", other).await.expect("waited for")
     }
 
-    /// Waits until none of them leads.
+    /// Waits until neither coordinator leads.
     pub async fn until_no_leader(&self) {
         self.until_leader("none of them leads", |leader| leader.is_none()).await;
     }
@@ -129,12 +129,12 @@ impl CoordinatorPair {
         *reached.unwrap_or_else(|| panic!("not reached: {what}")).expect("the proxy runs as long as the pair")
     }
 
-    /// Waits until one of them reports that it is a ready standby and knows the leader.
+    /// Waits until this coordinator reports that it is a ready standby and knows the leader.
     pub async fn until_standby(&self, index: usize) {
         let http = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
         let url = format!("http://{}/readyz", self.address_of(index));
         let is_standby = || async {
-            // It may have been started a moment ago and not listen yet.
+            // The coordinator may have just started, and may not be listening yet.
             let Ok(answer) = http.get(&url).send().await else { return false };
             let ready = answer.status().is_success();
             let state: Value = answer.json().await.expect("JSON");
@@ -143,12 +143,12 @@ impl CoordinatorPair {
         assert!(poll(LOOK_EVERY, is_standby).await, "coordinator {index} does not become a standby");
     }
 
-    /// Kills one of them (SIGKILL).
+    /// Kills one coordinator (SIGKILL).
     pub async fn kill(&mut self, index: usize) {
         self.members[index].process.take().expect("it runs").kill().await;
     }
 
-    /// Sends one of them a signal: `STOP`, `CONT`.
+    /// Sends one coordinator a signal, such as `STOP` or `CONT`.
     pub async fn signal(&mut self, index: usize, signal: &str) {
         self.process(index).signal(signal).await;
     }

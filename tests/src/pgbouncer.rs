@@ -21,7 +21,7 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Starts one with this `pool_mode` and waits until it listens.
+    /// Starts `pgbouncer` with this `pool_mode` and waits until it listens.
     pub async fn start(database: &Database, pool_mode: &str) -> Self {
         let (account, server) = database.address().rsplit_once('@').expect("the tests' Postgres has a user");
         let (_, account) = account.rsplit_once('/').expect("an address has a scheme");
@@ -43,7 +43,7 @@ impl PgBouncer {
         Self { address: format!("postgres://{user}@{listen}/{name}"), _process: process, _dir: dir }
     }
 
-    /// The address of the database behind it.
+    /// The address for reaching the database through the pooler.
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -51,13 +51,13 @@ impl PgBouncer {
 
 fn spawn(dir: &TempDir) -> Child {
     let mut command = Command::new("pgbouncer");
-    // It refuses to run as root, and switches to this user after it has read its file.
+    // `pgbouncer` refuses to run as root. It switches to this user after it has read its configuration file.
     if std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) {
         command.args(["-u", "nobody"]);
     }
     command
         .arg(dir.path().join("pgbouncer.ini"))
-        // Debian installs it into sbin, which a plain user's PATH lacks.
+        // Debian installs `pgbouncer` into sbin, which a plain user's PATH lacks.
         .env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap_or_default()))
         .stdout(Stdio::null())
         .stderr(Stdio::null())

@@ -13,8 +13,9 @@ const RESERVED: Duration = Duration::from_mins(5);
 /// An address on loopback on which nobody listens. A test chooses it once, so that a restarted process keeps its
 /// address.
 ///
-/// The port lies below Linux's ephemeral range (from 32768): an outgoing connection could take one from there while the
-/// process is away. `free_port` in `scripts/lib/common.sh` notes the ports that it gives out in the same directory.
+/// The port is below Linux's ephemeral range, which starts at 32768. Otherwise an outgoing connection could take it
+/// while the process is down. Reserved ports are recorded in a directory that `free_port` in `scripts/lib/common.sh`
+/// also uses.
 pub fn free_address() -> String {
     let given_out = ports_given_out();
     let ports = std::iter::repeat_with(|| 20_000 + uuid::Uuid::new_v4().as_u128() % 12_000);

@@ -16,12 +16,12 @@ pub struct Database {
 }
 
 impl Database {
-    /// Creates one on the server that all tests share.
+    /// Creates a database on the server that all tests share.
     pub async fn create() -> Self {
         Self::create_on(&services::env("LONGSHORE_TEST_POSTGRES")).await
     }
 
-    /// Creates one on another server, which the test may kill.
+    /// Creates a database on another server, which the test may kill.
     pub async fn create_on(server: &str) -> Self {
         let (server, _) = server.rsplit_once('/').expect("an address ends with a database");
         let name = format!("t{}", uuid::Uuid::new_v4().simple());
@@ -38,12 +38,12 @@ impl Database {
         sqlx::raw_sql(AssertSqlSafe(dump)).execute(&mut self.connect().await).await.expect("a dump of the tests");
     }
 
-    /// Its address with user and password.
+    /// The database's address, including user and password.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// A connection that the store does not know of.
+    /// Opens a direct connection to the database, bypassing the coordinator's store.
     pub async fn connect(&self) -> PgConnection {
         connect(&self.address).await
     }

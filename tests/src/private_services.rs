@@ -21,12 +21,12 @@ impl PrivateServices {
         Self { path: dir.display().to_string(), dir }
     }
 
-    /// Limits their disk to this size: they get a file system in memory.
+    /// Limits the services' disk space to this size, by giving them an in-memory file system.
     pub fn limit_disk(&self, size: &str) {
         run_command("mount", &["-t", "tmpfs", "-o", &format!("size={size},mode=755"), "longshore-test", &self.path]);
     }
 
-    /// Their directory.
+    /// The services' directory.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -37,7 +37,7 @@ impl PrivateServices {
         services::script(&["up", &self.path, "--only", names, "--while", &pid]);
     }
 
-    /// The same with Engines of version 23 or newer.
+    /// Like `start`, but with Docker Engines of version 23 or newer.
     pub fn start_with_newer_engines(&self, names: &str) {
         let found =
             std::process::Command::new(services::root().join("scripts/newer-dockerd.sh")).output().expect("a script");
@@ -48,17 +48,17 @@ impl PrivateServices {
         services::script_with_path(&["up", &self.path, "--only", names, "--while", &pid], &path);
     }
 
-    /// Kills one of them (SIGKILL).
+    /// Kills one service (SIGKILL).
     pub fn kill(&self, name: &str) {
         services::script(&["kill", &self.path, name]);
     }
 
-    /// Starts one of them again, on its old address, and waits until it answers.
+    /// Restarts one service on its old address, and waits until it responds.
     pub fn restart(&self, name: &str) {
         services::script(&["start", &self.path, name]);
     }
 
-    /// A variable of their `env` file.
+    /// A variable of the services' `env` file.
     pub fn env(&self, name: &str) -> String {
         services::read_env(&self.dir)[name].clone()
     }
@@ -66,11 +66,11 @@ impl PrivateServices {
 
 impl Drop for PrivateServices {
     fn drop(&mut self) {
-        // Failures are ignored: a failing test must show its own reason.
+        // Ignore errors during cleanup, so that they do not hide the reason why a test failed.
         let script = services::root().join("scripts/services.sh");
         let _ = std::process::Command::new(script).args(["down", &self.path]).status();
         let _ = std::process::Command::new("umount").args(["--quiet", &self.path]).status();
-        // Only the logs are left. Whoever reads a failed test's output wants them.
+        // The directory now contains only logs. Keep them if the test has failed.
         if !std::thread::panicking() {
             let _ = std::fs::remove_dir_all(&self.dir);
         }

@@ -30,7 +30,8 @@ impl Process {
         Self::start_with(name, args, &[], None)
     }
 
-    /// The same with more variables, and in the network namespace at that path.
+    /// Like `start`, but with extra environment variables, and optionally in the network namespace at the path
+    /// `namespace`.
     pub fn start_with(name: &str, args: &[String], env: &[(String, String)], namespace: Option<&Path>) -> Self {
         let mut child = command(namespace)
             .args(args)
@@ -50,7 +51,7 @@ impl Process {
         Self { name: name.to_owned(), child, output, lines }
     }
 
-    /// Waits until it prints a line with this text, and returns that line.
+    /// Waits until the process prints a line with this text, and returns that line.
     pub async fn prints(&mut self, text: &str) -> String {
         let line = async {
             loop {
@@ -71,7 +72,7 @@ impl Process {
         }
     }
 
-    /// All lines that it has printed, on both streams.
+    /// All lines that the process has printed, on both streams.
     pub fn output(&self) -> Vec<String> {
         self.output.lock().expect("no panic while it is held").clone()
     }
@@ -81,28 +82,28 @@ impl Process {
         self.child.id().expect("still running")
     }
 
-    /// Sends it a signal, `STOP` for example.
+    /// Sends the process a signal, `STOP` for example.
     pub async fn signal(&self, signal: &str) {
         let pid = self.pid().to_string();
         let status = Command::new("kill").args(["-s", signal, &pid]).status().await.expect("kill is there");
         assert!(status.success(), "kill -s {signal} {pid}");
     }
 
-    /// Sends SIGKILL and waits until it is gone.
+    /// Sends SIGKILL and waits until the process is gone.
     pub async fn kill(mut self) {
         self.child.kill().await.expect("a child of ours can be killed");
     }
 
-    /// Waits until it exits by itself. Returns its exit code and its output.
+    /// Waits until the process exits by itself. Returns its exit code and its output.
     pub async fn exits(self) -> (i32, Vec<String>) {
         self.exits_within(PATIENCE).await
     }
 
-    /// The same for a process that takes longer than [`PATIENCE`].
+    /// Like `exits`, but for a process that takes longer than [`PATIENCE`].
     pub async fn exits_within(mut self, patience: Duration) -> (i32, Vec<String>) {
         let end = async {
             let status = self.child.wait().await.expect("a child");
-            // Until both streams are read to their end.
+            // Wait until both output streams have been read to the end.
             while self.lines.changed().await.is_ok() {}
             status
         };
@@ -131,7 +132,8 @@ impl Drop for Process {
     }
 }
 
-/// `longshore` without the settings of whoever runs the tests, in the network namespace at that path.
+/// A command for `longshore` that ignores the settings of the user who runs the tests. If `namespace` is given, it runs
+/// in that network namespace.
 pub(crate) fn command(namespace: Option<&Path>) -> Command {
     let mut command = Command::new(binary::longshore());
     if let Some(namespace) = namespace {
@@ -139,8 +141,8 @@ pub(crate) fn command(namespace: Option<&Path>) -> Command {
         command = Command::new("nsenter");
         command.arg(format!("--net={}", namespace.display())).arg(binary::longshore());
     }
-    // Every flag has an environment variable; only the test's own arguments may count. LONGSHORE_SERVICES stays: if
-    // this test is killed, scripts/services.sh finds its processes by that.
+    // Every flag can also be set by an environment variable. Remove those variables, so that only the test's arguments
+    // count. Keep LONGSHORE_SERVICES, which scripts/services.sh uses to find the processes of a killed test.
     let is_flag = |name: &OsStr| name.as_bytes().starts_with(b"LONGSHORE_") && name != "LONGSHORE_SERVICES";
     // No test may reach the S3 account of whoever runs it.
     for (name, _) in std::env::vars_os().filter(|(name, _)| is_flag(name) || name.as_bytes().starts_with(b"AWS_")) {

@@ -12,10 +12,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::wait::within_patience;
 
-/// Where a body is cut or held: beyond any manifest, and within a layer of 1 MB.
+/// The offset at which a body is cut off or stalled. It is larger than any manifest, and smaller than a layer of 1 MB.
 const MIDDLE_BYTES: u64 = 256 * 1024;
 
-/// The head of a registry's answer to a client that has not logged in.
+/// The head of a registry's response to a client that has not logged in.
 pub const UNAUTHORIZED: &str = "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"test\"";
 
 /// The requests that a fault applies to.
@@ -30,9 +30,10 @@ pub enum Direction {
 /// What happens to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It gets this status, with any headers after it, and never reaches the server.
+    /// The proxy responds with this status line, which may be followed by headers. The request never reaches the
+    /// server.
     Answer(&'static str),
-    /// It waits for [`Proxy::heal`] before it reaches the server.
+    /// The request waits for [`Proxy::heal`] before it reaches the server.
     HoldRequest,
     /// A large body stops in the middle until [`Proxy::heal`].
     HoldBody,
@@ -40,7 +41,7 @@ pub enum Fault {
     CutBody,
 }
 
-/// Forwards until it is dropped.
+/// The proxy, which forwards requests until it is dropped.
 #[derive(Debug)]
 pub struct Proxy {
     address: String,
@@ -50,7 +51,7 @@ pub struct Proxy {
 
 #[derive(Debug, Default)]
 struct ProxyState {
-    /// Each happens once.
+    /// The faults that are still to happen. Each happens once.
     planned: Vec<(Direction, Fault)>,
     holding: bool,
     authorization: Option<String>,
@@ -63,7 +64,7 @@ impl Proxy {
         Self::start_on("127.0.0.1", server).await
     }
 
-    /// The same on another address of this machine.
+    /// Like `start`, but listens on the given address of this machine.
     pub async fn start_on(host: &str, server: &str) -> Self {
         let listener = TcpListener::bind((host, 0)).await.unwrap_or_else(|e| panic!("{host}: {e}"));
         let address = listener.local_addr().expect("it listens").to_string();
@@ -107,7 +108,7 @@ impl Proxy {
 }
 
 async fn accept(listener: TcpListener, server: String, state: watch::Sender<ProxyState>) {
-    // The connections end with this task. Their errors are the clients' to report.
+    // The connections end with this task. Their errors are ignored here, because the clients report them.
     let mut connections = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
         connections.spawn(serve(client, server.clone(), state.clone()));
@@ -124,7 +125,8 @@ async fn serve(mut client: TcpStream, server: String, state: watch::Sender<Proxy
         to_client
             .write_all(format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").as_bytes())
             .await?;
-        // Closing with an unread body would reset the connection, and lose the answer.
+        // Read the rest of the request body. Closing with unread data would reset the connection, and the client would
+        // lose the response.
         return tokio::io::copy(&mut from_client, &mut tokio::io::sink()).await.map(drop);
     }
     let mut server = TcpStream::connect(server).await?;
@@ -136,7 +138,7 @@ async fn serve(mut client: TcpStream, server: String, state: watch::Sender<Proxy
     tokio::try_join!(answer, forward(&head, from_client, to_server, Direction::Upload, &state)).map(drop)
 }
 
-/// Notes a request. Returns the answer if the server must not see it.
+/// Records a request. If the request must not reach the server, returns the response to send instead.
 async fn refusal(head: &str, state: &watch::Sender<ProxyState>) -> Option<&'static str> {
     let line = head.lines().next()?;
     state.send_modify(|state| state.requests.push((line.to_owned(), Instant::now())));
@@ -188,7 +190,7 @@ async fn next_fault(
     fault
 }
 
-/// Reads the head of a request or an answer, and adds `Connection: close`: then no body has to be parsed.
+/// Reads the head of a request or response. Adds `Connection: close`, so that the proxy never has to parse a body.
 async fn read_head(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<String> {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {

@@ -1,4 +1,4 @@
-//! Random choices that a seed repeats.
+//! Random choices that can be reproduced from a seed.
 
 /// `SplitMix64` (Steele, Lea, Flood 2014): small, and the same on every machine.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ impl Rng {
         self.next() % 100 < chance
     }
 
-    /// One of these.
+    /// Picks a random element of the slice.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[self.below(of.len())]
     }

@@ -1,4 +1,4 @@
-//! For suites whose rows each start a fleet on the same services.
+//! Helpers for suites in which each test (a row of the suite's table) starts its own fleet on shared services.
 
 use std::any::Any;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::task::JoinError;
 
 use crate::builder::LEASE_SECS;
 
-/// Why the task of a row failed.
+/// Why the task of a test failed.
 pub fn panic_message(panic: JoinError) -> String {
     let panic: Box<dyn Any + Send> = match panic.try_into_panic() {
         Ok(panic) => panic,
@@ -22,7 +22,7 @@ pub fn panic_message(panic: JoinError) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_else(|| "a panic".to_owned())
 }
 
-/// Deletes the queues of a stopped fleet. Idle quorum queues would slow down later rows.
+/// Deletes the queues of a stopped fleet. Idle quorum queues would slow down later tests.
 pub async fn delete_queues(amqp: &str, prefix: &str, workers: &[WorkerView]) {
     let broker = AmqpBroker::new(amqp, "cleanup").expect("the rows' broker");
     let topology = Topology::new(prefix, Duration::from_secs(LEASE_SECS.into()));

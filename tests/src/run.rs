@@ -25,12 +25,12 @@ impl<'a> Run<'a> {
         Self { fleet, id }
     }
 
-    /// Waits until it is settled and its logs are closed. It must have this outcome.
+    /// Waits until the run has settled and its logs are closed, and checks that it has this outcome.
     pub async fn settles(&self, outcome: RunOutcome) -> RunView {
         self.settles_within(PATIENCE, outcome).await
     }
 
-    /// The same for a run that takes longer than [`PATIENCE`].
+    /// Like `settles`, but for a run that takes longer than [`PATIENCE`].
     pub async fn settles_within(&self, patience: Duration, outcome: RunOutcome) -> RunView {
         let is_over =
             |view: &RunView| view.summary.outcome.is_some() && all_attempts(view).all(|attempt| attempt.log_closed);
@@ -53,7 +53,7 @@ impl<'a> Run<'a> {
         assert!(printed, "{step} does not print {text:?}: {:#?}", self.view().await);
     }
 
-    /// Waits until its view satisfies a condition.
+    /// Waits until the run's view satisfies a condition.
     pub async fn until(&self, what: &str, holds: impl Fn(&RunView) -> bool) -> RunView {
         self.until_within(PATIENCE, what, holds).await
     }
@@ -67,7 +67,8 @@ impl<'a> Run<'a> {
                 if holds(&view) {
                     return view;
                 }
-                // The view of a thousand steps is a long answer. This leaves the coordinator most of its time.
+                // The response for a run of a thousand steps is large. Sleep ten times as long as the request took, so
+                // that polling uses little of the coordinator's time.
                 tokio::time::sleep(Duration::from_millis(50).max(began.elapsed() * 10)).await;
             }
         };
@@ -104,7 +105,7 @@ impl<'a> Run<'a> {
         self.log_of(&self.step(step).await).await
     }
 
-    /// The same without asking for the whole run again.
+    /// Like `log`, but takes the step's view, so that the whole run need not be fetched again.
     pub(crate) async fn log_of(&self, step: &StepView) -> String {
         match step.attempts.last() {
             Some(last) => self.fleet.log(self.id, step.step.as_str(), last.attempt).await,
@@ -134,12 +135,12 @@ impl<'a> Run<'a> {
         records.map(|line| serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"))).collect()
     }
 
-    /// Cancels it.
+    /// Cancels the run.
     pub async fn cancel(&self) {
         self.fleet.post(&format!("/v1/runs/{}/cancel", self.id), &json!({})).await;
     }
 
-    /// Cancels one of its steps.
+    /// Cancels one of the run's steps.
     pub async fn cancel_step(&self, step: &str) {
         self.fleet.post(&format!("/v1/runs/{}/steps/{step}/cancel", self.id), &json!({})).await;
     }
@@ -149,10 +150,10 @@ impl<'a> Run<'a> {
         self.fleet.post(&format!("/v1/runs/{}/retry", self.id), &json!({ "only": only })).await;
     }
 
-    /// Removes its snapshots from the fleet's Engines. Those of `snapshot: always` outlive their run, and all tests
-    /// share the Engines. All runs of the fleet must be settled.
+    /// Removes the run's snapshots from the fleet's Docker Engines. This is needed because snapshots made with
+    /// `snapshot: always` outlive their run, and all tests share the Engines. All runs of the fleet must have settled.
     pub async fn remove_snapshots(&self) {
-        // An image that a container still uses would lose only its name.
+        // Wait for the containers to go first. Removing an image that a container still uses would only untag it.
         for view in self.fleet.worker_views().await {
             for name in self.fleet.workers.keys() {
                 self.fleet.no_container_left(name, &view.worker).await;
@@ -161,7 +162,8 @@ impl<'a> Run<'a> {
         let view = self.view().await;
         let snapshots: Vec<_> = all_attempts(&view).filter_map(|attempt| attempt.snapshot.as_ref()).collect();
         for engine in self.fleet.engines().iter().filter(|_| !snapshots.is_empty()) {
-            // Only one of the Engines has each. Without `--force`, the containerd store keeps the parent of an image.
+            // Each snapshot exists on only one of the Docker Engines. Without `--force`, the containerd store keeps the
+            // parent of an image.
             let args = ["image", "rm", "--force"].into_iter().chain(snapshots.iter().map(|snapshot| snapshot.as_str()));
             let removal = try_docker(engine, &args.collect::<Vec<_>>());
             let said = String::from_utf8_lossy(&removal.stderr);
@@ -177,7 +179,8 @@ pub(crate) fn all_attempts(view: &RunView) -> impl Iterator<Item = &AttemptView>
     view.steps.iter().flat_map(|step| &step.attempts).chain(rebuilds)
 }
 
-/// A run for the output of a failed test. Of a long one only steps that did not pass at the first attempt.
+/// Describes a run for the output of a failed test. For a long run, lists only the steps that did not pass at the first
+/// attempt.
 fn excerpt(view: &RunView) -> String {
     if view.steps.len() < 20 {
         return format!("{view:#?}");

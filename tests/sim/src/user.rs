@@ -38,7 +38,7 @@ pub async fn submit(fleet: Fleet, run: RunPlan, nth: usize, quiet: bool) {
     }
     if run.retried {
         settled(&fleet, &run).await;
-        // Only the second form covers failed rows.
+        // Use either of two retry requests. Only the second one also retries failed rows.
         let body = if run.id.0.as_u128().is_multiple_of(2) {
             r#"{"only": []}"#
         } else {
@@ -59,7 +59,8 @@ pub async fn post(fleet: &Fleet, mut nth: usize, tenant: &str, path: &str, body:
     loop {
         if let Some((status, text)) = post_once(fleet, nth, tenant, path, body).await {
             fleet.world().note("answer", status.as_u16().into(), || format!("user: {path}: {status} {text}"));
-            // A retry is refused if all has passed, or if its first answer was lost.
+            // A retry is refused if every step has passed, or if an earlier copy of the request succeeded but its
+            // response was lost.
             if status.is_success() || text.contains("nothing_to_retry") || text.contains("run_open") {
                 return;
             }
@@ -79,7 +80,7 @@ async fn post_once(fleet: &Fleet, nth: usize, tenant: &str, path: &str, body: &s
         .header("authorization", format!("Bearer {tenant}"))
         .body(Body::from(body.to_owned()))
         .expect("INVARIANT: the path is valid");
-    // A task of the coordinator's process, which may be stopped or killed meanwhile.
+    // Serve the request in a task of the coordinator's process, which may be stopped or killed meanwhile.
     let answer = process.spawn(async move {
         let answer = router.oneshot(request).await.ok()?;
         let status = answer.status();

@@ -1,4 +1,5 @@
-//! What all simulated parts of one schedule share: random numbers, noise, the trace, and the violations found so far.
+//! What all simulated parts of one schedule share: random numbers, random faults, the trace, and the violations found
+//! so far.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +64,7 @@ impl World {
         self.0.began.elapsed()
     }
 
-    /// Stops all noise.
+    /// Stops all random faults.
     pub fn stop_noise(&self) {
         *lock(&self.0.noise) = Noise::default();
     }
@@ -78,7 +79,7 @@ impl World {
         strikes
     }
 
-    /// Called before and after each effect of a process. Noise may kill the process here.
+    /// Called before and after each side effect of a process. A random fault may kill the process here.
     pub fn point(&self, process: &Process) {
         if !process.is_dead() && self.strikes("killed between two effects", |noise| noise.killed) {
             self.note("killed", 0, || format!("{} is killed here", process.name()));
@@ -148,7 +149,7 @@ impl World {
     }
 }
 
-/// A number for a message's bytes, for the trace.
+/// Hashes a message's bytes, for the trace.
 pub fn digest(bytes: &[u8]) -> u64 {
     bytes.iter().fold(bytes.len() as u64, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
@@ -157,7 +158,8 @@ pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
 }
 
-/// Runs work of the broker or the database, for which the process only waits. It does not count as the process's time.
+/// Runs work that belongs to the broker or the database. A real process would only wait for it, so it does not count as
+/// the process's CPU time.
 pub fn elsewhere<T>(process: Option<&Process>, work: impl FnOnce() -> T) -> T {
     match process {
         Some(process) => process.elsewhere(work),

@@ -1,4 +1,4 @@
-//! The results of rows, and the entries that leave the journal with them (P32).
+//! Tests the results of rows, and that saving a result removes the row's entries from the journal (P32).
 
 use longshore_core::journal::Verdict;
 use longshore_core::view::{RowView, StepPhase};
@@ -35,7 +35,7 @@ pub fn result(run: RunId, number: u64, verdict: Option<Verdict>) -> ResultRow {
     ResultRow { run, view, journal: None, keeps: false }
 }
 
-/// Entries of earlier batches, and of the same one.
+/// Covers entries that were saved in earlier batches, and entries in the same batch as the result.
 pub async fn p32_a_closed_row_leaves_the_journal_with_its_result(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();

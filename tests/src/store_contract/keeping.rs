@@ -13,7 +13,7 @@ use longshore_storage::store::documents::{Document, DocumentRange, Kind};
 use super::TestDatabase;
 use super::rows::{log_end, log_row, new_log, run_row, settled, step_row};
 
-/// The same attempt each time.
+/// An attempt of this run. Every call returns the same attempt.
 fn claim(run: RunId) -> AttemptId {
     AttemptId { run, execution: ExecutionId::of_step(run, &"s".into()), attempt: Attempt(1) }
 }
@@ -44,7 +44,7 @@ fn records(records: impl IntoIterator<Item = CacheRecord>) -> Batch {
     Batch { cache: records.into_iter().map(|record| (record.key.clone(), record)).collect(), ..Batch::default() }
 }
 
-/// P25, with more keys than one statement takes.
+/// Tests P25 with more cache keys than fit into one SQL statement.
 pub async fn p25_a_key_leads_to_its_newest_record(database: &impl TestDatabase) {
     let store = database.open().await;
     let run = RunId::new();
@@ -59,7 +59,7 @@ pub async fn p25_a_key_leads_to_its_newest_record(database: &impl TestDatabase) 
     assert_eq!(store.cache_records(&(0..700).map(key).collect::<Vec<_>>()).await.unwrap().len(), 600);
 }
 
-/// P27.
+/// Tests rule P27 of `docs/internals/protocol.md`.
 pub async fn p27_a_pin_stays_until_it_is_removed(database: &impl TestDatabase) {
     let store = database.open().await;
     let run = RunId::new();
@@ -70,7 +70,7 @@ pub async fn p27_a_pin_stays_until_it_is_removed(database: &impl TestDatabase) {
     }
 }
 
-/// P27.
+/// Tests rule P27 of `docs/internals/protocol.md`.
 pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &impl TestDatabase) {
     let store = database.open().await;
     let gone = RunId::new();
@@ -113,7 +113,7 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
     assert_eq!(store.cache_records(&[key(10), key(20)]).await.unwrap(), [record(20, stays)]);
 }
 
-/// P29: they are set, replaced and removed one by one.
+/// P29: secrets are set, replaced and removed one by one.
 pub async fn p29_a_tenant_has_its_own_secrets(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
@@ -133,7 +133,7 @@ pub async fn p29_a_tenant_has_its_own_secrets(database: &impl TestDatabase) {
     }
 }
 
-/// Each kind has its own ids, in the order of bytes.
+/// Each kind of document has its own ids, which are sorted bytewise.
 pub async fn documents_are_read_by_range_until_they_are_removed_or_expire(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();

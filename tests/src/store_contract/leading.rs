@@ -18,7 +18,7 @@ const LAPSE: Duration = Duration::from_millis(LAPSE_MS);
 /// How often a test tries to take an epoch that expires.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// P21.
+/// Tests rule P21 of `docs/internals/protocol.md`.
 pub async fn p21_only_one_store_holds_the_epoch_until_it_is_released(database: &impl TestDatabase) {
     let first = open_warm(database).await;
     let second = open_warm(database).await;
@@ -32,7 +32,7 @@ pub async fn p21_only_one_store_holds_the_epoch_until_it_is_released(database: &
     assert_eq!(first.take_epoch("first").await.unwrap(), None);
 }
 
-/// P21: whoever tries, each time the epoch is free.
+/// P21: each time the epoch is free, exactly one of the competing processes takes it.
 pub async fn p21_one_of_many_concurrent_attempts_takes_the_epoch(database: &impl TestDatabase) {
     let mut stores = Vec::new();
     for _ in 0..4 {
@@ -46,13 +46,13 @@ pub async fn p21_one_of_many_concurrent_attempts_takes_the_epoch(database: &impl
     }
 }
 
-/// P21: whatever the callers' clocks say.
+/// P21: only the store's clock decides when an epoch expires. The callers' clocks do not matter.
 pub async fn p21_an_epoch_that_is_not_renewed_expires_by_the_stores_clock(database: &impl TestDatabase) {
     let dead = database.open().await;
     let standby = database.open().await;
     let epoch = dead.take_epoch("dead").await.unwrap().expect("nobody leads");
     database.advance(LAPSE / 2).await;
-    // The answer to the renewal may be late. This clock counts that time too; `advance` moves it as well.
+    // The response to the renewal may arrive late, so start timing before the request. `advance` moves this clock too.
     let begun = Instant::now();
     dead.renew_epoch(epoch).await.unwrap_or_else(|error| panic!("nobody else tried: {error}"));
     let mut passed = Duration::ZERO;
@@ -83,13 +83,13 @@ pub async fn p21_a_stale_leader_writes_nothing(database: &impl TestDatabase) {
     assert!(matches!(stale.renew_epoch(old).await, Err(StoreError::Deposed(_))));
     active.renew_epoch(new).await.unwrap();
     assert_eq!(active.counters().await.unwrap(), Counters { seq: 1, change: 0, outbox: 0 });
-    // It releases an epoch that it no longer holds: the new leader keeps its own.
+    // The old leader releases an epoch that it no longer holds. This must not affect the new leader's epoch.
     stale.release_epoch(old).await.unwrap();
     active.save(new, &batch).await.unwrap();
     assert_eq!(stale.take_epoch("stale").await.unwrap(), None);
 }
 
-/// P21: a successor fences a leader, not the time that passed.
+/// P21: a leader's writes are refused only once a successor has taken over, not merely because time has passed.
 pub async fn p21_a_stalled_leader_continues_if_nobody_took_over(database: &impl TestDatabase) {
     let store = database.open().await;
     let standby = open_warm(database).await;

@@ -10,7 +10,7 @@ use longshore_wire::logs::packed::unpack;
 use super::TestDatabase;
 use super::rows::{claim, lines, log_end, log_row, new_log, run_row};
 
-/// P14: for a run, one step, or one attempt.
+/// P14: logs can be selected by run, by step or by attempt.
 pub async fn p14_log_rows_of_a_run_are_returned_in_storage_order(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
@@ -104,7 +104,7 @@ pub async fn p14_a_sealed_chunk_replaces_its_rows(database: &impl TestDatabase) 
     assert_eq!(found, [Some(1), Some(2), Some(2), None]);
 }
 
-/// So a reader can open any line of a million at once.
+/// This lookup lets a reader jump straight to any line in a log of a million lines.
 pub async fn a_log_row_is_found_by_its_line_number(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();

@@ -28,17 +28,18 @@ use longshore_storage::store::Store;
 
 /// The database of a store under test. Several processes may have it open at once.
 pub trait TestDatabase {
-    /// Opens it like another process. The first one creates it.
+    /// Opens the database as a separate process would. The first call creates the database.
     fn open(&self) -> impl Future<Output = Arc<dyn Store>> + Send;
 
-    /// Ends the process that opened this store at once, without closing it.
+    /// Simulates a crash of the process that opened this store, without closing the store.
     fn crash(&self, store: Arc<dyn Store>) -> impl Future<Output = ()> + Send;
 
     /// Lets at least this much time pass on the store's own clock. Returns how much passed.
     fn advance(&self, time: Duration) -> impl Future<Output = Duration> + Send;
 }
 
-/// Opens it and uses its connection once. Signing in may take a good part of the time after which an epoch expires.
+/// Opens the store and uses its connection once. Otherwise logging in could take up much of an epoch's lifetime during
+/// a test.
 pub(crate) async fn open_warm(database: &impl TestDatabase) -> Arc<dyn Store> {
     let store = database.open().await;
     // Nobody holds this epoch, so nothing changes.

@@ -8,11 +8,11 @@ use longshore_storage::store::runs::{Changed, Cursor, RunFilter, RunPhase, Submi
 use super::TestDatabase;
 use super::rows::{run_row, step_row, summary};
 
-/// For one tenant, or for all.
+/// Covers the list for one tenant and the list for all tenants.
 pub async fn runs_are_listed_newest_first_page_by_page(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    // Two have the same time: the id decides.
+    // Two runs have the same submission time, so their ids decide the order.
     let row = |change: u64| RunRow {
         change,
         summary: summary(RunId::new(), change / 2),
@@ -40,7 +40,7 @@ pub async fn runs_are_listed_newest_first_page_by_page(database: &impl TestDatab
     assert_eq!(list(Some(Cursor { submitted_at_ms: 2, run: ids[1] }), 10).await, ids[2..]);
 }
 
-/// The state follows the run's last row.
+/// A run is found by the state in its most recently saved row.
 pub async fn runs_are_found_by_name_state_and_label(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
@@ -81,7 +81,7 @@ pub async fn runs_are_found_by_name_state_and_label(database: &impl TestDatabase
     }
 }
 
-/// A follower continues after the last change that it has seen, and learns when no more can come.
+/// A client that follows a run continues after the last change that it has seen, and learns when no more can come.
 pub async fn a_run_is_returned_with_its_steps_and_later_changes(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();

@@ -27,7 +27,7 @@ pub async fn p3_the_outbox_is_returned_in_order_and_unchanged(database: &impl Te
     assert_eq!(store.outbox_rows().await.unwrap(), 4);
 }
 
-/// No number is used twice, whichever table has the newest one.
+/// A new leader must not reuse a sequence number, whichever table holds the highest one.
 pub async fn a_new_writer_continues_the_old_ones_numbers(database: &impl TestDatabase) {
     let store = database.open().await;
     assert_eq!(store.counters().await.unwrap(), Counters { seq: 0, change: 0, outbox: 0 });
@@ -76,7 +76,7 @@ pub async fn only_open_runs_are_replayed(database: &impl TestDatabase) {
     assert_eq!((known(open).await, known(done).await, known(RunId::new()).await), (true, true, false));
 }
 
-/// Entries about other runs, `heard` entries and later ones about workers are not part of it.
+/// The result leaves out entries about other runs, `heard` entries, and entries about workers that came after the run.
 pub async fn a_finished_run_is_recalled_with_the_worker_entries_of_its_time(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
@@ -98,7 +98,7 @@ pub async fn a_finished_run_is_recalled_with_the_worker_entries_of_its_time(data
     assert_eq!(workers.iter().map(|row| row.seq).collect::<Vec<_>>(), [1, 3, 5]);
 }
 
-/// P9.
+/// Tests rule P9 of `docs/internals/protocol.md`.
 pub async fn p9_only_the_newest_heard_entry_of_a_worker_is_kept(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();

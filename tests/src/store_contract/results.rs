@@ -25,7 +25,7 @@ fn result(run: RunId, step: &str, (number, repeat): (u64, u32), key: &str, end: 
     ResultRow { run, view: serde_json::from_value(view).unwrap(), journal: None, keeps: false }
 }
 
-/// Each order, both ways, two rows at a time.
+/// Reads every sort order, ascending and descending, in pages of two rows.
 pub async fn results_are_read_page_by_page_in_every_order(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
@@ -74,7 +74,7 @@ pub async fn results_are_read_page_by_page_in_every_order(database: &impl TestDa
     }
 }
 
-/// A step may have a name like a row's.
+/// An ordinary step's name may look like the name of a data row.
 pub async fn the_logs_of_a_run_lack_those_of_its_rows(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();

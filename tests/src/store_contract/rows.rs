@@ -15,13 +15,13 @@ fn worker() -> WorkerId {
     "w1".parse().expect("a worker's name")
 }
 
-/// A worker was heard up to a number.
+/// A journal entry that says that a worker's events have been received up to `number`.
 pub fn heard(seq: u64, number: u64) -> EntryRow {
     let entry = Entry::EventsProcessed { worker: worker(), incarnation: Incarnation { start: 1, nonce: 1 }, number };
     EntryRow { seq, at_ms: seq, entry }
 }
 
-/// Another entry about the same worker.
+/// A journal entry that says that the worker used by `heard` is lost.
 pub fn lost(seq: u64) -> EntryRow {
     EntryRow { seq, at_ms: seq, entry: Entry::LeaseEnded { worker: worker() } }
 }
@@ -111,7 +111,7 @@ pub fn lines(offset: u64, text: &str) -> Segment {
     Segment { stream: Stream::Stdout, offset, at_ms: 1, ending: Ending::Newline, bytes: text.as_bytes().to_vec() }
 }
 
-/// Those lines as a row.
+/// A log row with lines of stdout that begin at an offset.
 pub fn log_row(change: u64, claim: &AttemptId, first_line: u64, offset: u64, text: &str) -> LogRow {
     let lines_in = text.lines().count() as u64;
     let content = RowContent::Lines { lines: lines_in, data: pack(&[lines(offset, text)]) };

@@ -10,7 +10,7 @@ use longshore_storage::store::recover::Counters;
 use super::rows::{claim, entries, heard, message, new_log, outbox, run_row, settled, step_row};
 use super::{TestDatabase, open_warm};
 
-/// P3.
+/// Tests rule P3 of `docs/internals/protocol.md`.
 pub async fn p3_a_batch_is_written_whole_or_not_at_all(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
@@ -43,7 +43,7 @@ pub async fn p3_a_saved_batch_survives_a_crash(database: &impl TestDatabase) {
     store.save(epoch, &entries(vec![heard(3, 3)])).await.unwrap();
 }
 
-/// P3: at whichever await its caller drops it.
+/// P3: a save is atomic, at whichever await point the caller drops its future.
 pub async fn p3_a_cancelled_save_writes_all_or_nothing(database: &impl TestDatabase) {
     let mut store = database.open().await;
     let mut epoch = store.take_epoch("t").await.unwrap().unwrap();
@@ -108,7 +108,8 @@ pub async fn a_batch_may_have_thousands_of_rows(database: &impl TestDatabase) {
     assert!(found.view.steps.iter().all(|step| step.phase == StepPhase::Queued));
 }
 
-/// P1: also what databases tend to refuse: quotes, other alphabets, bytes that are not text, an empty body.
+/// P1: this includes data that databases tend to reject, such as quotes, other alphabets, binary data and an empty
+/// body.
 pub async fn p1_bytes_and_text_are_returned_unchanged(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();

@@ -10,7 +10,7 @@ use longshore_tests::Fleet;
 use longshore_tests::host::{processes_with, run_command};
 use longshore_tests::wait::poll;
 
-/// The promise is one second. The limit finds lost messages and tolerates a busy machine.
+/// Longshore promises one second. This limit is low enough to detect lost messages, and high enough for a busy machine.
 const CANCEL_MAX: Duration = Duration::from_secs(10);
 
 const ENDLESS: &str = r#"
@@ -36,7 +36,7 @@ fn processes(run: RunId, step: &str) -> Vec<u32> {
 
 /// Waits until the step has no process any more, and checks how long that took since it was cancelled.
 async fn ends_soon(run: RunId, step: &str, cancelled: Instant) {
-    // Every millisecond: this measures some ten of them.
+    // Poll every millisecond, because the measured time is only tens of milliseconds.
     let gone = poll(Duration::from_millis(1), || async { processes(run, step).is_empty() }).await;
     assert!(gone, "{step} still runs");
     let took = cancelled.elapsed();
@@ -114,8 +114,8 @@ async fn a_retried_run_repeats_only_the_failed_step_on_its_parents_files() {
     assert_eq!(view.summary.retries, 1);
     let attempts: Vec<usize> = view.steps.iter().map(|step| step.attempts.len()).collect();
     assert_eq!(attempts, [1, 2, 1]);
-    // P20: the parent's files were in the container in which the child failed, so the parent is rebuilt; unless the
-    // machine was so slow that a commit was worth its time.
+    // P20: the parent's files were in the container in which the child failed, so the parent is rebuilt. The exception
+    // is a very slow machine, where the parent ran long enough to be committed.
     let committed = view.steps[0].attempts[0].snapshot.is_some();
     assert_eq!(view.steps[0].rebuilds.len(), usize::from(!committed));
     assert_eq!(run.log("test").await, "built\n");

@@ -5,7 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use longshore_tests::Fleet;
 
-/// A coordinator that is killed during an upload leaves such a file. A young one may belong to another coordinator.
+/// A coordinator that is killed during an upload leaves a partial file. A recent partial file must be kept, because
+/// another coordinator may still be writing it.
 #[tokio::test]
 async fn p27_an_abandoned_upload_goes_without_a_restart() {
     let fleet = Fleet::new().worker("one", 1).start().await;

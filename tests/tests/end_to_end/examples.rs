@@ -156,12 +156,13 @@ async fn docker_is_refused(fleet: &Fleet) {
 }
 
 async fn caches(fleet: &Fleet) {
-    // A list of its own gives this test its own key: caches outlive a fleet, and all tests share the Engines.
+    // Copy the example so that this test can change its list and get a unique cache key. Caches outlive a fleet, and
+    // all tests share the Docker Engines.
     run_command("cp", &["-r", "examples", &fleet.dir().display().to_string()]);
     let packages = format!("left-pad\n{}\n", fleet.prefix());
     std::fs::write(fleet.dir().join("examples/app/packages.lock"), packages).expect("writable");
     let mut hosts = BTreeSet::new();
-    // Of three runs, two are on one host.
+    // With three runs on two hosts, at least two runs use the same host.
     for _ in 0..3 {
         let run = ends(fleet, &fleet.dir().join("examples/caches.yaml"), &[], RunOutcome::Passed).await;
         let is_first = hosts.insert(run.step("install").await.attempts[0].worker.clone());

@@ -1,5 +1,6 @@
 //! P18: an exclusive step never runs twice at once. When its worker is stopped, killed or cut off from the broker, its
-//! processes end before the lease does, and the second attempt starts after that. Checked by the host's processes.
+//! processes end before the lease does, and the second attempt starts after that. The tests check this by watching the
+//! host's processes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -34,21 +35,21 @@ steps:
 /// When an attempt had processes, in seconds since the host's start.
 #[derive(Clone, Copy, Debug)]
 struct Lifetime {
-    /// The start of its first process, by the kernel.
+    /// When the attempt's first process started, according to the kernel.
     from: f64,
-    /// The last time that one was seen.
+    /// When a process of the attempt was last seen.
     to: f64,
 }
 
-/// Watches the host's processes for those of one run. Each has the run and its fence in its environment, and the
-/// workers' Engines are on this host.
+/// Watches the host for the processes of one run. This works because the workers' Docker Engines run on this host, and
+/// each process has its run and its attempt's fencing token in its environment.
 struct ProcessWatch {
     stop: mpsc::Sender<()>,
     watching: JoinHandle<BTreeMap<u32, Lifetime>>,
 }
 
-/// With this lease a command is ended after 14 s without an answer, so two heartbeats of 4 s may be late. With the
-/// shortest lease it would be one.
+/// With this lease, a command is stopped after 14 s without a response from the coordinator. That tolerates two late
+/// heartbeats of 4 s each. The shortest lease would tolerate only one.
 const LEASE_SECS: u32 = 24;
 
 /// An attempt's processes live for seconds, so none is missed.
@@ -77,14 +78,14 @@ impl ProcessWatch {
         Self { stop, watching }
     }
 
-    /// The lifetime of each attempt, by its fence.
+    /// The lifetime of each attempt, by its fencing token.
     fn finish(self) -> BTreeMap<u32, Lifetime> {
         drop(self.stop);
         self.watching.join().expect("never two at once")
     }
 }
 
-/// The fence and start time of each process of a run.
+/// The fencing token and start time of each process of a run.
 fn processes_of(run: &str) -> impl Iterator<Item = (u32, f64)> {
     let processes = fs::read_dir("/proc").expect("a /proc").flatten();
     processes.filter_map(move |process| {
@@ -95,7 +96,7 @@ fn processes_of(run: &str) -> impl Iterator<Item = (u32, f64)> {
         variables.iter().find(|one| **one == run)?;
         let fence = variables.iter().find_map(|one| one.strip_prefix("LONGSHORE_FENCE="))?.parse().ok()?;
         let stat = fs::read_to_string(process.path().join("stat")).ok()?;
-        // The fields after the process's name, which may contain anything. The start time is the 22nd of all.
+        // Skip past the process's name, which may contain any character. The start time is field 22 of the whole line.
         let ticks: f64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
         Some((fence, ticks / 100.0)) // USER_HZ, 100 on every Linux that Docker runs on
     })
@@ -128,8 +129,8 @@ async fn never_runs_twice_at_once(fault: Fault) {
     let run = fleet.submit(DEPLOY).await.id;
     let watch = ProcessWatch::start(run);
     fleet.run(run).prints("deploy", "fence 1").await;
-    // Started after the first attempt, which must be worker one's, and before the fault, so that the retry need not
-    // wait.
+    // Start the second worker only now, so that the first attempt runs on worker `one`. Start it before the fault, so
+    // that the retry does not have to wait.
     fleet.start_worker("two").await;
     match fault {
         Fault::Stopped => fleet.worker("one").signal("STOP").await,

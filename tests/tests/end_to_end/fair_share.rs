@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 const SLOTS: u32 = 4;
 
-/// The length of a step of the large run. The limits below are in such lengths.
+/// The duration of each step of the large run. The time limits below are multiples of it.
 const STEP_SECS: u64 = 10;
 
 /// Far longer than the test takes.
@@ -129,7 +129,7 @@ async fn a_run_of_three_steps_starts_within_the_length_of_one_step_beside_a_run_
     );
     let big = api.view("big", big).await;
     assert!(big.summary.steps_settled < 1_000, "the large run is still going");
-    // The time that coordinator and worker may need besides, on a machine that runs other tests.
+    // Extra time for the coordinator and the worker, on a machine that is also running other tests.
     let overhead = 8_000;
     assert!(waited <= STEP_SECS * 1_000 + overhead, "it started after {waited} ms");
     shutdown.cancel();

@@ -72,7 +72,7 @@ async fn p11_a_terminated_worker_hands_back_its_step_and_removes_its_containers(
     let owner = step.attempts[0].worker.clone().expect("it runs somewhere");
     let leaving = if owner == one { "one" } else { "two" };
     fleet.terminate_worker(leaving).await;
-    // Checked at once: nothing would remove a container that is left now.
+    // Check without waiting, because nothing would remove a container that is still there now.
     let left = containers(fleet.engine_of(leaving), &format!("longshore.{owner}."));
     assert!(left.is_empty(), "{left:?}");
 
@@ -176,8 +176,8 @@ steps:
 "#,
         )
         .await;
-    // More than 4 s after the last queue was declared. RabbitMQ 3.10 keeps a quorum queue's registration in memory for
-    // up to 3 s (the write cache of Erlang's dets). If it is killed before that, the queue has no leader.
+    // Wait until more than 4 s after the last queue was declared. RabbitMQ 3.10 keeps a quorum queue's registration in
+    // memory for up to 3 s (the write cache of Erlang's dets). If it is killed before that, the queue has no leader.
     run.prints("first", "line 45").await;
     services.kill("rabbitmq");
     services.restart("rabbitmq");

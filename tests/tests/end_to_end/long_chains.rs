@@ -12,12 +12,13 @@ use longshore_tests::engine::{docker, layers};
 /// Steps of the chain that stays in one container.
 const PARKED_STEPS: usize = 1_000;
 
-/// Commands of this length together are worth a commit: twenty times the shortest commit
-/// (`docs/internals/decisions/snapshots.md`).
+/// Once a chain's commands have run this long in total, a commit is worthwhile. The value is twenty times the shortest
+/// commit (`docs/internals/decisions/snapshots.md`).
 const COMMIT_WORTH_MS: u64 = 20 * 90;
 
-/// Steps of the chain that is committed at each step: enough to be flattened twice. `LONGSHORE_CHAIN_STEPS=1000` runs a
-/// thousand; at 0.5 s and more for each start and commit that would be a third of all tests' time.
+/// The length of the chain that is committed at each step. It is long enough for its image to be flattened twice.
+/// `LONGSHORE_CHAIN_STEPS=1000` runs a thousand steps, but at 0.5 s or more per start and commit, that would take a
+/// third of the whole test suite's time.
 const RESTORED_STEPS: usize = 260;
 
 /// overlay2 mounts at most 128 layers, and a container needs some besides those of its image.
@@ -35,7 +36,7 @@ async fn a_chain_of_a_thousand_steps_passes_in_one_container() {
     assert_eq!(run.log(&format!("s{}", PARKED_STEPS - 1)).await, expected(PARKED_STEPS));
     let containers: BTreeSet<_> = attempts(&view).filter_map(|attempt| attempt.container.clone()).collect();
     assert_eq!(containers.len(), 1, "{containers:?}");
-    // Short steps: no more commits than the time of their commands was worth.
+    // The steps are short, so there may be only as many commits as their total running time justifies.
     let commits = attempts(&view).filter(|attempt| attempt.snapshot.is_some()).count() as u64;
     let ran_ms: u64 = attempts(&view).filter_map(|attempt| attempt.phases).map(|phases| phases.exec_ms).sum();
     assert!(commits <= 1 + ran_ms / COMMIT_WORTH_MS, "{commits} commits of {ran_ms} ms");
@@ -46,7 +47,8 @@ async fn a_chain_of_a_thousand_steps_passes_in_one_container() {
 async fn a_chain_that_is_committed_at_every_step_has_at_most_a_hundred_layers() {
     let steps = std::env::var("LONGSHORE_CHAIN_STEPS");
     let steps: usize = steps.map_or(RESTORED_STEPS, |text| text.parse().expect("a number"));
-    // Each worker of an Engine looks at every new snapshot there, and the second Engine has few.
+    // Use the second Docker Engine, which has few workers, because every worker on an Engine inspects each new snapshot
+    // there.
     let fleet = Fleet::new().worker("one", 2).start().await;
     let began = Instant::now();
     let run = fleet.submit(&chain(steps, "always")).await;

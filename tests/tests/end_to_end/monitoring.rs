@@ -87,12 +87,12 @@ fn row(metric: &MetricDoc) -> String {
     format!("| `{}` | {kind} | {} | {} |", metric.name, labels.join("; "), metric.help)
 }
 
-/// Those of a process with this table.
+/// The names of the metrics that a process with this table of metrics exports.
 fn names(table: &[MetricDoc]) -> BTreeSet<String> {
     table.iter().chain([&BUILD_INFO]).map(|metric| metric.name.to_owned()).collect()
 }
 
-/// Ignores proxies in the environment.
+/// Fetches a URL, ignoring any proxy that is set in the environment.
 async fn page(url: &str) -> String {
     let client = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
     client.get(url).send().await.expect("it is served").text().await.expect("text")

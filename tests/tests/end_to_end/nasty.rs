@@ -1,5 +1,5 @@
-//! Steps that refuse to end or take too much: each ends within its timeout and grace period, with the outcome that the
-//! kernel reports, and leaves nothing behind.
+//! Steps that refuse to end or use too many resources: each ends within its timeout and grace period, with the outcome
+//! that the kernel reports, and leaves nothing behind.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +41,7 @@ fn cases() -> Vec<Case> {
         case("stopped", "", "exec actor stop-yourself", Outcome::TimedOut, 2),
         case("talks-on", "", "trap '' TERM; while true; do echo on; usleep 5000; done", Outcome::TimedOut, 2),
         case("ends-on-term", "", "trap 'exit 3' TERM; while true; do sleep 0.1; done", Outcome::TimedOut, 2),
-        // Exceeds its memory: the kernel counts an oom_kill, and the step exits with 0 or not.
+        // These steps exceed their memory limit, so the kernel counts an oom_kill. The step may or may not exit with 0.
         case("fills-memory", "resources: {memory: 32MiB}", "exec actor fill", Outcome::OomKilled, 60),
         case("child-fills-memory", "resources: {memory: 32MiB}", "exec actor fill-in-child 1", Outcome::OomKilled, 60),
         case("survives-its-child", "resources: {memory: 32MiB}", "exec actor fill-in-child 0", Outcome::Passed, 60),
@@ -69,7 +69,7 @@ async fn every_nasty_step_ends_in_time_and_leaves_nothing() {
     let cases = cases();
     let run = fleet.submit(&pipeline(&cases, &image)).await;
     let view = run.settles_within(Duration::from_mins(5), RunOutcome::Failed).await;
-    // Without waiting: a step is over only when none of its processes is left.
+    // Check without waiting, because a step is over only when none of its processes is left.
     assert_eq!(processes_of(&[run.id]), Vec::<u32>::new());
 
     let steps: BTreeMap<&str, &StepView> = view.steps.iter().map(|step| (step.step.as_str(), step)).collect();
@@ -148,7 +148,8 @@ async fn a_gigabyte_without_a_newline_is_stored_in_marked_pieces() {
     run.settles_within(Duration::from_mins(15), RunOutcome::Passed).await;
     let step = run.step("pours").await;
     assert_eq!(step.attempts[0].output.map(|output| output.total()), Some(bytes), "{step:#?}");
-    // Line by line, the API splits it into pieces of at most 64 KiB, each marked as split.
+    // When the log is read line by line, the API splits the long line into pieces of at most 64 KiB, each marked as
+    // split.
     let lines = run.log_lines("pours", 100).await;
     assert_eq!(lines.len(), 100);
     assert!(lines.iter().all(|line| line.ending == longshore_protocol::output::Ending::Split), "{:?}", lines[0].ending);

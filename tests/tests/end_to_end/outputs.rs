@@ -5,7 +5,7 @@ use longshore_tests::fan_out::BUSYBOX;
 use longshore_tests::proxy::{Direction, Fault, Proxy};
 use longshore_tests::{Fleet, FleetBuilder};
 
-/// Each run of `produce` makes other bytes, so equal sums show that it ran once.
+/// Each execution of `produce` writes different bytes, so equal checksums show that it ran only once.
 fn pipeline(cache: bool) -> String {
     format!(
         r#"
@@ -56,7 +56,7 @@ async fn a_worker_that_dies_with_outputs_half_sent_sends_them_whole_and_once() {
 #[tokio::test]
 async fn a_cache_hit_brings_back_outputs_and_values() {
     let fleet = two_pools().start().await;
-    // Its own key: all tests share the Engines.
+    // Use a unique cache key, because all tests share the Docker Engines.
     let pipeline =
         pipeline(true).replace("workdir: /work", &format!("workdir: /work, env: {{OF: {}}}", fleet.prefix()));
     let first = fleet.submit(&pipeline).await;

@@ -4,8 +4,9 @@ use longshore_core::view::RunOutcome;
 use longshore_protocol::{Outcome, RunId};
 use longshore_tests::Fleet;
 
-/// Four independent chains: two workers with two slots each run them on both Engines, and every child must run on its
-/// parent's. The roots sleep until both workers take jobs, which is a moment after they print that they are ready.
+/// Four independent chains. Two workers with two slots each run them on both Docker Engines, and every child must run
+/// on the same Engine as its parent. The first steps sleep until both workers accept jobs, which is a moment after the
+/// workers report that they are ready.
 const CHAINS: &str = r#"
 name: chains
 defaults: {image: "longshore-test/busybox:latest"}

@@ -76,7 +76,7 @@ steps:
     assert!(build.attempts[0].snapshot.is_some(), "committed because it ran long: {build:#?}");
     let short = ["short", "shorter"].map(|name| step(&view, name));
     let ran_ms: u64 = short.iter().filter_map(|step| step.attempts[0].phases).map(|phases| phases.exec_ms).sum();
-    // On a slow machine they may run for 1.8 s, which is worth a commit.
+    // On a slow machine the short steps may run for 1.8 s, which is long enough to justify a commit.
     for step in short.iter().filter(|_| ran_ms < 1_800) {
         assert_eq!((step.attempts.len(), step.rebuilds.len()), (1, 1), "{step:#?}");
         assert!(step.attempts[0].snapshot.is_none(), "a short step is not committed: {step:#?}");
@@ -173,7 +173,7 @@ steps:
 async fn p20_a_step_whose_parent_cannot_be_rebuilt_fails_with_infra() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_secs();
-    // The parent passes before this time, and its rebuild, after it, does not.
+    // The parent's command passes only before this time, so the later rebuild fails.
     let until = now + 45;
     let run = fleet
         .submit(&format!(

@@ -1,5 +1,5 @@
-//! What the coordinator of 0.1.0 stored in Postgres and in its state directory opens whole. `../released/make.sh` made
-//! both with its binary.
+//! Everything that a 0.1.0 coordinator stored in Postgres and in its state directory can still be read.
+//! `../released/make.sh` made both fixtures with the 0.1.0 binary.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,7 +21,7 @@ async fn a_run_of_the_first_release_is_shown_and_retried() {
     show_and_retry(database, state).await;
 }
 
-/// Before an upgrade, people have the new program and the old tables.
+/// Users take a backup just before an upgrade, when they have the new program but still the old tables.
 #[tokio::test]
 async fn a_backup_of_the_first_release_changes_nothing_and_is_restored() {
     let (old, old_state) = of_the_first_release().await;

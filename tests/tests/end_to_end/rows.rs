@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 /// A value that shows whether a row ran again.
 const NONCE: &str = r#"echo "nonce=n$(cat /proc/sys/kernel/random/uuid)" >> "$LONGSHORE_OUTPUT""#;
 
-/// Neither a template nor shell code.
+/// A value that must not be interpreted as a template or as shell code.
 const NASTY: &str = "${{ run.id }} $(echo 'x') \"y\"";
 
 #[tokio::test]
@@ -63,7 +63,8 @@ async fn each_instance_has_all_rows_and_a_child_continues_each() {
     let dir = fleet.dir().join("outputs");
     cli(&["get", "answer[model=bad]", "-o", &dir.display().to_string()]).await;
     assert_eq!(std::fs::read_to_string(dir.join("log")).unwrap(), "base\nbad b, 2 2\n");
-    // A failed row's container is reset, not retired. So a session has the files before it, and the row.
+    // A failed row's container is reset for reuse instead of being kept. So a debug session has the files from before
+    // the row ran, and the row's data.
     let files = cli(&["debug", "test[model=bad]", "--", "sh", "-c", "cat log $LONGSHORE_ROW"]).await;
     assert!(files.contains("base\n{") && files.contains(r#""id":"b, 2""#), "{files}");
     fleet.check_and_stop().await;
@@ -72,7 +73,7 @@ async fn each_instance_has_all_rows_and_a_child_continues_each() {
 #[tokio::test]
 async fn after_an_edit_of_three_rows_only_those_run() {
     let fleet = Fleet::new().worker("one", 1).start().await;
-    // Its own keys: all tests share the Engines.
+    // Use unique cache keys, because all tests share the Docker Engines.
     let steps = format!(
         r#"
   - name: solve

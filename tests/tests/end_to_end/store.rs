@@ -134,7 +134,7 @@ async fn p21_a_standby_does_not_wait_for_a_locked_epoch() {
     tokio::time::timeout(Duration::from_mins(1), taken).await.expect("the lock went with its connection");
 }
 
-/// Promise 8.
+/// Promise 8 in `docs/internals/architecture.md` requires this.
 #[tokio::test]
 async fn errors_show_no_password() {
     let postgres = Postgres(Database::create().await);

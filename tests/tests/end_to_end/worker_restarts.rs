@@ -1,6 +1,6 @@
 //! Steps survive a killed worker: they run on under their supervisors, and the restarted worker adopts them (P10, P16).
-//! A parked container in which a child was started never counts as its parent's files (P19). If the worker never
-//! returns, its containers end by themselves (P17).
+//! Once a child step has started in its parent's container, that container no longer counts as a copy of the parent's
+//! files (P19). If the worker never returns, its containers end by themselves (P17).
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -29,7 +29,7 @@ async fn p10_p16_a_step_survives_twenty_kills_of_its_worker_and_its_log_has_ever
     let first_seen = containers_of(&fleet, "one", &fleet.run(run).step("counts").await);
 
     for kill in 1..=20 {
-        // The random moment is the point, so this sleeps: the worker may be starting, adopting its container,
+        // Sleep so that the kill comes at a random moment. The worker may be starting, adopting its container,
         // reporting, publishing output, or idle.
         tokio::time::sleep(Duration::from_millis(rng.next() % 800)).await;
         let step = fleet.run(run).step("counts").await;
@@ -48,7 +48,7 @@ async fn p10_p16_a_step_survives_twenty_kills_of_its_worker_and_its_log_has_ever
     assert_eq!(Some(first_seen), step.attempts[0].container.clone().map(|name| BTreeSet::from([name])));
     let shown = show(&fleet, run.id).await;
     assert!(shown.iter().any(|line| line.contains("counts") && line.contains("passed")), "{shown:#?}");
-    // It names the attempts only if there was more than one.
+    // `longshore show` lists the attempts only if there was more than one.
     assert!(!shown.iter().any(|line| line.contains("attempt 1") || line.contains("attempt 2")), "{shown:#?}");
     fleet.check_and_stop().await;
 }
@@ -86,8 +86,8 @@ steps:
     fleet.check_and_stop().await;
 }
 
-/// Each step appends its number to a file and checks that its parent's number is the last one. In a container in which
-/// a child was started before, there would be one number more.
+/// Each step appends its number to a file and checks that its parent's number is the last one. If a child had already
+/// run in the same container, the file would have one number too many.
 fn chain_of_numbers(steps: usize, rng: &mut Rng) -> String {
     let mut pipeline = "name: trail\ndefaults: {image: 'longshore-test/busybox:latest'}\nsteps:\n".to_owned();
     for n in 0..steps {
@@ -112,7 +112,7 @@ async fn p19_a_step_sees_only_its_parents_files_when_its_worker_is_killed_at_ran
     let run = fleet.submit(&chain_of_numbers(STEPS, &mut rng)).await.id;
     let mut kills = 0;
     while fleet.run(run).view().await.summary.outcome.is_none() && kills < 20 {
-        // Sleeps for a random moment, as above.
+        // Sleep so that the kill comes at a random moment.
         tokio::time::sleep(Duration::from_millis(rng.next() % 1_000)).await;
         fleet.kill_worker("one").await;
         kills += 1;
@@ -157,7 +157,8 @@ steps:
 
     let run = fleet.run(run);
     run.settles(RunOutcome::Passed).await;
-    // It was adopted, or started again on its rebuilt parent; never on files that it had changed itself.
+    // The child was either adopted or restarted on its parent's rebuilt files. It never restarts on files that it has
+    // already changed.
     assert_eq!(run.log("child").await, "parent\nchild\n", "{:#?}", run.view().await);
     assert_eq!(run.step("parent").await.attempts.len(), 1);
     fleet.check_and_stop().await;
@@ -219,14 +220,14 @@ steps:
         .await
         .id;
     fleet.run(run).prints("step", "started").await;
-    // Namespaces for two slots and two parked containers. Before one is ready it does not know how long it may live
-    // alone.
+    // Wait for four network namespaces: two for the slots and two for kept containers. Until a namespace's container is
+    // ready, it does not know how long it may outlive its worker.
     fleet.until_metric("one", "longshore_worker_namespaces", |held| held >= 4.0).await;
     let engine = fleet.engine_of("one").to_owned();
     let prefix = format!("longshore.{worker}.");
     assert!(running_containers(&engine, &prefix).iter().any(|name| !belongs_to_worker(name)), "the step's container");
     fleet.kill_worker("one").await;
-    // That of the step, and those that only hold a namespace.
+    // The step's container must end, and so must the containers that only hold a network namespace.
     let ended = poll(Duration::from_millis(100), || async { running_containers(&engine, &prefix).is_empty() }).await;
     assert!(ended, "still running: {:?}", running_containers(&engine, &prefix));
     assert!(processes_of(&[run]).is_empty());
@@ -261,7 +262,7 @@ async fn show(fleet: &Fleet, run: RunId) -> Vec<String> {
     output
 }
 
-/// Waits for something that no event announces. Looks often: one test acts on a process's first instruction.
+/// Polls a condition that has no event. The interval is short, because one test must act as soon as a process starts.
 async fn until(what: &str, holds: impl Fn() -> bool) {
     assert!(poll(Duration::from_millis(2), || async { holds() }).await, "not reached: {what}");
 }

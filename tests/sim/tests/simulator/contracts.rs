@@ -23,7 +23,7 @@ impl TestBroker for SimClient {
     }
 }
 
-/// Generates a test of the simulated broker from every function.
+/// Turns every listed function into a test of the simulated broker.
 macro_rules! of_the_broker {
     ($($module:ident: $($name:ident),+;)+) => {
         mod broker {

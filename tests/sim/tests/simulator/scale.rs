@@ -14,8 +14,9 @@ fn a_fleet_without_faults_violates_no_rule_and_its_coordinator_is_measured() {
     assert!(!measured.coordinator.is_zero(), "{measured:?}");
 }
 
-/// P8: heartbeats expire after a lease in the queue. If all workers send theirs at the same moment, those of the same
-/// workers expire each time. What the coordinator receives in between does not prove that these workers are silent.
+/// P8: a heartbeat expires once it has been in the queue for one lease period. If all workers send heartbeats at the
+/// same moment, an overloaded coordinator misses the same workers' heartbeats every time. It must not conclude from the
+/// heartbeats that it does receive that those workers are silent.
 #[test]
 fn p8_an_overloaded_coordinator_ends_no_lease() {
     let dir = temp_dir();

@@ -5,10 +5,10 @@ use longshore_sim::runner::run_all;
 
 /// Without optimisation, a schedule takes a tenth of a second.
 const SCHEDULES: u64 = 300;
-/// A history has several runs, and takes as much longer.
+/// Fewer repository histories are simulated, because each contains several runs and takes correspondingly longer.
 const HISTORIES: u64 = 50;
-/// Far from the seeds of `make test-sim`. The rarest faults strike in about one schedule of a hundred, so not every range
-/// of seeds has them all.
+/// The first seed, chosen far from the seeds of `make test-sim`. The rarest faults strike in about one schedule of a
+/// hundred, so not every range of seeds has them all.
 const FIRST: u64 = 1_000_150;
 
 #[test]

@@ -54,7 +54,7 @@ impl Commands {
         self.epochs.iter().filter(|other| **other == epoch).count() as u64
     }
 
-    /// Sends the worker a command of this epoch: to cancel the step `long`, which runs.
+    /// Sends the worker a forged command with this epoch, which tells it to cancel the running step `long`.
     pub(crate) async fn forge(
         &self,
         broker: &AmqpBroker,

@@ -42,11 +42,11 @@ async fn a_standby_serves_runs_and_forwards_what_only_the_leader_can_do() {
         let answer = request.send().await.expect("it answers");
         (answer.status().as_u16(), answer.text().await.expect("a body"))
     };
-    // The standby reads these from the store.
+    // The standby answers these requests from the store.
     assert_eq!(send(http.get(url(&format!("/v1/runs/{}", run.id)))).await.0, 200);
     let (_, log) = send(http.get(url(&format!("/v1/runs/{}/logs?step=a", run.id)))).await;
     assert_eq!(log, "a\n");
-    // It forwards these to the leader.
+    // The standby forwards these requests to the leader.
     let (status, workers) = send(http.get(url("/v1/workers"))).await;
     assert!(status == 200 && workers.contains("\"alive\":true"), "{status}: {workers}");
     let plan = longshore_pipeline::parse("test.yaml", ONE_STEP).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
@@ -76,7 +76,7 @@ async fn a_standby_does_not_wait_for_the_cleanup_of_a_frozen_leader() {
     let gc = async || within_patience(http.post(&url).send()).await.expect("in time").expect("it answers").status();
 
     pair.signal(leader, "STOP").await;
-    // 200 if it has taken over before the request arrives.
+    // The status is 200 if the standby has taken over before the request arrives.
     assert!(matches!(gc().await.as_u16(), 200 | 503));
     pair.successor_of(leader).await;
     assert_eq!(gc().await, 200);
@@ -85,7 +85,7 @@ async fn a_standby_does_not_wait_for_the_cleanup_of_a_frozen_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p21_a_coordinator_leads_again_after_the_database_was_killed_and_restarted() {
-    // A private server: other tests need theirs.
+    // Use a private Postgres server, because other tests depend on the shared one.
     let server = PrivateServices::new("postgres");
     server.start("postgres");
     let database = Database::create_on(&server.env("LONGSHORE_TEST_POSTGRES")).await;
@@ -100,8 +100,8 @@ async fn p21_a_coordinator_leads_again_after_the_database_was_killed_and_restart
     let epoch = pair.epoch().await;
 
     server.kill("postgres");
-    // It reports that it is not ready at once, but its term ends only with its next write. If the server were back by
-    // then, the term would continue.
+    // The leader reports at once that it is not ready, but it stops leading only when its next write fails. Wait for
+    // that, because it would keep leading if Postgres came back first.
     pair.process(leader).prints("no longer leading").await;
     pair.until_no_leader().await;
     server.restart("postgres");

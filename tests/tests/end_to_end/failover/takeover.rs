@@ -63,15 +63,15 @@ pub(crate) enum Fault {
 pub(crate) struct Takeover {
     fault: Fault,
     pub(crate) took: Duration,
-    /// Until the messages that the old leader had prefetched were handled.
+    /// The time until the messages that the old leader had prefetched were handled.
     pub(crate) handled: Duration,
     /// Journal entries that were saved under the old epoch after the first one of the new epoch.
     pub(crate) entries: i64,
     /// Commands that the old leader sent after the takeover.
     pub(crate) sent: u64,
-    /// Those of them and the forged one that the worker ignored.
+    /// How many commands the worker ignored, out of the old leader's commands and the one that the test forged.
     pub(crate) fenced: u64,
-    /// The others, which it executed.
+    /// How many commands of the old epoch the worker executed.
     pub(crate) executed: u64,
 }
 
@@ -137,7 +137,7 @@ impl Scenario {
             self.pair.kill(old).await;
             began = Instant::now();
         }
-        // Submitted without a leader: the client repeats it under the same id until a leader takes it.
+        // Submit a run while there is no leader. The client retries with the same run id until a leader accepts it.
         let (_, submitting) = self.fleet.submit_file(&self.fleet.write_pipeline("late", ONE_STEP));
         let handled = tokio::spawn(until_dead_lettered(self.broker.clone(), self.topology.clone()));
         self.pair.successor_of(old).await;
@@ -180,7 +180,7 @@ async fn let_prefetch(broker: &AmqpBroker, topology: &Topology) {
     assert!(poll(Duration::from_millis(20), is_empty).await, "nobody has prefetched them");
 }
 
-/// Waits until all of them are in the dead letters. Returns when that was.
+/// Waits until all prefetched messages are in the dead-letter queue, and returns that moment.
 async fn until_dead_lettered(broker: AmqpBroker, topology: Topology) -> Instant {
     let mut letters = broker.consume(&topology.dead_letters(), 32).await.expect("the queue can be made");
     let mut seen = BTreeSet::new();

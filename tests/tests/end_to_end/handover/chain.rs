@@ -31,7 +31,7 @@ impl Chain {
         let count = 3 + rng.below(2);
         let mut steps: Vec<_> = (0..count)
             .map(|n| {
-                // One stream: the order of lines of two streams is that of their arrival.
+                // Merge stderr into stdout, because the order of lines from two streams would depend on timing.
                 let mut lines: Vec<_> = ["exec 2>&1", "actor look", "mkdir -p /w /links"].map(str::to_owned).to_vec();
                 for _ in 0..ACTIONS_PER_STEP {
                     if actions.is_empty() {
@@ -46,7 +46,7 @@ impl Chain {
                 Step { lines, settings: settings(n, &mut rng) }
             })
             .collect();
-        // As root, or it could not see everything.
+        // The last step runs as root, so that it can see everything.
         steps.push(Step { lines: vec!["actor look".to_owned()], settings: Map::new() });
         Self { seed, flavour, steps }
     }
@@ -114,13 +114,13 @@ const PATHS: [&str; 13] = [
     "/tmp/t",
 ];
 
-/// Hard links, which are made, removed and replaced. Writing to one that an earlier step made is a documented
-/// difference with a test of its own.
+/// Hard links, which are made, removed and replaced. No action writes to a link that an earlier step made, because
+/// reused and restored containers are documented to differ there. That case has its own test.
 const LINKS: [&str; 4] = ["/links/h0", "/links/h1", "/links/h2", "/links/h3"];
 
 const MODES: [&str; 8] = ["644", "600", "755", "4755", "2755", "1777", "0", "700"];
 
-/// Times that no container's clock reaches. None before 1970, which Docker changes to 1970.
+/// File times that a container's clock never shows. None is before 1970, because Docker changes such times to 1970.
 const TIMES: [&str; 5] = ["0", "1", "1000000000", "1234567890", "4102444800"];
 
 pub(crate) fn path(rng: &mut Rng) -> String {
@@ -131,7 +131,7 @@ fn link(rng: &mut Rng) -> &'static str {
     rng.pick::<&str>(&LINKS)
 }
 
-/// Everything that could stay of a step. Interesting actions are here twice.
+/// Actions that cover everything that a step could leave behind. Interesting actions are listed twice.
 pub(crate) const ACTIONS: &[fn(&mut Rng) -> String] = &[
     // Files of every kind, each replacing another.
     |rng| format!("actor write {} text-{} {}", path(rng), rng.below(9), rng.pick(&MODES)),
@@ -163,7 +163,7 @@ pub(crate) const ACTIONS: &[fn(&mut Rng) -> String] = &[
     |rng| format!("actor pair {} {}", link(rng), link(rng)),
     |rng| format!("actor rm {}", link(rng)),
     |_| "actor rm /w/names; mkdir /w/names; actor names /w/names".to_owned(),
-    // Their metadata.
+    // File metadata.
     |rng| format!("actor chmod {} {}", path(rng), rng.pick(&MODES)),
     |rng| format!("actor chmod {} {}", path(rng), rng.pick(&MODES)),
     |rng| format!("actor chown {} {} {}", path(rng), rng.pick(&["0", "1000", "4711"]), rng.pick(&["0", "1000"])),

@@ -6,7 +6,8 @@ use longshore_core::view::RunOutcome;
 use longshore_tests::Fleet;
 use longshore_tests::engine::docker;
 
-/// `changes` spoils the parent's own container, so `reads` gets one from the snapshot and leaves it for `last`.
+/// The step `changes` modifies the parent's container so that it cannot be reused. The step `reads` therefore gets a
+/// new container from the snapshot, and leaves it for `last`.
 const PIPELINE: &str = r#"
 name: damage
 steps:
@@ -25,10 +26,10 @@ async fn a_snapshot_that_lost_its_layer_is_rebuilt_and_its_container_is_not_reus
     let fleet = Fleet::new().worker("one", 1).start().await;
     let engine = fleet.engine_of("one");
     if docker(engine, &["info", "--format", "{{.Driver}}"]).trim() != "overlay2" {
-        // No other store names a layer's directory.
+        // Skip the test, because this Docker image store does not report a layer's directory.
         return fleet.check_and_stop().await;
     }
-    // The layer's files, then its whole directory: the Engine reports each in another way.
+    // First delete the layer's files, then its whole directory. The Docker Engine reports the two cases differently.
     for levels_up in [0, 1] {
         let run = fleet.submit(PIPELINE).await;
         run.prints("waits", "waiting").await;

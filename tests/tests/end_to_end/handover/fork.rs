@@ -1,4 +1,5 @@
-//! Random forks. Each child prints all that it sees, then does things that its siblings must not see.
+//! Random pipelines in which one parent step has several children. Each child prints all that it sees, then does things
+//! that its siblings must not see.
 
 use longshore_core::view::RunOutcome;
 use longshore_tests::actor::{self, Flavour};
@@ -8,14 +9,14 @@ use serde_json::{Value, json};
 use super::chain::{ACTIONS, path, settings};
 use super::{containers, first_difference};
 
-/// How many forks are tried, unless `LONGSHORE_FORKS` says otherwise.
+/// How many random pipelines are tried, unless `LONGSHORE_FORKS` says otherwise.
 const FORKS: usize = 4;
 const CHILDREN: usize = 12;
 
 /// Only children set these attributes, so no step may find them.
 const LOOK: &str = "actor look; for at in / /w /tmp /volume; do actor attribute $at user.left; actor has-acl $at; done";
 
-/// Besides those of chains: what only adds files, and what changes only a directory.
+/// Extra actions for sibling steps, besides those that chains use. They only add files, or only change a directory.
 const OF_CHILDREN: &[fn(&mut Rng) -> String] = &[
     |rng| format!("actor write {}/added text 644", path(rng)),
     |rng| format!("actor tree {}.added in-it", path(rng)),
@@ -59,13 +60,15 @@ async fn random_forks_have_the_same_files_and_output_in_shared_and_in_new_contai
     separate.check_and_stop().await;
 }
 
-/// A grandparent, a parent and its children. These run in order, so that a seed repeats.
+/// A pipeline with a grandparent, a parent and its children. The children run in order, so that a seed reproduces the
+/// test.
 fn pipeline(image: &str, rng: &mut Rng) -> String {
     let mut steps = Vec::new();
     for keys in [json!({"name": "grandparent", "image": image}), json!({"name": "parent", "from": "grandparent"})] {
         let mut lines = vec!["mkdir -p /w /links".to_owned()];
         lines.extend((0..20).map(|_| rng.pick(ACTIONS)(rng)));
-        // Old times, or a directory whose time was not restored would look the same: "recent".
+        // Give the directories old times. Otherwise they would be printed as "recent" whether or not their times were
+        // restored.
         lines.push("find /w /links /tmp /home -type d -exec touch -d @1000000000 {} +".to_owned());
         steps.push(step(keys, &lines));
     }
@@ -76,7 +79,8 @@ fn pipeline(image: &str, rng: &mut Rng) -> String {
         if n > 0 {
             keys["needs"] = json!([format!("c{}", n - 1)]);
         }
-        // Few actions: one that prevents a reset hides the others.
+        // Run only a few actions per step, because one action that prevents the container's reset would leave the
+        // others untested.
         steps.push(step(keys, &[LOOK.to_owned(), rng.pick(OF_CHILDREN)(rng), rng.pick(ACTIONS)(rng)]));
     }
     serde_json::to_string_pretty(&json!({ "name": "fork", "steps": steps })).expect("JSON")

@@ -1,5 +1,6 @@
-//! A child sees its parent's files and nothing else of it. It runs in the parked container of its parent or in one
-//! restored from a snapshot (`docs/containers.md`). These tests run both and compare them.
+//! A child step sees its parent's files and nothing else of the parent. It runs either in the parent's kept ("parked")
+//! container or in a container restored from a snapshot (`docs/containers.md`). These tests run both ways and compare
+//! the results.
 
 mod chain;
 mod damage;
@@ -15,13 +16,14 @@ use longshore_tests::engine::docker;
 use longshore_tests::{Fleet, Rng};
 use serde_json::json;
 
-/// How many random chains are tried, unless `LONGSHORE_CHAINS` says otherwise. One takes about five restored steps of
-/// 0.7 s.
+/// How many random chains are tried, unless `LONGSHORE_CHAINS` says otherwise. Each chain has about five steps, which
+/// take 0.7 s each when they are restored from snapshots.
 const CHAINS: u64 = 16;
 
 #[tokio::test]
 async fn random_chains_have_the_same_files_and_output_parked_and_restored() {
-    // As for a long chain: its many snapshots would keep the workers of the first Engine busy.
+    // Use the second Docker Engine, because this test's many snapshots would keep other tests' workers on the first
+    // Engine busy.
     let fleet = Fleet::new().worker("one", 2).start().await;
     let repeated = std::env::var_os("LONGSHORE_SEED").is_some();
     let chains = std::env::var("LONGSHORE_CHAINS").map_or(CHAINS, |text| text.parse().expect("a number"));
@@ -89,7 +91,7 @@ steps:
     )
 }
 
-/// The list in `docs/containers.md`.
+/// The allowed differences are listed in `docs/containers.md`.
 #[tokio::test]
 async fn parked_and_restored_files_differ_only_as_documented() {
     let fleet = Fleet::new().worker("one", 1).start().await;
@@ -133,7 +135,8 @@ rename-dir /w/dir /w/renamed: EXDEV
     fleet.check_and_stop().await;
 }
 
-/// Otherwise the child in the parked container would see both files, and the restored one none.
+/// If the step did not fail, a child that reuses its container would see both files, and a child restored from a
+/// snapshot would see neither.
 #[tokio::test]
 async fn a_step_fails_and_names_the_files_that_a_snapshot_would_lose() {
     let fleet = Fleet::new().worker("one", 1).start().await;
@@ -247,7 +250,7 @@ fn first_difference(fleet: &Fleet, parked: &str, restored: &str) -> Option<Strin
     Some(format!("line {at}\nparked:\n  {}\nrestored:\n  {}", around(&parked), around(&restored)))
 }
 
-/// Asked once: all tests share the Engines.
+/// The result is cached, because all tests share the same Docker Engines.
 fn has_containerd_store(fleet: &Fleet) -> bool {
     static DRIVER: OnceLock<String> = OnceLock::new();
     DRIVER.get_or_init(|| docker(fleet.engine_of("one"), &["info", "--format", "{{.Driver}}"])) == "overlayfs"

@@ -11,7 +11,7 @@ use longshore_protocol::SnapshotId;
 use store::Store;
 use tokio::time::timeout;
 
-/// Only a test that fails waits so long.
+/// A timeout that only a failing test reaches.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 fn snapshot(attempt: u32) -> SnapshotId {

@@ -15,7 +15,7 @@ use tokio::net::UnixListener;
 use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
 
-/// More than a test makes.
+/// More events than any test produces.
 const EVENTS_MAX: usize = 64;
 
 #[derive(Clone)]
@@ -71,17 +71,17 @@ impl Store {
         store.tell("tag", &id, name);
     }
 
-    /// As `docker rmi`.
+    /// Removes an image, as `docker rmi` does.
     pub(crate) fn remove(&self, reference: &str) -> Option<Value> {
         self.lock().remove(reference)
     }
 
-    /// Images without a name count too.
+    /// The number of images, including untagged ones.
     pub(crate) fn images(&self) -> usize {
         self.lock().here.len()
     }
 
-    /// How often all snapshots were asked for.
+    /// How many times a client has listed all snapshots.
     pub(crate) fn listings(&self) -> u32 {
         self.lock().listings
     }

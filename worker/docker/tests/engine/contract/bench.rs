@@ -24,7 +24,7 @@ pub const IMAGE: &str = "longshore-test/busybox:latest";
 /// Longer than any test.
 pub const FOR_EVER: Duration = Duration::from_hours(1);
 
-/// Only a test that fails waits so long.
+/// A timeout that only a failing test reaches.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 pub type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -41,9 +41,9 @@ pub struct Kit<E> {
     pub connect: Connect<E>,
     /// Makes an image with these files and declared VOLUMEs, and returns its reference.
     pub image: Arc<dyn Fn(Paths, Volumes) -> Later<String> + Send + Sync>,
-    /// All that exists for a worker.
+    /// Lists everything on the Engine that belongs to a worker.
     pub left_of: Arc<dyn Fn(WorkerId) -> Later<Vec<String>> + Send + Sync>,
-    /// Whether to do without supervisors.
+    /// Whether commands run directly, without supervisors.
     pub direct: bool,
     pub runtime: Option<&'static str>,
 }
@@ -93,7 +93,7 @@ impl<E: Engine> Bench<E> {
         Self { engine: (kit.connect)().await, duty, kit, begun: OnceCell::new(), used: AtomicU32::new(0), _dir: dir }
     }
 
-    /// Begins the worker's present incarnation on [`Self::engine`].
+    /// Returns [`Self::engine`] after setting it up for the worker's current incarnation.
     pub async fn begun(&self) -> &E {
         self.begun.get_or_init(async || self.engine.begin(self.duty.clone()).await.unwrap()).await;
         &self.engine
@@ -157,7 +157,7 @@ impl<E: Engine> Bench<E> {
         self.engine.start(&spec.name, &spec.command).await.unwrap()
     }
 
-    /// Creates, starts and reads to the end. The container stays.
+    /// Creates a container, starts its command and reads the output to the end. Does not remove the container.
     pub async fn run(&self, spec: &ContainerSpec) -> Ran {
         self.create(spec).await;
         read(self.start(spec).await).await

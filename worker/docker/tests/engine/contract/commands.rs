@@ -199,7 +199,7 @@ pub async fn direct_containers_run_one_command<E: Engine>(bench: Bench<E>) {
     bench.clean().await;
 }
 
-/// P18: nobody could end the command in time.
+/// P18: without a supervisor, nothing could stop the command before its lease expires.
 pub async fn p18_direct_commands_have_no_lease<E: Engine>(bench: Bench<E>) {
     let mut spec = bench.spec("echo never");
     bench.create(&spec).await;

@@ -18,8 +18,8 @@ fn at(stdout: usize) -> Offsets {
     Offsets { stdout: stdout as u64, stderr: 0 }
 }
 
-/// Reads some more of standard output, as a worker does. Its disk is some bytes behind, and its acknowledgements some
-/// more. Returns what is on the disk.
+/// Reads some more standard output, as a worker does: what is on disk lags behind what was read, and the
+/// acknowledgements lag further. Returns what is on disk.
 async fn spool_some(running: &mut Running, from: usize) -> Vec<u8> {
     const BEHIND: usize = 1000;
     let mut read = Vec::new();
@@ -111,7 +111,7 @@ pub async fn p10_an_adopted_command_is_stopped<E: Engine>(bench: Bench<E>) {
     bench.clean().await;
 }
 
-/// A new container and a parked one: a command may start in both.
+/// Covers a new container and one that was kept after a command. A command may start in either.
 pub async fn p10_an_idle_container_is_adopted<E: Engine>(bench: Bench<E>) {
     let made = bench.spec("echo made");
     let parked = bench.spec("echo parked > /f");
@@ -167,7 +167,7 @@ pub async fn p17_a_command_past_its_limit_ends_without_its_worker<E: Engine>(ben
     bench.clean().await;
 }
 
-/// P18: the supervisor ends the command, and the next worker hears how.
+/// P18: the supervisor ends the command, and the next worker is told how it ended.
 pub async fn p18_a_lease_ends_without_a_worker<E: Engine>(bench: Bench<E>) {
     let mut spec = bench.spec("trap '' TERM; echo up; sleep 3600");
     let name = spec.name.clone();
