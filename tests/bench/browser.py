@@ -11,7 +11,7 @@ import sys
 
 from playwright.sync_api import Browser, sync_playwright
 
-# The first sight of each line. Those that were printed before the page was open do not count.
+# Records when each line first appears. Lines that were printed before the page was opened do not count.
 DELAYS = """() => new Promise((resolve) => {
   const [opened, seen] = [Date.now(), new Map()];
   new MutationObserver(() => {
@@ -23,7 +23,8 @@ DELAYS = """() => new Promise((resolve) => {
   }).observe(document.querySelector(".rows"), { childList: true, subtree: true });
 })"""
 
-# Without the frame, the time would include the page's first layout only if that happened to come before the text.
+# Waits for an animation frame, so that the time always includes the page's first layout. Otherwise it would do so only
+# if the layout happened to come before the text.
 FIRST_SIGHT = """rows => new Promise((resolve) => {
   const drawn = () => requestAnimationFrame(() => setTimeout(() => resolve(performance.now())));
   const look = () => document.querySelector(rows)?.textContent ? drawn() : setTimeout(look, 5);
@@ -34,7 +35,7 @@ VISITS = 5
 
 
 def first_sight(browser: Browser, url: str, rows: str) -> float:
-    """In a context of its own, which has no cache."""
+    """Times one visit, in a new browser context with an empty cache."""
     with browser.new_context() as context:
         page = context.new_page()
         page.goto(url, wait_until="commit")
@@ -48,6 +49,6 @@ with sync_playwright() as playwright:
         page.goto(sys.argv[2])
         print(statistics.median(page.evaluate(DELAYS)))
     else:
-        # Chromium goes on starting during the first.
+        # Discard the first visit, during which Chromium is still starting up.
         _, *visits = (first_sight(browser, *sys.argv[2:]) for _ in range(1 + VISITS))
         print(statistics.median(visits))

@@ -16,7 +16,8 @@ from celery_tasks import app, noop, step
 
 # Even a busy machine finishes ten tasks a second.
 PATIENCE_SECONDS = 180
-# Reads the database file directly, which costs the workers less than Celery's own way.
+# The polling interval. The script reads the database file directly, which disturbs the workers less than Celery's own
+# result API.
 LOOK_SECONDS = 0.05
 
 

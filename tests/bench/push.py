@@ -26,7 +26,7 @@ words = ["".join(dice.choices("abcdefghijklmnopqrstuvwxyz_", k=dice.randint(2, 1
 
 
 def files(numbers):
-    """Like source code: most are small, and they have 6 kB on average."""
+    """Generates files that resemble source code: most are small, and the average size is 6 kB."""
 
     def text():
         lines = int(dice.lognormvariate(4.4, 1.0)) + 1
@@ -44,7 +44,8 @@ def kilobytes(folder, pattern):
 
 
 def ours(app, deliveries, fleet):
-    """Until a delivery arrives, only Gitea has worked. A submit uploads the blobs that the coordinator lacks."""
+    """Measures Longshore. The time until the webhook arrives is Gitea's alone. A submit uploads only the blobs that the
+    coordinator lacks."""
     before = kilobytes(fleet, BLOBS)
     commit = app.push(files(dice.sample(range(FILES), CHANGED)))
     status = app.status(commit)
@@ -81,10 +82,10 @@ def main(gitea):
     app.push(files(range(FILES)) | settings)
     token = gitea.token(app.owner)["sha1"]
     output(binary, "repo", "add", app.url, env=os.environ | {"LONGSHORE_FORGE_TOKEN": token})
-    # This packs the bases. The warm-up then stages them.
+    # This first call packs the base archives of the sources. The benchmark's warm-up run then stages them.
     ours(app, deliveries, fleet)
     for side in sys.stdin:
-        # Neither side pays for what the other has left to write.
+        # Flush to disk, so that neither Longshore nor Docker is slowed down by the other's pending writes.
         os.sync()
         print(*(ours(app, deliveries, fleet) if side.strip() == "ours" else with_docker(app, token)), flush=True)
 

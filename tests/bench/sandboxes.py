@@ -18,11 +18,12 @@ from pathlib import Path
 import docker
 from e2b import Sandbox
 
-# As E2B's SDK sends each command.
+# The shell in which E2B's SDK runs each command.
 SHELL = ["/bin/bash", "-l", "-c"]
 COMMANDS, ROUNDS, STARTS, FORKS, FILE_BYTES = 50, 11, 5, 8, 100_000_000
 
-# An agent waits for its model at least so long. What a removal or a start of spares still does is over by then.
+# The pause between measurements. A real agent waits at least this long for its model. Background work, such as removing
+# a sandbox or starting one in advance, has finished by then.
 REST_S = 1
 
 engine = docker.from_env()
@@ -86,7 +87,7 @@ class Docker:
 
 
 def timed(work, *args):
-    """Its ms, and its result."""
+    """Calls `work`, and returns its duration in ms and its result."""
     began = time.perf_counter()
     result = work(*args)
     return (time.perf_counter() - began) * 1000, result
@@ -110,14 +111,15 @@ def start_ms(side, names):
 
 
 def renamed(image):
-    """A template that nobody has asked for."""
+    """Gives the image a new name, so that it is a template that has never been requested."""
     name = f"longshore-bench/new:{uuid.uuid4().hex}"
     engine.images.get(image).tag(name)
     return name
 
 
 def large_file(folder):
-    """Its archive is made beforehand, so Docker's side does not pay for that."""
+    """Creates a large file. Its tar archive is made in advance, so that packing does not count towards Docker's
+    time."""
     file = folder / "large"
     if not file.exists():
         file.write_bytes(os.urandom(FILE_BYTES))
@@ -127,7 +129,7 @@ def large_file(folder):
 
 
 def work(side, image, folder):
-    # From the second time on, a template is in use.
+    # A template counts as being in use only from its second request on.
     side.remove(side.start(image))
     box = side.start(image)
     in_use, new = start_ms(side, [image] * STARTS), start_ms(side, [renamed(image) for _ in range(STARTS)])
@@ -149,7 +151,7 @@ def work(side, image, folder):
 
 
 def memory_mib():
-    """Of all processes but this one. Shared pages count once."""
+    """The memory of all processes except this one. Shared pages count once."""
     kib = 0
     for file in Path("/proc").glob("[0-9]*/smaps_rollup"):
         try:
@@ -161,7 +163,8 @@ def memory_mib():
 
 
 def steady_ms(side, box):
-    """One round takes less than a period of what the others do, and the row has only one run."""
+    """Measures several rounds, because one round is shorter than the period of the background activity, and this
+    benchmark runs only once."""
     rounds = []
     for _ in range(ROUNDS):
         time.sleep(REST_S)
@@ -186,7 +189,7 @@ async def rex_ms(image):
     from swerex.deployment.docker import DockerDeployment
     from swerex.runtime.abstract import Command
 
-    # Its server needs a Python with its packages, and so gets this one.
+    # SWE-ReX's server needs a Python that has its packages, so mount this Python into the container.
     shared = [f"--volume={path}:{path}:ro" for path in {"/usr", sys.base_prefix, sys.prefix}]
     flags = [*shared, "--user=0", f"--env=PATH={sys.prefix}/bin:/usr/bin:/bin"]
     deployment = DockerDeployment(image=image, pull="never", docker_args=flags)

@@ -21,12 +21,12 @@ os.environ["no_proxy"] = "*"
 BUSYBOX = "longshore-test/busybox:latest"
 TOKEN = "the-token"
 
-# A suite of its own: scripts/test-cluster.sh.
+# The tests in cluster/ are a separate suite, which scripts/test-cluster.sh runs.
 collect_ignore = ["cluster"]
 
 
 class Client:
-    """The command line, as after `kubectl port-forward`."""
+    """Runs Longshore's command line against a pod, as a user would after `kubectl port-forward`."""
 
     def __init__(self, coordinator: Pod) -> None:
         self.env = {"LONGSHORE_COORDINATOR": coordinator.url("http"), "LONGSHORE_TOKEN": TOKEN}
@@ -64,7 +64,7 @@ def free_port() -> int:
 def site(tmp_path) -> dict:
     """The values that put a fleet on the suite's services, and keep it off the machine's own paths and ports."""
     engine = Path(os.environ["LONGSHORE_TEST_DOCKER_1"].removeprefix("unix://"))
-    # A link, as /var/run is.
+    # Use a symbolic link, because the real /var/run is one.
     (tmp_path / "var-run").symlink_to(engine.parent)
     data_root = docker("info", "--format", "{{.DockerRootDir}}").strip()
     return {
@@ -97,7 +97,7 @@ def install(tmp_path):
 
 @pytest.fixture
 def bucket() -> dict:
-    """The values that put the blobs into an empty one."""
+    """The chart values that store blobs in an empty S3 bucket."""
     server, name = os.environ["LONGSHORE_TEST_S3"], f"charts-{uuid.uuid4().hex}"
     requests.put(f"{server}/{name}", timeout=TIMEOUT_S).raise_for_status()
     variables = {"ENDPOINT": server, "REGION": "us-east-1", "ACCESS_KEY_ID": "tester", "SECRET_ACCESS_KEY": "secret"}
@@ -107,7 +107,7 @@ def bucket() -> dict:
 
 @pytest.fixture
 def database():
-    """The URL of an empty one."""
+    """The URL of an empty Postgres database."""
     server, name = os.environ["LONGSHORE_TEST_POSTGRES"], f"charts_{uuid.uuid4().hex}"
     subprocess.run(["psql", server, "--quiet", "--command", f"CREATE DATABASE {name}"], check=True)
     yield urlsplit(server)._replace(path=name).geturl()

@@ -18,7 +18,7 @@ def commands(start: str) -> list[list[str]]:
 
 
 def secret_keys() -> dict[str, set[str]]:
-    """The Secrets that the page creates."""
+    """The Kubernetes Secrets that the guide tells users to create, with their keys."""
     secrets = {}
     for _kubectl, _create, _secret, kind, name, *flags in commands("kubectl create secret"):
         literals = {flag.split("=")[1] for flag in flags if flag.startswith("--from-literal=")}

@@ -23,7 +23,7 @@ AS_ROOT = [] if os.geteuid() == 0 else ["sudo"]
 
 
 def until(condition):
-    """For what has no stream of events."""
+    """Polls until the condition holds. Use it when there is no event to wait for."""
     deadline = time.monotonic() + TIMEOUT_S
     while not (found := condition()):
         assert time.monotonic() < deadline
@@ -86,7 +86,7 @@ class Node:
         return names + [f"{pod.name}.{service}.{self.namespace}.svc" for service in governing]
 
     def close(self) -> None:
-        # Workers first: they report their end to a coordinator.
+        # Stop the workers first, because they report their shutdown to a coordinator.
         for pod in reversed(self.pods):
             pod.remove()
             print(f"--- {pod.name}\n{pod.log()}")
@@ -167,7 +167,8 @@ class Pod:
             "linux": {
                 "namespaces": [{"type": kind} for kind in namespaces],
                 "rootfsPropagation": "rslave",
-                # Among the Engine's, so that services.sh ends the pod even if these tests are killed.
+                # Put the pod under the Docker Engine's cgroup, so that services.sh ends the pod even if these tests are
+                # killed.
                 "cgroupsPath": f"/longshore-{os.environ['LONGSHORE_TEST_MARK']}-1/pod-{self.id}",
             },
         }
@@ -197,7 +198,7 @@ class Pod:
             bind(Path(os.environ["LONGSHORE_BINARY"]).resolve(), "/usr/local/bin/longshore", "ro"),
             bind(self.node.hosts, "/etc/hosts", "ro"),
         ]
-        # Outer ones first, as container runtimes do.
+        # Mount outer directories first, as container runtimes do.
         for mount in sorted(self.container["volumeMounts"], key=lambda mount: mount["mountPath"].count("/")):
             propagation = {None: "rprivate", "HostToContainer": "rslave"}[mount.get("mountPropagation")]
             access = "ro" if mount.get("readOnly") else "rw"

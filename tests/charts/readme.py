@@ -37,7 +37,8 @@ def generate() -> str:
 
 
 def rows(lines: list[str], node: yaml.MappingNode, values: dict, prefix: str) -> Iterator[str]:
-    """A row for each key with a comment. A map without one is a group, whose keys need theirs."""
+    """Makes a table row for each key that has a comment. A map without a comment is a group, and each of its keys must
+    have a comment."""
     for key, child in node.value:
         name, value, meaning = prefix + key.value, values[key.value], comment_above(lines, key.start_mark.line)
         if isinstance(value, list) and value:

@@ -28,7 +28,7 @@ def descriptor(kind: str, data: bytes) -> dict:
 
 
 def image() -> dict[str, bytes]:
-    """Its parts, by the last element of their paths."""
+    """The parts of the image, keyed by the last segment of their URL paths."""
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w", dereference=True) as tar:
         tar.add(shutil.which("busybox"), "bin/sh")

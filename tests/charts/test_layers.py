@@ -18,7 +18,8 @@ SCRIPTS = ROOT / "scripts"
 
 @pytest.fixture
 def containerd_store(tmp_path_factory):
-    """The values for an Engine with that store. As under systemd, its containerd has a directory of its own."""
+    """The chart values for a Docker Engine with the containerd image store. As under systemd, containerd has its own
+    directory."""
     home = tmp_path_factory.mktemp("engine")
     path = subprocess.check_output([SCRIPTS / "newer-dockerd.sh"], text=True).strip() + ":" + os.environ["PATH"]
     services = ["env", f"PATH={path}", "DOCKER_STORE=containerd", "LONGSHORE_TEST_DOCKER_2=", SCRIPTS / "services.sh"]

@@ -41,7 +41,8 @@ def test_helm_test_passes_only_when_each_pool_runs_steps(install, site):
 def test_a_step_hands_its_files_on(install, site, plain):
     less = {"worker": {"hostPID": False, "docker": {"dataRoot": ""}}} if plain else {}
     client, worker = start(install(MINIMAL, site, less))
-    # Not as root: the worker has no capability to act as the owner of other users' files.
+    # Run the step as an ordinary user, because the worker lacks the capability to act as the owner of other users'
+    # files.
     parent = {"user": "tester", "run": "umask 077; echo from the parent > /tmp/file"}
     assert "from the parent" in client.passes(parent, {"name": "child", "from": "step", "run": "cat /tmp/file"})
     until(lambda: (client.objects("workers")[0]["disk_free_bytes"] is None) == plain)
@@ -117,11 +118,11 @@ def test_a_worker_pulls_with_the_login_that_the_secret_has_now(install, site, re
 
 @pytest.mark.parametrize("storage", ["volume", "bucket"])
 def test_the_fleet_of_the_guide_survives_its_leader(database, bucket, install, site, storage, tmp_path):
-    """With all that the page adds: two coordinators, a key for secrets, logins, a scaled pool."""
+    """Uses everything that the guide adds: two coordinators, a key for secrets, logins and an autoscaled pool."""
     contents = {"amqp": os.environ["LONGSHORE_TEST_AMQP"], "token": TOKEN, "database": database}
     contents |= {"secrets-key": "k" * 32, ".dockerconfigjson": '{"auths": {}}', "id": "tester", "key": "secret"}
     secrets = {name: {key: contents[key] for key in keys} for name, keys in guide.secret_keys().items()}
-    # The page's registry and bucket do not exist.
+    # The registry and the bucket that the guide names do not exist.
     no_registry = {"worker": {"registry": {"repository": ""}}}
     no_bucket = {"coordinator": {"blobs": "", "extraEnv": []}}
     rendering = guide.install(*guide.VALUES, site, no_registry, bucket if storage == "bucket" else no_bucket)
@@ -132,7 +133,7 @@ def test_the_fleet_of_the_guide_survives_its_leader(database, bucket, install, s
         pod.ready()
     standby, leader = sorted(coordinators, key=lambda pod: requests.get(pod.url("http") + "/readyz").json()["leading"])
 
-    # The standby forwards these to the address that the leader advertises.
+    # The standby forwards this client's requests to the address that the leader advertises.
     client = Client(standby)
     client.run("secret", "set", "WORD", stdin="open sesame")
     client.passes({"secrets": ["WORD"], "run": 'test "$WORD" = "open sesame"'})
@@ -169,7 +170,7 @@ def test_a_fleet_with_tls_strict_workers_and_limits(database, install, site, tmp
     for pod in [*coordinators, node.start_worker()]:
         pod.ready()
     assert node.helm_test().exit_code() == 0
-    # The standby forwards it, to a name that the certificate lacks.
+    # The standby forwards the request to the leader, under a host name that is not in the certificate.
     for pod in coordinators:
         address, port = pod.url("http").removeprefix("http://").split(":")
         put = [

@@ -34,7 +34,7 @@ def prometheus(home: Path, port: int, coordinator: Pod):
 
 
 def ask(url: str, query: str) -> list[float] | None:
-    """None while Prometheus starts."""
+    """Runs a query. Returns None while Prometheus is still starting."""
     try:
         answer = requests.get(f"{url}/api/v1/query", params={"query": query}, timeout=TIMEOUT_S)
     except requests.ConnectionError:
@@ -83,7 +83,7 @@ def test_a_pool_scales_by_the_wait_of_its_steps_and_not_by_busy_workers(install,
         client.run("watch", short)
         until(lambda: wait() == [0])
 
-        # Without a leader nobody knows the wait, which must not look like an idle pool.
+        # Without a leader the waiting time is unknown. That must not look like an idle pool.
         for pod in [worker, coordinator]:
             pod.terminate()
             assert pod.exit_code() == 0

@@ -16,9 +16,9 @@ from scenario import Scenario
 @pytest.fixture(scope="session")
 def played():
     with ExitStack() as session:
-        # Not pytest's directory: the path of a unix socket has at most 108 bytes.
+        # pytest's temporary directory cannot be used, because a Unix socket's path is limited to 108 bytes.
         home = Path(session.enter_context(tempfile.TemporaryDirectory(prefix="longshore-", ignore_cleanup_errors=True)))
-        # Beside the services' logs, which belong to root. Both stay if the suite fails.
+        # Keep these logs next to the services' log directory, which belongs to root. Both are kept if the suite fails.
         logs = Path(os.environ["LONGSHORE_TEST_DIR"], "suite-log")
         logs.mkdir()
         prometheus = Prometheus(home, session.enter_context(closing(Processes(logs))), TOKEN)

@@ -6,7 +6,7 @@ import re
 from generate import DASHBOARDS
 from prometheus import Prometheus
 
-# Grafana takes four scrape intervals; RabbitMQ's is the longest.
+# Grafana's rate interval is four scrape intervals. RabbitMQ has the longest scrape interval here.
 RATE_INTERVAL = "12s"
 
 

@@ -1,4 +1,5 @@
-"""A worker's view of the Engine. The suite has one Engine, and each worker needs faults and a disk of its own."""
+"""A proxy between one worker and the Docker Engine. The suite has only one Engine, but each worker needs its own faults
+and its own disk."""
 
 import contextlib
 import http.client
@@ -10,7 +11,7 @@ import threading
 import time
 from pathlib import Path
 
-# A client writes the head of a request at once, so it begins a read.
+# A client writes a request's head in one call, so the head is always at the start of a read.
 REQUEST = re.compile(rb"(?:GET|POST) (?:/v[\d.]+)?/(info|commit)\b")
 
 

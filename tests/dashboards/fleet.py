@@ -29,7 +29,7 @@ class Worker:
 
 
 class Fleet:
-    """What it starts ends with `cleanup`."""
+    """A fleet whose processes are all stopped by `cleanup`."""
 
     def __init__(self, home: Path, processes: Processes, cleanup: ExitStack) -> None:
         self.home, self.processes, self.cleanup = home, processes, cleanup
@@ -58,7 +58,7 @@ class Fleet:
         self.coordinators[name] = Coordinator(address, self.start(name, "coordinator", *flags))
 
     def add_worker(self, name: str, slots: int, *flags: str) -> None:
-        """`build-1` is in the pool `build`."""
+        """Starts a worker. Its name determines its pool: `build-1` is in the pool `build`."""
         address, path = free_address(), self.home / f"{name}.sock"
         engine = EngineProxy(path, os.environ["LONGSHORE_TEST_DOCKER_1"].removeprefix("unix://"), self.mount_disk(name))
         self.cleanup.callback(engine.server_close)
@@ -69,7 +69,7 @@ class Fleet:
         self.workers[name] = Worker(address, self.start(name, "worker", *flags), engine)
 
     def mount_disk(self, name: str) -> Path:
-        """Among the services' data, where `services.sh down` unmounts it, also after a crash."""
+        """Mounts a disk in the services' data directory, so that `services.sh down` unmounts it even after a crash."""
         disk = Path(os.environ["LONGSHORE_TEST_DIR"], "data", f"disk-{name}")
         as_root("mount", "-t", "tmpfs", "-o", f"X-mount.mkdir,size={DISK_BYTES}", "longshore", str(disk))
         return disk

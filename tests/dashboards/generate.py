@@ -63,7 +63,7 @@ def panel(source: dict) -> dict:
     defaults = {"unit": source["unit"], "thresholds": {"mode": "absolute", "steps": steps}}
     target = {"datasource": DATASOURCE}
     if kind == "stat":
-        # Instant: the last value of a range could be that of a leader that is long gone.
+        # Use an instant query, because the last value of a range could be that of a leader that is long gone.
         target |= {"instant": True, "range": False}
         defaults["color"] = {"mode": "thresholds"}
         options = {"reduceOptions": {"calcs": ["lastNotNull"]}, "colorMode": "value", "graphMode": "none"}

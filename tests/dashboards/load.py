@@ -29,7 +29,7 @@ PIPELINES = {
     "release": [[{"name": "sign", "snapshot": "always", "run": "sleep 5; date >/signed"}]],
 }
 
-# A client that finds no leader ends at once.
+# Pause between runs, because a client that finds no leader exits at once.
 PAUSE_S = 0.5
 
 

@@ -17,13 +17,14 @@ class Processes:
         return process
 
     def close(self) -> None:
-        """Not by SIGTERM: a worker would wait for its faulty Engine. `services.sh down` removes the containers."""
+        """Kills the processes. After SIGTERM, a worker would wait for its faulty Docker Engine. `services.sh down`
+        removes the containers."""
         for process in self.started:
             process.kill()
             process.wait()
 
 
 def free_address() -> str:
-    """From the scripts' stock of ports, which other suites on this machine share."""
+    """Reserves a port through the shell scripts' allocator, which other suites on this machine also use."""
     command = ["bash", "-c", ". scripts/lib/common.sh; free_port"]
     return "127.0.0.1:" + subprocess.check_output(command, cwd=ROOT, text=True).strip()

@@ -20,7 +20,7 @@ class Prometheus:
         self.scrape({})
         fleet = {"job_name": "longshore", "scrape_interval": "1s", "authorization": {"credentials": token}}
         fleet["file_sd_configs"] = [{"files": [str(self.targets)]}]
-        # The plugin's page costs far more than ours.
+        # Scrape RabbitMQ less often, because its metrics cost far more to produce than Longshore's.
         broker = {"job_name": "rabbitmq", "scrape_interval": "3s"}
         broker["static_configs"] = [
             {"targets": [os.environ["LONGSHORE_TEST_RABBITMQ_METRICS"]], "labels": {"instance": "rabbitmq-1"}}

@@ -1,4 +1,5 @@
-"""Replays an episode to the alert rules with `promtool test rules`. Times are stretched; values are as recorded."""
+"""Replays the metrics recorded during one fault (an episode) against the alert rules, with `promtool test rules`. Time
+is stretched, but the values are unchanged."""
 
 import json
 import subprocess
@@ -12,7 +13,8 @@ from scenario import Episode
 RULES_FILE = ROOT / "charts/longshore/files/alerts.yaml"
 RULES = {rule["alert"]: rule for group in yaml.safe_load(RULES_FILE.read_text())["groups"] for rule in group["rules"]}
 
-# On a busy machine a scrape may time out. Stretched, that gap would last minutes, so the last value stays.
+# On a busy machine a scrape may time out. In the slowed-down replay that gap would last minutes, so the last value is
+# held for this long.
 HOLD = "15s"
 
 
@@ -38,7 +40,7 @@ def recorded(prometheus: Prometheus, episode: Episode) -> list[dict]:
 def assert_fires(
     prometheus: Prometheus, episode: Episode, alerts: list[dict[str, str]], ignored: str, directory: Path
 ) -> None:
-    """Exactly these alerts fire at some time of the episode, apart from the one that is `ignored`."""
+    """Checks that exactly these alerts fire during the episode, not counting the `ignored` one."""
     firing = f'ALERTS{{alertstate="firing", alertname!="{ignored}"}}'
     interval, length = f"{episode.stretch}s", f"{(episode.end - episode.start) * episode.stretch}s"
     fired = {

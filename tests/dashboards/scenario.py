@@ -19,7 +19,7 @@ from prometheus import Prometheus
 
 COORDINATORS = ["coordinator-1", "coordinator-2"]
 WORKERS = ["build-1", "build-2", "test-1", "test-2", "release-1"]
-# They run nothing, and are there to be killed.
+# These workers run nothing. They exist only to be killed.
 SPOT_WORKERS = ["spot-1", "spot-2", "spot-3"]
 BATCH_WORKERS = ["batch-1", "batch-2"]
 IDLE = ["--direct", "--parked", "0"]
@@ -79,7 +79,7 @@ class Scenario:
         with self.episode("memory alarm", stretch=60) as episode:
             rabbitmqctl("set_vm_memory_high_watermark", "absolute", "1MB")
             self.prometheus.until("rabbitmq_alarms_memory_used_watermark == 1")
-            # Nobody must run these jobs. Under the alarm no lease ends (P8).
+            # No worker may run these jobs. While the broker has an alarm, no lease expires (P8).
             for name in BATCH_WORKERS:
                 self.fleet.workers.pop(name).process.kill()
             run = self.fleet.cli("submit", pipeline_file(self.fleet.home / "batch.json", "batch", steps))
@@ -95,7 +95,7 @@ class Scenario:
         self.fleet.cli("cancel", run)
         with self.episode("after a takeover", stretch=60) as episode:
             self.until_for(episode, 5, "up", "== 1")
-        # Their leases must not count in a later episode.
+        # Wait until these workers' leases have expired, so that the expiry is not counted in a later episode.
         self.prometheus.until(f'longshore_workers{{state="lost"}} >= {len(BATCH_WORKERS)} {LEADER}')
 
     def database_away(self) -> None:
@@ -113,21 +113,23 @@ class Scenario:
 
     def faulty_hosts(self) -> None:
         workers = self.fleet.workers
-        # A window of 15 minutes is then a minute: it always holds the end of a slow commit.
+        # With this stretch, an alert's 15-minute window is one real minute, so it always contains the end of a slow
+        # commit.
         with self.episode("faulty hosts", stretch=15) as episode:
             slow = 'longshore_worker_commit_seconds_sum{instance="release-1"}'
             before = self.prometheus.until(slow)[0]["value"][1]
             workers["release-1"].engine.commit_delay_s = 31
             workers["build-1"].engine.refuses_commits = True
             fill(workers["build-2"].engine.disk, 0.93)
-            # Together these two leave the pool `test` without a worker.
+            # Together these two faults leave the pool `test` without a worker.
             fill(workers["test-1"].engine.disk, 0.99)
             self.fleet.cli("token", "revoke", self.token.split("_")[1])
             workers["test-2"].engine.away = True
             for name in SPOT_WORKERS:
                 workers[name].process.kill()
             publish_garbage()
-            # The load's own run may hang on the lost Engine, with no step left to wait.
+            # The background load's run may be stuck on the lost Docker Engine, in which case none of its steps is
+            # waiting.
             self.prometheus.until("longshore_worker_disk_full == 1 and on () longshore_worker_engine_reachable == 0")
             self.fleet.cli("submit", pipeline_file(self.fleet.home / "waits.json", "test", TEST))
 
@@ -138,11 +140,11 @@ class Scenario:
 
     @contextmanager
     def episode(self, name: str, stretch: int) -> Iterator[Episode]:
-        """Begins when the fleet has recovered from the last one."""
+        """Starts an episode once the fleet has recovered from the previous one."""
         self.until_well()
         leader = self.prometheus.until("longshore_leader == 1")[0]["metric"]["instance"]
         episode = Episode(stretch, start=math.ceil(time.time()), leader=leader)
-        # An increase needs a sample from before it.
+        # Wait for one sample before the fault, which Prometheus needs to compute an increase.
         self.prometheus.until(f"time() > vector({episode.start + 1})")
         yield episode
         episode.end = int(time.time())
@@ -164,7 +166,7 @@ class Scenario:
         self.prometheus.until(" and on () ".join(f"({condition})" for condition in conditions))
 
     def until_for(self, episode: Episode, minutes: int, series: str, symptom: str, count: int = 1) -> None:
-        """Waits until so many series showed a symptom that many replayed minutes ago, within the episode."""
+        """Waits until enough series showed the symptom `minutes` replayed minutes ago, at a time within the episode."""
         # Scrapes and evaluations are a second apart each.
         seconds = math.ceil(minutes * 60 / episode.stretch) + 3
         shown = f"count(last_over_time({series}[15s] offset {seconds}s) {symptom}) >= {count}"

@@ -41,7 +41,8 @@ def test_an_episode_fires_exactly_its_alerts(played, name, tmp_path):
     ignored = ""
     leaderless = played.prometheus.between("sum(longshore_leader) == 0", episode.start, episode.end)
     if leaderless and name != "database away":
-        # A stall of 3 s ends a term (P21). Stretched, the moment until the next one is an outage.
+        # A stall of 3 s makes the leader lose its leadership (P21). In the slowed-down replay, the short gap until
+        # there is a leader again looks like an outage.
         ignored = "LongshoreNoCoordinator"
         warnings.warn(f"the machine stalled and no coordinator led, so {ignored} may fire", stacklevel=1)
     assert_fires(played.prometheus, episode, alerts, ignored, tmp_path)

@@ -15,7 +15,8 @@ QUERIES += [rule["expr"] for rule in RULES.values()]
 
 
 def documented(process: str) -> dict[str, str]:
-    """Metrics and their kinds. The end-to-end test `monitoring` compares that page with the code."""
+    """The documented metrics and their types. The end-to-end test `monitoring` compares the documentation with the
+    code."""
     section = (ROOT / "docs/reference/metrics.md").read_text().split(f"\n## {process}\n")[1].split("\n## ")[0]
     return dict(re.findall(r"^\| `(\w+)` \| (\w+) \|", section, re.MULTILINE))
 

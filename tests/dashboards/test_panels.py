@@ -16,7 +16,7 @@ PANELS = [
     pytest.param(read(name), panel, id=f"{name}: {panel['title']}") for name in NAMES for panel in panels(read(name))
 ]
 
-# Nothing in the scenario is sure to raise these. Every other panel must leave zero.
+# The scenario does not reliably raise these panels above zero. Every other panel must show a non-zero value.
 MAY_STAY_AT_ZERO = {
     "Runs that the fleet failed",
     "Sandboxes",

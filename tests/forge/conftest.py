@@ -27,7 +27,7 @@ def fleet(tmp_path_factory):
 
 @pytest.fixture
 def app(gitea, fleet, tmp_path):
-    """A repository with one commit, which is connected."""
+    """A repository that has one commit and is connected to the coordinator."""
     repository = Repository(gitea, tmp_path, gitea.user("owner"))
     repository.push({"README": "an app"})
     fleet.connect(repository)
@@ -56,7 +56,8 @@ def browser():
 
 @pytest.fixture
 def new_page(browser, fleet):
-    """Each has its own cookies. A script's error on one of our pages, or a refusal by its policy, fails the test."""
+    """Opens browser pages, each with its own cookies. A JavaScript error or a Content Security Policy violation in the
+    web UI fails the test."""
     contexts, problems = [], []
 
     def opened():
@@ -74,5 +75,5 @@ def new_page(browser, fleet):
 
 
 def pytest_collection_modifyitems(items):
-    """A schedule waits for the next minute, which passes while the others run."""
+    """Reorders the tests, so that others run while the test of schedules is waiting for the next full minute."""
     items.sort(key=lambda item: {"test_a_schedule_is_read": 0, "test_a_schedule_fires_once": 2}.get(item.name, 1))

@@ -7,7 +7,7 @@ SOURCES = {"sources": [{"path": ".", "target": "/src"}], "workdir": "/src"}
 
 
 def pipeline(on, *steps, **keys):
-    """Each step is `s` on busybox, with the commit's files, unless it says otherwise."""
+    """Builds a pipeline. By default, a step is named `s` and runs on busybox with the commit's files."""
     steps = [{"name": "s"} | (it if isinstance(it, dict) else {"run": it}) for it in steps]
     return {"name": "ci", "on": on, "defaults": {"image": BUSYBOX, "keep_going": True} | SOURCES, "steps": steps} | keys
 
@@ -42,7 +42,7 @@ class Fleet(Longshore):
         return self
 
     def add(self, url, token, *flags):
-        """Returns the repository as the API has it."""
+        """Connects a repository, and returns the API's view of it."""
         return self.json("repo", "add", url, *(["--forge-token", token] if token else []), *flags)[0]
 
     def connect(self, repository, *flags):
@@ -60,7 +60,7 @@ class Fleet(Longshore):
         return self.get("/v1/runs", label=f"longshore.repository={view['name']}", limit=1000, **also).json()["runs"]
 
     def event(self, view, commit, state="done", kind=None):
-        """Once it has this state."""
+        """Waits until the commit's event has this state, and returns the event."""
 
         def found():
             events = self.get(f"/v1/repositories/{view['id']}/events", limit=200).json()["events"]
@@ -74,7 +74,7 @@ class Fleet(Longshore):
         return self.get(f"/v1/runs/{run}").json()
 
     def log(self, run):
-        """Of a run's id, or of a status. Without the names of the steps."""
+        """The log of a run, without step names. `run` is a run id or a commit status."""
         run = run if isinstance(run, str) else run["target_url"].split("/")[-1]
         self.settled(run)
         return [line.split("| ", 1)[-1] for line in self.get(f"/v1/runs/{run}/logs").text.splitlines()]
@@ -83,7 +83,7 @@ class Fleet(Longshore):
         return {it["topic"]: it["message"] for it in self.get(f"/v1/repositories/{view['id']}").json()["notes"]}
 
     def noted(self, view, topic, words=""):
-        """Waits for a note, and checks that the page and `doctor` have it too."""
+        """Waits for a notice about the repository, and checks that the web UI and `doctor` also show it."""
         message = until(f"{topic} says {words}", lambda: words in (it := self.notes(view).get(topic, "")) and it)
         assert words in self.get(f"/repositories/{view['id']}").text
         assert any(view["name"] in line and words in line for line in self.call("doctor")[1].splitlines())

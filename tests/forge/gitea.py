@@ -52,7 +52,7 @@ def free_port():
 
 
 def until(what, condition, seconds=300):
-    """For what no process announces."""
+    """Polls until the condition holds. Use it when there is no event to wait for."""
     deadline = time.monotonic() + seconds
     while not (found := condition()):
         assert time.monotonic() < deadline, f"waited in vain until {what}"
@@ -62,7 +62,7 @@ def until(what, condition, seconds=300):
 
 class Gitea:
     def __init__(self):
-        """It refuses to be root, and nobody else may enter root's home."""
+        """Gitea refuses to run as root, and other users cannot enter root's home directory."""
         self.home, self.port, self.process = Path(tempfile.mkdtemp(prefix="gitea", dir="/tmp")), free_port(), None
         self.url = f"http://127.0.0.1:{self.port}"
         shutil.copy(shutil.which("gitea"), self.home / "gitea")
@@ -165,7 +165,7 @@ class Repository(Clone):
         return self.gitea.api(self.owner, method, f"/repos/{self.name}{path}", body)
 
     def open_pull(self, base, branch, title="A change", into="main"):
-        """Returns its number. Gitea learns of a branch a moment after its push."""
+        """Opens a pull request and returns its number. Gitea learns of a branch a moment after its push."""
         body = {"title": title, "head": branch if base is self else f"{self.owner}:{branch}", "base": into}
         url = f"{self.gitea.url}/api/v1/repos/{base.name}/pulls"
         opened = until("it is open", lambda: requests.post(url, json=body, auth=(self.owner, PASSWORD), timeout=60))
@@ -180,7 +180,7 @@ class Repository(Clone):
         return {it["context"].removeprefix("longshore/") for it in self.api("GET", f"/statuses/{commit}?limit=50")}
 
     def status(self, commit, context="ci (push)", pending=False):
-        """The last one, once that is final."""
+        """Waits until the commit's latest status is final, and returns it."""
 
         def last():
             return next((it for it in self.history(commit, context)[-1:] if pending or it["status"] != "pending"), None)

@@ -24,7 +24,7 @@ PUBLISHED = Path(os.environ["GITHUB_PUBLISHED"])
 API = json.loads((PUBLISHED / "api.github.com.json").read_text())
 EXAMPLES = json.loads((PUBLISHED / "examples.json").read_text())
 TOKEN, APP_ID = "a-token", "1234"
-# A fixed part of a path comes before a parameter.
+# Try paths with fewer parameters first, so that a literal path segment wins over a parameter.
 TEMPLATES = sorted(API["paths"], key=lambda it: it.count("{"))
 
 
@@ -50,7 +50,8 @@ def operation_of(method, path):
 
 
 def check(operation, query, body):
-    """Stricter than the description: it also refuses what that does not name."""
+    """Validates a request against GitHub's API description. Also rejects anything that the description does not
+    list."""
     parameters = {
         it["name"]: it["schema"] for it in map(followed, operation.get("parameters", [])) if it["in"] == "query"
     }
@@ -72,7 +73,8 @@ def example(operation, status):
 
 
 class GitHub(ThreadingHTTPServer):
-    """Its repositories are private. Webhooks, pull requests, statuses and checks are those of the first one."""
+    """The mock server. All its repositories are private. Webhooks, pull requests, statuses and checks belong to the
+    first repository."""
 
     request_queue_size = 256
 
@@ -83,7 +85,7 @@ class GitHub(ThreadingHTTPServer):
         self.ids, self.redirects = {}, {}
         # The ids of the repositories that each token of the App covers; `None` for all.
         self.issued = {}
-        # By login; whoever is missing may write.
+        # Permissions by login. Users who are not listed have write access.
         self.permissions = {}
         self.app_hook, self.limits = None, RateLimits()
         self.bare, self.key = self.create("octo/app"), folder / "app.pem"
@@ -136,7 +138,7 @@ class GitHub(ThreadingHTTPServer):
         assert claims["iat"] <= time.time() < claims["exp"] <= time.time() + 600
 
     def answer(self, operation, parts, query, body, token):
-        """A status, and what differs from the example for it."""
+        """Returns the HTTP status, and the fields that differ from the API description's example for that status."""
         name = operation["operationId"]
         if name.startswith("apps/"):
             self.check_app(token)
@@ -160,7 +162,7 @@ class GitHub(ThreadingHTTPServer):
                 return 200, {}
             case "repos/get":
                 own = {"id": self.ids[repository], "full_name": repository, "default_branch": "main"}
-                # The worst case for conditional requests: no two answers are equal.
+                # The worst case for conditional requests: no two responses are equal.
                 return 200, own | {"temp_clone_token": uuid.uuid4().hex}
             case "repos/get-collaborator-permission-level":
                 return 200, {"permission": self.permissions.get(unquote(parts[-1]), "write")}
@@ -204,7 +206,7 @@ class Handler(BaseHTTPRequestHandler):
                 self.api(url.path.removeprefix("/api/v3"), dict(parse_qsl(url.query)), json.loads(body or "null"))
             elif url.path.startswith("/octo/"):
                 self.git(url, body)
-            # The description has only the API. These two follow GitHub's manual.
+            # The API description does not cover the two OAuth endpoints, so they follow GitHub's manual.
             elif url.path == "/login/oauth/authorize":
                 query = dict(parse_qsl(url.query))
                 self.reply(302, b"", {"Location": f"{query['redirect_uri']}?code=a-code&state={query['state']}"})
@@ -221,7 +223,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def api(self, path, query, body):
         github = self.server
-        # The description lacks the addresses by id, to which GitHub redirects after a rename.
+        # The API description omits the URLs with a repository id, to which GitHub redirects after a rename.
         path = re.sub(r"^/repositories/(\d+)", lambda found: f"/repos/{github.name_of(int(found[1]))}", path)
         operation, parts = operation_of(self.command.lower(), path)
         check(operation, query, body)

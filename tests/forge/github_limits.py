@@ -8,7 +8,8 @@ import time
 
 HOURLY = 5000
 CONCURRENT = 100
-# The page can be read as so many for each endpoint. This takes the stricter reading: for all together.
+# GitHub's documentation can be read as a limit per endpoint. This mock takes the stricter reading: one limit for all
+# endpoints together.
 POINTS_PER_MINUTE = 900
 
 
@@ -17,7 +18,7 @@ class RateLimits:
         self.lock, self.reset = threading.Lock(), int(time.time()) + 3600
         self.counted = self.not_modified = self.running = self.points_peak = 0
         self.points = collections.deque()
-        # Times, by operation and path.
+        # The time of the last request, by operation and path.
         self.last_asked = collections.defaultdict(dict)
 
     @contextlib.contextmanager
@@ -39,7 +40,7 @@ class RateLimits:
                 self.running -= 1
 
     def count(self, operation, path, status):
-        """The primary limit counts every answer but 304, errors too. Returns the headers that report it."""
+        """The primary limit counts every response except 304, including errors. Returns the headers that report it."""
         with self.lock:
             self.last_asked[operation][path] = time.monotonic()
             self.not_modified += status == 304

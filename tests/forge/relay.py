@@ -1,4 +1,4 @@
-"""Stands between a forge and the coordinators. It keeps each delivery, and can hold it back or drop it."""
+"""A relay between the Git host and the coordinators. It records each webhook delivery, and can delay or drop it."""
 
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

@@ -1,4 +1,4 @@
-"""A checkout equals a clone."""
+"""The coordinator's checkout of a commit must equal a fresh clone."""
 
 import hashlib
 import json
@@ -191,7 +191,7 @@ def test_submodules_follow_their_settings(gitea, fleet, app, tmp_path):
 
 @pytest.fixture
 def gitea_with_new_git(monkeypatch):
-    """Gitea offers SHA-256 only with git 2.42 or newer. conda-forge installs one beside it."""
+    """Gitea offers SHA-256 only with git 2.42 or newer. conda-forge installs such a git next to Gitea."""
     beside = Path(shutil.which("gitea")).resolve().parent
     git = shutil.which("git", path=f"{beside}:{os.environ['PATH']}")
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:

@@ -9,7 +9,7 @@ GROUP = {"group": "ci-${{ git.branch }}", "cancel": True}
 
 
 def asking(fleet, app, commit):
-    """The run of a push, once it waits for an approval."""
+    """Waits until the run for a pushed commit is waiting for approval, and returns the run."""
     run = fleet.event(app.view, commit, kind="push")["started"][0]["run"]
     until("it asks", lambda: "awaits_approval" in fleet.get(f"/v1/runs/{run}").text)
     return run

@@ -1,4 +1,4 @@
-"""Each fault has its message, and none stops another repository."""
+"""Each fault produces its own error message, and does not affect other repositories."""
 
 import contextlib
 import os

@@ -1,4 +1,5 @@
-"""Filters match as in Actions. Gitea's own implementation of those says what that means."""
+"""Trigger filters must match as they do in GitHub Actions. Gitea's implementation of Actions serves as the
+reference."""
 
 import gitea as gitea_module
 import pytest
@@ -21,7 +22,7 @@ TAGS = ["v1.0", "v10.23", "v2.10.3", "3.1", "v1.2.3-rc1", "v1x0", "v1.0+abc", "r
 
 @pytest.fixture
 def gitea(monkeypatch):
-    """With Actions, but without a runner: its runs only wait."""
+    """A Gitea with Actions enabled but no runner, so its workflow runs stay queued."""
     settings = gitea_module.SETTINGS.replace("[actions]\nENABLED = false", "[actions]\nDEFAULT_ACTIONS_URL = self")
     monkeypatch.setattr(gitea_module, "SETTINGS", settings)
     server = Gitea()
@@ -41,7 +42,7 @@ def test_a_tag_starts_the_same_files_as_in_actions(fleet, app):
         app.git("push", "--quiet", app.remote, f"HEAD:refs/tags/{tag}")
 
         def workflows(commit=commit):
-            """Gitea starts them in the order of their names, and the last one takes every tag."""
+            """Gitea starts workflows in the order of their names, and the last workflow matches every tag."""
             runs = app.api("GET", f"/actions/runs?head_sha={commit}")["workflow_runs"]
             names = {run["path"].split("@")[0] for run in runs}
             return f"{len(FILTERS) - 1}.yaml" in names and names

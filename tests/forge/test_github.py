@@ -1,4 +1,4 @@
-"""GitHub, by what it has published: the description of its API, and examples of its deliveries."""
+"""Tests GitHub support against what GitHub has published: its API description and its example webhook deliveries."""
 
 import collections
 import json
@@ -58,7 +58,8 @@ def test_all_published_payloads_are_read(fleet, github):
             answers[expected] += 1
             sent.add(json.dumps(payload) if expected == 202 else "")
     print(f"{answers.total()} payloads of {len(PAYLOADS)} events: {dict(answers)}")
-    # They name no commit of this repository. It has worked on all when it has on this.
+    # The example deliveries name no commit of this repository. Once the coordinator has handled this push, it has
+    # handled all of them.
     commit = push(github, {CI: pipeline("push", "true")})
     fleet.event(view, commit)
     assert [run["labels"]["commit"] for run in fleet.runs(view)] == [commit]
@@ -186,8 +187,8 @@ def test_a_new_base_and_a_merge_group_are_looked_at(fleet, github):
 
 
 def test_200_idle_repositories_on_one_token_stay_within_the_rate_limits(tmp_path):
-    """Watches one whole period, from each repository's request for its description to the next, and scales that to an
-    hour. The mock refuses whatever exceeds a secondary limit."""
+    """Watches one whole polling period, from one request for each repository's description to the next, and
+    extrapolates to an hour. The mock refuses requests that exceed a secondary rate limit."""
     fleet, names = Fleet(tmp_path), [f"octo/idle-{n}" for n in range(200)]
     with GitHub(tmp_path) as github:
         clone, limits = Clone(tmp_path / "clone", ""), github.limits

@@ -187,7 +187,7 @@ def violations(history, truth):
     fleet, app = history.fleet, history.app
     runs = history.settle()
     yield from (f"{name} got no run for {head}" for name, head in history.without_run)
-    # Statuses are sent in order, so all have arrived when that of one more run has.
+    # Statuses are sent in order. So once the status of one more run has arrived, all earlier ones have too.
     app.status(app.push({".longshore/ci.yaml": pipeline("push", {"when": "false", "run": "true"})}, to="last"))
     for run in runs:
         commit = run["labels"]["commit"]

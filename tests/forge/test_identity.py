@@ -1,4 +1,5 @@
-"""A repository is known by Gitea's id. It is followed through renames, and whoever takes its old name gets nothing."""
+"""Longshore identifies a repository by its Gitea id. It follows renames, and a repository that takes over the old name
+gets no access."""
 
 import contextlib
 import json
@@ -17,7 +18,7 @@ DEPLOY = {CI: pipeline(["push", "pull_request", "manual"], {"secrets": ["DEPLOY"
 
 @pytest.fixture
 def own(gitea, fleet, tmp_path):
-    """A private repository with a secret for its `main`. Only deliveries make the coordinator look at it."""
+    """A private repository with a secret for its `main`. Only webhook deliveries make the coordinator look at it."""
     repository = Repository(gitea, tmp_path, gitea.user("owner"), private=True)
     repository.push({"README": ""})
     fleet.connect(repository, "--poll", "1h")
@@ -135,7 +136,7 @@ def test_a_stored_repository_gets_its_id_at_the_first_contact(gitea, tmp_path):
             repository.push({"README": ""})
             fleet.connect(repository, "--no-webhook")
         fleet.stop()
-        # As format 11 has them.
+        # Rewrite the stored records as storage format 11 wrote them.
         with contextlib.closing(sqlite3.connect(next(tmp_path.glob("**/coordinator.db")))) as store, store:
             for key, text in store.execute("SELECT id, json FROM documents WHERE kind = 'repository'").fetchall():
                 stored = json.loads(text)

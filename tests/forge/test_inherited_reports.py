@@ -1,4 +1,4 @@
-"""A step's tests are those that it has run itself."""
+"""A step reports only the tests that it ran itself, not those in a report file inherited from its parent."""
 
 import subprocess
 import uuid

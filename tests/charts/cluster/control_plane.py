@@ -39,7 +39,7 @@ class ControlPlane:
             "--secure-port=0",
             "--leader-elect=false",
         )
-        # A controller fills this role from others.
+        # Wait until a controller has aggregated the role's rules from other roles.
         self.wait("/apis/rbac.authorization.k8s.io/v1/clusterroles", lambda roles: may_deploy(roles["admin"]))
 
     def start_api_server(self) -> None:

@@ -21,7 +21,7 @@ class Release:
         role = {"kind": "ClusterRole", "name": "admin"}
         bindings = self.path("rolebindings", "apis/rbac.authorization.k8s.io/v1")
         cluster.create(bindings, "tenant", roleRef=role, subjects=[{"kind": "User", "name": "tenant"}])
-        # Nothing of the caller's environment, which may name a real cluster.
+        # Use none of the caller's environment variables, which could point to a real cluster.
         kubeconfig = cluster.kubeconfig("tenant", self.namespace)
         self.env = {"PATH": os.environ["PATH"], "HOME": str(cluster.home), "KUBECONFIG": str(kubeconfig)}
 
@@ -35,7 +35,7 @@ class Release:
         return self.run("helm", verb, NAME, chart, *flags, "--values", "-", stdin=json.dumps(merged(*layers)))
 
     def apply(self, *layers: dict, chart: Path = CHART) -> None:
-        """As Argo CD does: the templates do not see the cluster."""
+        """Renders the chart and applies the result, as Argo CD does. The templates cannot query the cluster."""
         self.run(
             "kubectl", "apply", "-f", "-", stdin=self.helm("template", *layers, chart=chart, flags=("--no-hooks",))
         )
@@ -57,7 +57,7 @@ class Release:
         return self.cluster.wait(self.path(kind, api))
 
     def claims(self) -> dict[str, str]:
-        """The ids of those that nothing is about to delete."""
+        """The ids of the volume claims that are not about to be deleted."""
         claims = {name: claim["metadata"] for name, claim in self.objects("persistentvolumeclaims").items()}
         return {
             name: it["uid"] for name, it in claims.items() if not {"deletionTimestamp", "ownerReferences"} & set(it)
@@ -74,7 +74,7 @@ class Release:
             return sets[name]["status"].get("observedGeneration") == sets[name]["metadata"]["generation"]
 
         workload = self.cluster.wait(self.path("statefulsets", "apis/apps/v1"), observed)[name]
-        # An update starts with the last.
+        # A rolling update starts with the last pod.
         names = [f"{name}-{n}" for n in reversed(range(workload["spec"]["replicas"]))]
         pods = []
         for pod in names:

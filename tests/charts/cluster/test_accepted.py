@@ -1,4 +1,4 @@
-"""The rules in an API server's code, which the schemas of test_valid.py do not know."""
+"""Tests the validation rules in the API server's code, which the schemas in test_valid.py do not cover."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Changes that meet the rules of a StatefulSet: the repair of a typo, and those for which the guide has commands."""
+"""Tests changes that a StatefulSet restricts: fixing a typo, and the changes for which the guide gives commands."""
 
 import shlex
 

@@ -1,4 +1,4 @@
-"""From the chart of 0.2.0 to today's, and away again. The coordinators' volume stays."""
+"""Upgrades from the 0.2.0 chart to the current one, and then uninstalls it. The coordinators' volume must survive."""
 
 import shlex
 
@@ -8,7 +8,7 @@ from chart import CHART, Refused, container_of, merged, texts_of, value_set
 from release import NAME, OWN_CLAIM, SHARED_CLAIM, images, mounted_claims
 
 MINIMAL, FAILOVER = value_set("minimal"), value_set("failover")
-# The only way to S3 that 0.2.0 has.
+# Environment variables are the only way to configure S3 in the 0.2.0 chart.
 S3_BY_ENV = merged(FAILOVER, {"coordinator": {"extraEnv": [{"name": "LONGSHORE_BLOBS", "value": "s3://ci/fleet"}]}})
 TODAY = f"{MINIMAL['image']['repository']}:{yaml.safe_load((CHART / 'Chart.yaml').read_text())['appVersion']}"
 
@@ -63,7 +63,7 @@ def test_an_upgrade_can_be_rolled_back(release, old_chart, values, claim):
 
 
 def test_reused_values_get_the_defaults_of_newer_ones(release, old_chart):
-    """Helm gives the templates the old chart's defaults then."""
+    """With `--reuse-values`, Helm gives the new templates the old chart's defaults."""
 
     def pods() -> list[dict]:
         workloads = [release.coordinators(), *release.objects("daemonsets", "apis/apps/v1").values()]

@@ -18,7 +18,7 @@ use crate::process::Process;
 
 const GIB: u64 = 1 << 30;
 
-/// With 8 slots, 16 GiB and three devices.
+/// Starts a worker with 8 slots, 16 GiB and three devices.
 async fn start(fleet: &mut Fleet) -> (Process, Hello) {
     let gpus = ["0", "1", "2"].map(str::to_owned).to_vec();
     let config = Config { slots: 8, memory_bytes: Some(16 * GIB), gpus, ..fleet.config() };
@@ -30,7 +30,7 @@ async fn start(fleet: &mut Fleet) -> (Process, Hello) {
     }
 }
 
-/// It runs until the flag of its name is raised.
+/// A job that runs until the test raises the fake Engine's flag called `name`.
 fn step(fleet: &Fleet, name: &str, gibibytes: u64) -> Job {
     let mut job = fleet.job(name, &format!("await {name}"));
     job.spec.resources.memory_bytes = (gibibytes > 0).then_some(gibibytes * GIB);
@@ -50,7 +50,7 @@ async fn runs(fleet: &mut Fleet, worker: &Process, job: &Job) -> bool {
     !heartbeat.await.needs_room.contains(&claim)
 }
 
-/// Lets a job end, and waits until exactly these run.
+/// Lets a job end, and waits until exactly the jobs in `running` are running.
 async fn end(fleet: &mut Fleet, job: &Job, running: &[&Job]) {
     fleet.engine.raise(job.step.as_str());
     assert_eq!(fleet.finished_of(&claim(job)).await.result.outcome, Outcome::Passed);

@@ -84,7 +84,8 @@ async fn p16_a_command_that_ended_while_the_worker_was_dead_is_adopted() {
     worker.stop().await;
 }
 
-/// Each crash tears the spool somewhere within 2.7 MB. Still every number arrives once, in order.
+/// Each crash interrupts the spool at some point in 2.7 MB of output. Every number must still arrive exactly once, in
+/// order.
 #[tokio::test]
 async fn p16_output_is_complete_however_often_the_worker_is_killed() {
     let mut fleet = Fleet::new().await;

@@ -182,7 +182,7 @@ async fn p4_a_worker_with_many_free_slots_claims_several_of_its_own_jobs_at_once
         let job = fleet.job(name, "true");
         fleet.publish(&fleet.topology.worker_jobs(Shard(0), &worker.id), wire::encode(&job)).await;
     }
-    // No claim is confirmed, so each has a consumer of its own.
+    // No claim has been confirmed yet, so each claim is using its own consumer.
     fleet.heartbeat_where(|heartbeat| heartbeat.attempts.len() == 3).await;
     worker.crash().await;
 }

@@ -16,7 +16,8 @@ async fn running(fleet: &mut Fleet, step: &str) -> Job {
     job
 }
 
-/// Only the first of two cancels counts. The outcome names its sender, so it shows which one was obeyed.
+/// Only the first of two cancels counts. The step's outcome names who sent the cancel, so it shows which cancel the
+/// worker obeyed.
 fn stale(job: &Job) -> Control {
     Control::Cancel { claim: claim(job), by: CancelledBy::Sibling("stale".to_owned()), at_once: false }
 }

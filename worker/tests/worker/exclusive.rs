@@ -1,5 +1,5 @@
-//! P18: an exclusive step waits for its `go`, runs as long as heartbeats are answered, and is reported as finished only
-//! when nothing of it runs.
+//! P18: an exclusive step waits for the coordinator's `go`, runs only while the worker's heartbeats are answered, and
+//! is reported as finished only once all its processes have ended.
 //!
 //! These tests wait for leases, so they use the shortest ones.
 
@@ -32,7 +32,7 @@ async fn accepted(fleet: &mut Fleet, job: &Job) {
     assert_eq!(fleet.accepted().await, claim(job));
 }
 
-/// Starts a job: claimed, with its `go`, and running.
+/// Dispatches an exclusive job, sends its `go` once it is claimed, and waits until it is running.
 async fn running(fleet: &mut Fleet, worker: &Process, job: &Job) {
     accepted(fleet, job).await;
     fleet.control(worker, go(job)).await;

@@ -34,7 +34,7 @@ pub(crate) fn unpack(tar: &[u8]) -> BTreeMap<String, String> {
 }
 
 impl Fleet {
-    /// The files that an attempt handed out, from the blob directory.
+    /// An attempt's output files, read from the blob directory.
     pub(crate) fn handed_out(&self, finished: &Finished) -> BTreeMap<String, String> {
         let OutputFiles { blob, bytes, files } = files_of(finished);
         let tar = std::fs::read(self.blobs().join(&blob.as_str()[..2]).join(blob.as_str())).unwrap();

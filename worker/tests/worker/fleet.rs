@@ -47,7 +47,7 @@ pub(crate) struct Fleet {
     pub(crate) drain: Duration,
     pub(crate) heartbeat_every: Duration,
     pub(crate) run: RunId,
-    /// The container of the last `started`.
+    /// The container named in the last `started` event.
     pub(crate) container: String,
     /// The sender and the number of the last event that was read.
     seen: Option<(Incarnation, u64)>,
@@ -264,7 +264,8 @@ impl Fleet {
         }
     }
 
-    /// The end of this attempt. The next incarnation of a worker also reports others again.
+    /// Waits for the `finished` event of this attempt. Skips those of other attempts, which a restarted worker reports
+    /// again.
     pub(crate) async fn finished_of(&mut self, claim: &AttemptId) -> Finished {
         loop {
             let finished = self.finished().await;
@@ -274,7 +275,7 @@ impl Fleet {
         }
     }
 
-    /// Dispatches a job and returns its end.
+    /// Dispatches a job and returns its `finished` event.
     pub(crate) async fn run_job(&mut self, job: &Job) -> Finished {
         self.dispatch(job).await;
         let finished = self.finished().await;
@@ -470,7 +471,7 @@ pub(crate) async fn next_delivery(consumer: &mut Consumer, what: &str) -> Delive
     delivery.unwrap_or_else(|_| panic!("no {what} came")).expect("the broker is open")
 }
 
-/// The events of the next body.
+/// The events in the next broker message.
 pub(crate) async fn events(consumer: &mut Consumer) -> VecDeque<EventMessage> {
     let delivery = next_delivery(consumer, "event").await;
     let messages: Vec<EventMessage> = wire::decode_all(&delivery.body).unwrap();

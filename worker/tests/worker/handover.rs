@@ -36,7 +36,7 @@ async fn the_job_says_which_files_are_kept() {
             Handover::Cached { id } => finished.result.image.map(|image| id.on_image(image)),
         };
         assert_eq!((finished.result.snapshot, finished.result.parked), (expected, parked), "{name}");
-        // Promise 6: files of a failed step are kept only for people.
+        // Promise 6: files of a failed step are kept only for users to inspect, never for a child step.
         let failed = Job { handover: job.handover, ..fleet.job(&format!("{name}, failed"), "exit 1") };
         let failed =
             Job { handover: if name == "cached" { Handover::Snapshot } else { failed.handover.clone() }, ..failed };
@@ -117,7 +117,7 @@ async fn files_in_volumes_are_not_passed_on_and_the_log_says_so_once() {
     worker.stop().await;
 }
 
-/// Commits cost at most a twentieth of the time, and a loss repeats little.
+/// Commits may take at most a twentieth of the running time, while a lost container should cause little repeated work.
 #[tokio::test]
 async fn a_ten_minute_build_is_committed_and_the_short_steps_after_it_are_not() {
     let mut fleet = Fleet::new().await;
@@ -148,7 +148,7 @@ async fn a_ten_minute_build_is_committed_and_the_short_steps_after_it_are_not() 
     worker.stop().await;
 }
 
-/// Every commit writes again all that changed since the container's own image.
+/// Each commit of a container rewrites everything that has changed since the container was created.
 #[tokio::test]
 async fn a_heavy_chain_of_commits_continues_in_new_containers() {
     let mut fleet = Fleet::new().await;
@@ -162,7 +162,8 @@ async fn a_heavy_chain_of_commits_continues_in_new_containers() {
     worker.stop().await;
 }
 
-/// Two children would see other files than a single child that continues in the parent's container.
+/// Without this check, children restored from the snapshot would see different files than a single child that continues
+/// in the parent's container.
 #[tokio::test]
 async fn files_that_no_snapshot_can_hold_are_reported_before_children_start() {
     let mut fleet = Fleet::new().await;
@@ -182,7 +183,7 @@ async fn files_that_no_snapshot_can_hold_are_reported_before_children_start() {
     worker.stop().await;
 }
 
-/// Otherwise no cleanup would know of the snapshot.
+/// A snapshot that is neither removed nor reported would never be cleaned up.
 #[tokio::test]
 async fn p27_a_step_that_is_cancelled_during_its_commit_removes_the_snapshot_or_reports_it() {
     for (handover, left) in [(Handover::Snapshot, 0), (Handover::Cached { id: cache_key() }, 1)] {

@@ -17,7 +17,7 @@ use crate::fleet::{Fleet, PATIENCE};
 
 pub(crate) struct Host {
     pub(crate) fleet: Fleet,
-    /// The image of its steps.
+    /// The image of this host's steps.
     pub(crate) base: &'static str,
     steps: u32,
     id: WorkerId,
@@ -66,7 +66,7 @@ impl Host {
         finished
     }
 
-    /// What a child prints.
+    /// Runs a script as a child step of `parent`, and returns its output.
     pub(crate) async fn output(&mut self, parent: &Finished, script: &str) -> String {
         let job = self.job(Some(parent), script);
         let (finished, output) = self.fleet.run_and_read(&job).await;
@@ -82,7 +82,7 @@ impl Host {
         self.fleet.publish(&self.fleet.topology.control(&self.id), wire::encode(&message)).await;
     }
 
-    /// Waits until all orders were read. No other event may come first.
+    /// Waits until the worker has read all control messages. No other event may come first.
     pub(crate) async fn sync(&mut self) {
         self.order(Control::Sync).await;
         let event = self.fleet.event().await;

@@ -110,7 +110,7 @@ async fn wrong_outputs_values_and_inputs_are_the_steps_own_error() {
     worker.stop().await;
 }
 
-/// A store that reads the first piece of each upload, says so, and reads no more.
+/// A blob store that reads the first chunk of each upload, notifies the test, and then stalls.
 async fn stalling_store() -> (BlobSource, mpsc::Receiver<()>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let coordinator = format!("http://{}", listener.local_addr().unwrap());

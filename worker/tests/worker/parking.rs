@@ -14,7 +14,7 @@ pub(crate) fn live(job: Job) -> Job {
     Job { handover: Handover::Live, ..job }
 }
 
-/// As the coordinator sees it if it does not know the snapshot.
+/// Removes the snapshot from a result, to imitate a coordinator that does not know about the snapshot.
 fn without_snapshot(mut finished: Finished) -> Finished {
     finished.result.snapshot = None;
     finished
@@ -202,7 +202,7 @@ async fn p19_a_release_does_not_touch_a_taken_container() {
     let child = fleet.child("child", "await go; cat /f", &parent);
     fleet.start_job(&child).await;
     fleet.control(&worker, Control::Release { claim: parent.claim.clone() }).await;
-    // Messages are obeyed in order: this answer comes after the release.
+    // Control messages are handled in order, so the response to this one proves that the release has been handled.
     fleet.control(&worker, Control::Sync).await;
     assert!(matches!(fleet.event().await, Event::Records { .. }));
     fleet.engine.raise("go");
@@ -252,7 +252,7 @@ async fn if_a_container_cannot_be_cleaned_the_child_gets_a_new_one_and_its_log_s
     fleet.slots = 2;
     let (worker, _) = fleet.started().await;
     fleet.engine.unfit_next("a process that nothing ends");
-    // The child comes while the container is being cleaned, as children do.
+    // The child's job arrives while the container is still being cleaned, which is the usual case.
     let cleaning = fleet.engine.hold("clean");
     let parent = parked_parent(&mut fleet, Handover::Live).await;
     let container = fleet.container.clone();

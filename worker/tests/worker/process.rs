@@ -72,17 +72,17 @@ impl Process {
         self.ended().await.unwrap();
     }
 
-    /// The first signal.
+    /// Simulates the first shutdown signal.
     pub(crate) fn shut_down(&self) {
         self.shutdown.cancel();
     }
 
-    /// The second signal.
+    /// Simulates the second shutdown signal.
     pub(crate) fn hurry(&self) {
         self.hurry.cancel();
     }
 
-    /// From now on stopped steps get no grace.
+    /// From now on stopped steps get no grace period.
     pub(crate) fn kill_steps(&self) {
         self.kill.cancel();
     }

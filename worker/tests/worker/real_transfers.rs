@@ -15,7 +15,7 @@ use longshore_worker_docker::DockerEngine;
 use crate::host::{Host, fault, location, snapshot};
 use crate::server::Server;
 
-/// Only the first Engine has it.
+/// An image that only the first Docker Engine has.
 const IMAGE: &str = "longshore-test/busybox:latest";
 
 const WRITE: &str = r#"mkdir -p /d/old; cd /d; head -c 3000000 /dev/urandom > noise; seq 500000 > text; ln text hard

@@ -123,7 +123,8 @@ async fn p9_syncs_block_nothing_while_no_event_can_be_sent() {
         }
     };
     assert_eq!(finished.result.outcome, Outcome::Cancelled { by: CancelledBy::User });
-    // One answer had its number already, and one answers all later syncs.
+    // Expect one or two responses: one may already have been numbered for sending, and a single further one covers all
+    // later `sync` requests.
     assert!((1..=2).contains(&answers), "{answers}");
     worker.stop().await;
 }
@@ -205,7 +206,7 @@ async fn p15_no_more_than_the_window_is_sent_until_something_is_stored() {
     let mut end = Offsets::default();
     let mut stored = Offsets::default();
     while end != finished.result.output {
-        // Without an answer the worker sends the whole window, and at most one batch more.
+        // Without an acknowledgement, the worker sends the whole window, and at most one batch more.
         while end.total() < (stored.total() + WINDOW_BYTES).min(finished.result.output.total()) {
             for run in fleet.output().await.runs {
                 *end.of_mut(run.stream) = run.end();
@@ -255,7 +256,8 @@ async fn p15_beside_other_steps_the_window_is_smaller_and_the_rate_is_limited() 
     worker.stop().await;
 }
 
-/// If output is lost with its queue, nobody asks for it, and the window would stay shut.
+/// If output is lost together with its queue, the coordinator never asks for it. Without a resend, the worker's send
+/// window would stay full.
 #[tokio::test]
 async fn p15_output_without_an_answer_is_resent() {
     let mut fleet = Fleet::with_lease(Duration::from_millis(200)).await;
@@ -266,7 +268,7 @@ async fn p15_output_without_an_answer_is_resent() {
     while sent < WINDOW_BYTES {
         sent = fleet.output().await.runs.last().unwrap().end();
     }
-    // The output is not resent at once: the coordinator has a lease's time to answer.
+    // The output is not resent at once: the coordinator has one lease period to acknowledge it.
     let again = loop {
         let runs = fleet.output().await.runs;
         if runs[0].offset < sent {
@@ -330,7 +332,8 @@ async fn p15_a_step_that_waits_for_space_asks_less_often_while_nobody_answers() 
     worker.stop().await;
 }
 
-/// The sender starts again far behind the stored offset. Freed output cannot be read any more.
+/// The sender restarts from a position far before the stored offset. Output that has been freed from the spool can no
+/// longer be read.
 #[tokio::test]
 async fn p15_output_that_was_stored_meanwhile_is_not_resent() {
     let mut fleet = Fleet::new().await;

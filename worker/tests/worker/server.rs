@@ -13,27 +13,27 @@ use longshore_protocol::BlobHash;
 use longshore_worker::BlobSource;
 use tokio::sync::watch;
 
-/// `user:secret`
+/// The `Authorization` header for `user:secret`.
 const BASIC: &str = "Basic dXNlcjpzZWNyZXQ=";
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
     Pass,
     Status(u16),
-    /// 429, with so many seconds.
+    /// Responds with 429, and with this many seconds in `Retry-After`.
     RetryAfter(u32),
-    /// Half of the body.
+    /// Sends only half of the body.
     Cut,
-    /// One wrong bit, on the way only.
+    /// Flips one bit in transit. The stored blob stays intact.
     Flip,
 }
 
 #[derive(Default)]
 pub(crate) struct Content {
-    /// By the last part of their URL.
+    /// The stored blobs, by the last segment of their URL.
     pub(crate) blobs: BTreeMap<String, Vec<u8>>,
     pub(crate) downloads: usize,
-    /// `Basic` or `Bearer`.
+    /// The authentication scheme that the server requires: `Basic` or `Bearer`.
     pub(crate) scheme: Option<&'static str>,
     faults: VecDeque<(Method, Fault)>,
 }
@@ -64,7 +64,7 @@ impl Server {
         BlobSource::Http { coordinator: format!("http://{}", self.host), token: None }
     }
 
-    /// For the next requests of this method, in order.
+    /// Applies these faults, in order, to the next requests with this HTTP method.
     pub(crate) fn fail(&self, method: &Method, faults: &[Fault]) {
         self.content.send_modify(|content| content.faults.extend(faults.iter().map(|fault| (method.clone(), *fault))));
     }
@@ -117,7 +117,8 @@ impl Content {
             let token = format!(r#"{{"token": "secret{}"}}"#, if only_pulls { " to pull" } else { "" });
             return Some(known.then_some(token).ok_or(StatusCode::UNAUTHORIZED).into_response());
         }
-        // Behave like Quay: a challenge names what this request needs, and a token that is too weak gets no new one.
+        // Behave like Quay: a challenge names what this request needs, and a request whose token lacks a permission
+        // gets no new challenge.
         let reads = request.method.is_safe();
         if sent("Bearer secret to pull") && request.method != Method::DELETE {
             return (!reads).then(|| StatusCode::UNAUTHORIZED.into_response());

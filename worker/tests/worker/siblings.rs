@@ -15,13 +15,13 @@ use crate::fleet::{Fleet, claim};
 use crate::parking::{live, parked_parent};
 use crate::process::Process;
 
-/// Passes only on the parent's files, and adds one.
+/// A script that passes only if it starts from the parent's unchanged files, and then adds a file.
 const ADDS: &str = "grep parent /f > /dev/null; [ ! -e /added ]; echo x > /added";
 
-/// Likewise, and changes one.
+/// A script that checks the parent's file, and then overwrites it.
 const CHANGES: &str = "grep parent /f > /dev/null; echo changed > /f";
 
-/// A parent and its first child have run in one container.
+/// Starts a worker, and runs a parent step and its first child in the same container.
 async fn forked(fleet: &mut Fleet) -> (Process, Finished) {
     let (worker, _) = fleet.started().await;
     let parent = parked_parent(fleet, Handover::Snapshot).await;

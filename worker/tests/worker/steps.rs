@@ -273,7 +273,7 @@ async fn an_engine_that_dies_is_infra_and_the_next_job_runs() {
     let job = fleet.job("a", "echo begun; sleep 1000");
     fleet.dispatch(&job).await;
     assert_eq!(fleet.output().await.claim, claim(&job));
-    // For a while the Engine neither answers nor removes.
+    // For a while the Engine is unreachable, so it cannot remove the container either.
     let away = || EngineError::Unreachable { address: "fake".to_owned(), reason: "away".to_owned() };
     for operation in ["info", "info", "destroy"] {
         fleet.engine.fail_next(operation, away());

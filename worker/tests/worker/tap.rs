@@ -17,9 +17,9 @@ use crate::fleet::PATIENCE;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Pass,
-    /// This many times they arrive but are not confirmed. Then they pass.
+    /// Messages arrive but are not confirmed, this many times. Later messages are handled normally.
     LoseConfirms(u32),
-    /// They wait until the mode changes.
+    /// Messages are held until the mode changes.
     Hold,
 }
 

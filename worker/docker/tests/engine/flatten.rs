@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 const IMAGE: &str = "longshore-test/busybox:latest";
 
-/// The worker's own maximum. That of overlay2 is 125.
+/// The most layers that the worker lets an image have. overlay2's own limit is 125.
 const DEPTH_MAX: usize = 100;
 
 /// A worker id of the test's own, the worker's Engine, and a plain Docker client.
@@ -45,11 +45,11 @@ async fn bench() -> Bench {
 
 /// How a container is changed before it is committed.
 enum Change<'a> {
-    /// Not at all: it is never started.
+    /// No change. The container is never started.
     Nothing,
-    /// A script is run in it, as root.
+    /// A script is run in the container, as root.
     Script(&'a str),
-    /// A tar is unpacked at its root.
+    /// A tar is unpacked at the container's root.
     Files(Vec<u8>),
 }
 

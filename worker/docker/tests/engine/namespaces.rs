@@ -19,8 +19,8 @@ use uuid::Uuid;
 
 const IMAGE: &str = "longshore-test/busybox:latest";
 
-/// How many containers are created, one after the other, until one joins a pooled namespace. Each takes at least a tenth
-/// of a second, and a holder is ready after three tenths.
+/// The most containers that a test creates while it waits for one to join a pooled namespace. Each takes at least 0.1
+/// s, and a container that holds a namespace is ready after 0.3 s.
 const TRIES: usize = 100;
 
 /// A worker that keeps namespaces.
@@ -88,7 +88,8 @@ impl Rig {
         name
     }
 
-    /// The id of the holder that a container has joined; `None` if it has a network of its own.
+    /// The id of the helper container whose network namespace this container has joined. `None` if it has its own
+    /// network.
     async fn joined(&self, container: &ContainerName) -> Option<String> {
         let inspected = self.docker.inspect_container(container.as_str(), None).await.unwrap();
         let mode = inspected.host_config.unwrap().network_mode.unwrap();
@@ -108,7 +109,8 @@ impl Rig {
         text
     }
 
-    /// Creates containers until one joins a pooled namespace. Returns it with the holder.
+    /// Creates containers until one joins a pooled namespace. Returns that container, and the id of the container that
+    /// holds the namespace.
     async fn until_joined(&self, tenant: &str) -> (ContainerName, String) {
         for _ in 0..TRIES {
             let container = self.create(tenant).await;
@@ -120,7 +122,7 @@ impl Rig {
         panic!("no container of {tenant}'s has joined a pooled namespace");
     }
 
-    /// The worker's holders: names by id.
+    /// The names of the containers that hold the worker's network namespaces, by container id.
     async fn holders(&self) -> HashMap<String, String> {
         let prefix = format!("longshore.{}.net.", self.worker);
         let filters = HashMap::from([("name", vec![prefix.as_str()])]);
@@ -130,7 +132,8 @@ impl Rig {
         found.into_iter().map(|container| (container.id.unwrap(), name(container.names))).collect()
     }
 
-    /// Each `start`, `die` and `destroy` of the worker's holders since a time, as they happen.
+    /// Streams the `start`, `die` and `destroy` events since `since` for the containers that hold the worker's
+    /// namespaces.
     fn holder_events(&self, since: SystemTime) -> impl Stream<Item = String> + use<> {
         let prefix = format!("longshore.{}.net.", self.worker);
         let filters = HashMap::from([("type", vec!["container"]), ("event", vec!["start", "die", "destroy"])]);
@@ -143,7 +146,7 @@ impl Rig {
         })
     }
 
-    /// Removes the containers and stops the worker in order.
+    /// Removes the containers and stops the worker gracefully.
     async fn clean(self) {
         let own = self.engine.containers().await.unwrap().into_iter().filter(|name| name.owner() == self.worker);
         for name in own {
@@ -195,7 +198,7 @@ async fn one_container_at_a_time_has_a_namespace_and_the_next_finds_it_clean() {
     rig.clean().await;
 }
 
-/// A container that joins has the holder's host name.
+/// A container that joins a namespace gets the host name of the container that holds it.
 #[tokio::test]
 async fn a_steps_own_name_resolves_and_ipv6_has_a_loopback_in_a_kept_namespace() {
     const LOOK: &str = "hostname -i; httpd -p '[::1]:99'";
@@ -258,7 +261,8 @@ async fn a_dead_holder_is_replaced() {
     let (container, holder) = rig.until_joined("a").await;
     rig.engine.destroy(&container).await.unwrap();
     rig.docker.kill_container(&holder, None::<KillContainerOptions>).await.unwrap();
-    // No container fails because of the dead holder: the next one has its own network or joins a new holder.
+    // The death of the container that held the namespace makes no other container fail. The next one gets its own
+    // network or joins a new namespace.
     let (next, new_holder) = rig.until_joined("a").await;
     assert_ne!(new_holder, holder);
     assert_eq!(rig.run(&next, "echo works").await, "works\n");
@@ -284,7 +288,8 @@ async fn p10_the_next_process_adopts_free_namespaces_and_replaces_used_ones() {
     rig.clean().await;
 }
 
-/// Engine 20.10 can deadlock if they end together. Newer ones may take them in any order.
+/// Docker Engine 20.10 can deadlock if the containers that hold namespaces end at the same time. On newer Engines the
+/// order does not matter.
 #[tokio::test]
 async fn on_engine_20_10_holders_end_one_after_the_other() {
     const POOLED: usize = 4;
@@ -292,7 +297,7 @@ async fn on_engine_20_10_holders_end_one_after_the_other() {
     let rig = Rig::keeping(POOLED).await;
     let is_20_10 = rig.engine.info().await.unwrap().api_version == "1.41";
     let mut events = Box::pin(rig.holder_events(since));
-    // On a kernel without IPv6 the first holder does not start, and is replaced.
+    // On a kernel without IPv6 the first container for holding a namespace does not start, and is replaced.
     let starts = events.by_ref().filter(|action| future::ready(action == "start"));
     assert_eq!(starts.take(POOLED).count().await, POOLED);
 

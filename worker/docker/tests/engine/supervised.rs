@@ -1,4 +1,5 @@
-//! Supervisors on a real Engine. These tests look behind the trait, so they are not part of the suite for all Engines.
+//! Supervisors on a real Engine. These tests check details that the `Engine` trait does not show, so they are not part
+//! of the suite for all Engines.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -158,7 +159,7 @@ async fn read(mut running: Running) -> Ran {
     Ran { stdout, stderr, exit: running.exit.await.unwrap() }
 }
 
-/// Reads until standard output has so many lines. Returns them, and acknowledges nothing.
+/// Reads until standard output has this many lines. Returns them, and acknowledges nothing.
 async fn read_lines(running: &mut Running, lines: usize) -> Vec<u8> {
     let mut read = Vec::new();
     while memchr::memchr_iter(b'\n', &read).count() < lines {

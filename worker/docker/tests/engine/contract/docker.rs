@@ -134,7 +134,8 @@ fn kept_as(kept: &ImageConfig, original: &ImageConfig) {
     let list = |value: &Option<Vec<String>>| value.clone().unwrap_or_default();
     assert_eq!(list(&kept.entrypoint), list(&original.entrypoint));
     assert_eq!(list(&kept.cmd), list(&original.cmd));
-    // Only a name without a value keeps the step's variable out of what the Engine merges.
+    // Ignore the variable's bare name. On commit, the Docker Engine merges in the container's variables, and a name
+    // without a value is the only way to keep the step's value out.
     let env: Vec<String> = list(&kept.env).into_iter().filter(|entry| entry != "TOKEN").collect();
     assert_eq!(env, list(&original.env));
     assert_eq!(kept.labels.clone().unwrap_or_default(), original.labels.clone().unwrap_or_default());
@@ -142,7 +143,7 @@ fn kept_as(kept: &ImageConfig, original: &ImageConfig) {
     assert_eq!(kept.volumes.clone().unwrap_or_default(), original.volumes.clone().unwrap_or_default());
 }
 
-/// The Engine writes holes as zeros.
+/// When it commits a sparse file, the Docker Engine writes the holes as zeros.
 #[tokio::test]
 async fn a_sparse_file_that_a_commit_writes_in_full_is_reported() {
     let [supervised, direct] = in_both_ways().await;
@@ -198,7 +199,8 @@ async fn the_kernel_enforces_limits_and_hardening() {
 }
 
 pub async fn run_out_of_memory(bench: &Bench<DockerEngine>) -> Ran {
-    // tail keeps the last line, which never ends. It waits: the Engine watches the memory only after the start.
+    // `tail` buffers its last line, which never ends here. The script waits first, because the Docker Engine watches
+    // for OOM kills only once the container has started.
     let mut spec = bench.spec("until [ -e /started ]; do usleep 20000; done; exec tail /dev/zero");
     spec.resources.memory_bytes = Some(16 << 20);
     bench.create(&spec).await;
@@ -238,8 +240,8 @@ async fn injected_files_belong_to_the_steps_user_and_nothing_else_changes() {
     }
 }
 
-/// `/bin` of this image is a link to `usr/bin`. The file before it is larger than what is held back until the Engine is
-/// asked.
+/// In this image, `/bin` is a link to `usr/bin`. The file that precedes it in the tar is larger than the amount that
+/// the worker buffers before it queries the Docker Engine.
 #[tokio::test]
 async fn sources_in_the_images_program_directory_leave_its_shell() {
     for bench in in_both_ways().await {
@@ -375,7 +377,7 @@ async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used
     let user = bench().await;
     let snapshot = remover.committed("echo kept > /file").await;
     let id = behind().await.inspect_image(snapshot.as_str()).await.unwrap().id.unwrap();
-    // The worker's first removal of a container lists the removed snapshots; the next listing is a minute away.
+    // The worker lists removed snapshots when it first removes a container, and then not again for a minute.
     let first = user.spec("true");
     user.create(&first).await;
     user.engine.destroy(&first.name).await.unwrap();
@@ -387,7 +389,8 @@ async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used
     until_gone(&id).await;
 }
 
-/// Another test's worker may have taken the image's last name, and still be removing it.
+/// Waits until an image is gone. Another test's worker may have removed the image's last tag, and still be deleting the
+/// image.
 async fn until_gone(image_id: &str) {
     let client = behind().await;
     let is_gone = || async { client.inspect_image(image_id).await.is_err() };

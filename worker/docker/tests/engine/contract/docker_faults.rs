@@ -29,7 +29,7 @@ async fn proxied(direct: bool) -> Proxied {
     proxied_with(direct, |_| {}).await
 }
 
-/// `change` gets each piece of the Engine's answers.
+/// Like `proxied`, but `change` may modify each chunk of the Docker Engine's responses.
 async fn proxied_with(direct: bool, change: fn(&mut [u8])) -> Proxied {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("docker.sock");
@@ -82,7 +82,8 @@ async fn relay(near: &mut UnixStream, far: &mut UnixStream, change: fn(&mut [u8]
     tokio::try_join!(requests, answers)
 }
 
-/// On a busy machine, Engine 20.10 hears of one such kill in twenty after the exit, and leaves `OOMKilled` unset.
+/// On a busy machine, Docker Engine 20.10 learns of one OOM kill in twenty only after the container has exited, and
+/// then leaves `OOMKilled` unset.
 #[tokio::test]
 async fn an_oom_kill_is_known_although_the_containers_state_lacks_it() {
     fn unset(answer: &mut [u8]) {
@@ -171,7 +172,7 @@ async fn a_command_that_closes_its_output_goes_on_and_its_exit_code_counts() {
     }
 }
 
-/// Whoever kills the container, it is not the step's fault, and is reported at once.
+/// A kill from outside is never the step's fault, and must be reported at once.
 #[tokio::test]
 async fn a_container_that_is_killed_from_outside_is_reported_at_once() {
     let bench = bench().await;

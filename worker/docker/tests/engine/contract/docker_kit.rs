@@ -18,7 +18,7 @@ pub async fn address() -> String {
     tokio::task::spawn_blocking(|| services::env("LONGSHORE_TEST_DOCKER_1")).await.unwrap()
 }
 
-/// A client that looks behind the trait.
+/// A plain Docker client, for checking what the `Engine` trait does not show.
 pub async fn behind() -> Docker {
     let address = address().await;
     Docker::connect_with_unix(&address, 60, bollard::API_DEFAULT_VERSION).unwrap().negotiate_version().await.unwrap()
@@ -49,7 +49,8 @@ pub async fn supervised() -> Bench<DockerEngine> {
     Bench::new(kit(false)).await
 }
 
-/// As for a worker that is not root, after a sibling has missed a container.
+/// A fixture that reads layers through a helper container. A worker that is not root does this once a sibling step has
+/// been unable to reuse a container.
 pub async fn with_viewer() -> Bench<DockerEngine> {
     let mut bench = supervised().await;
     bench.duty.uses_viewer = true;
@@ -57,7 +58,7 @@ pub async fn with_viewer() -> Bench<DockerEngine> {
     bench
 }
 
-/// With supervisors, and without.
+/// Two fixtures: one that runs commands with supervisors, and one without.
 pub async fn in_both_ways() -> [Bench<DockerEngine>; 2] {
     [Bench::new(kit(false)).await, Bench::new(kit(true)).await]
 }

@@ -111,7 +111,7 @@ async fn an_unfit_container_can_only_be_committed() {
     bench.clean().await;
 }
 
-/// The order that the trait asks for. A real Engine may not check it.
+/// The trait requires a `clean` between two commands. The fake enforces that, but a real Engine might not.
 #[tokio::test]
 async fn a_command_does_not_start_before_a_clean() {
     let bench = bench().await;
@@ -154,7 +154,7 @@ async fn without_supervisors_commands_run_directly() {
     bench.clean().await;
 }
 
-/// P17, in the Engine's time: a worker that comes back too late finds its containers dead.
+/// P17, on the fake Engine's clock: a worker that comes back too late finds its containers dead.
 #[tokio::test(start_paused = true)]
 async fn p17_containers_that_nobody_adopts_in_time_end() {
     let mut bench = bench().await;

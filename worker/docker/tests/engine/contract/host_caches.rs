@@ -18,7 +18,7 @@ pub fn cached<E: Engine>(bench: &Bench<E>, path: &str, exclusive: bool, script: 
     spec
 }
 
-/// As [`Bench::clean`], with the test's caches.
+/// Like [`Bench::clean`], but also removes the test's caches.
 pub async fn clean<E: Engine>(bench: Bench<E>) {
     let engine = bench.engine.clone();
     let key = bench.duty.worker.to_string();
@@ -65,7 +65,7 @@ pub async fn an_exclusive_cache_has_one_command_at_a_time<E: Engine>(bench: Benc
     clean(bench).await;
 }
 
-/// With the argument `WORD`, and a Dockerfile that does not have the usual name.
+/// A build with the argument `WORD`, and a Dockerfile that does not have the usual name.
 pub fn description() -> Build {
     let args = [("WORD".to_owned(), "a&b c".to_owned())].into();
     Build { path: ".".to_owned(), file: "d/File".to_owned(), args, ..Build::default() }

@@ -25,7 +25,7 @@ mod services;
 mod shells;
 mod snapshots;
 
-/// One test for each rule.
+/// Generates one test for each listed function.
 macro_rules! tests {
     ($kit:expr, $($module:ident::$rule:ident),*) => {
         $(#[tokio::test]
@@ -35,7 +35,7 @@ macro_rules! tests {
     };
 }
 
-/// A suite on the fake and on Docker. `direct` is whether to do without supervisors.
+/// Runs a suite on both the fake and Docker. If `direct` is set, commands run without supervisors.
 macro_rules! suite {
     ($name:ident, direct: $direct:expr, $($module:ident::$rule:ident),* $(,)?) => {
         mod $name {
@@ -49,7 +49,8 @@ macro_rules! suite {
     };
 }
 
-/// The rules that hold in `both` ways of running commands, or only in the `supervised` or the `direct` one.
+/// Generates a group of tests for one way of running commands: `supervised`, `direct` (without a supervisor), or
+/// `both`.
 macro_rules! way {
     (both, $($module:ident::$rule:ident),*) => {
         mod both {
@@ -61,7 +62,7 @@ macro_rules! way {
     (direct, $($module:ident::$rule:ident),*) => { suite!(direct, direct: true, $($module::$rule),*); };
 }
 
-/// The suite of one part.
+/// Generates the test suite for one part of the `Engine` trait.
 macro_rules! part {
     ($name:ident: $($way:ident [$($module:ident::$rule:ident),* $(,)?])*) => {
         mod $name {
@@ -225,8 +226,8 @@ mod of_shells_on_docker {
     );
 }
 
-/// Under gVisor: all rules that involve a container, but those about what the worker refuses there (leases, services,
-/// exclusive caches) and about changing limits, for which it takes a new container.
+/// Runs the tests that involve a container under gVisor. Leaves out features that the worker refuses there (leases,
+/// services, exclusive caches), and changes of limits, for which the worker creates a new container.
 mod under_runsc {
     tests!(
         crate::contract::docker_kit::under("runsc"),

@@ -8,7 +8,7 @@ use longshore_protocol::output::Offsets;
 
 use crate::contract::bench::{Bench, create, read};
 
-/// The answer, and each entry of the tar as `name=content`, `name/` or `name->target`, sorted.
+/// Returns the response, and each entry of the tar as `name=content`, `name/` or `name->target`, sorted.
 pub async fn extract<E: Engine>(engine: &E, container: &ContainerName, patterns: &[&str]) -> (Extracted, Vec<String>) {
     let patterns = patterns.iter().map(ToString::to_string).collect();
     let request = Extract { workdir: Some("/w".to_owned()), patterns, bytes_max: 1 << 20, ..Extract::default() };

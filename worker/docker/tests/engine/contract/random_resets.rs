@@ -30,7 +30,7 @@ const ROWS: usize = 80;
 const PARENT: &str =
     "cd /w; rm hidden; rm -r gone replaced; mkdir replaced; echo new > replaced/new; echo up > d/upper";
 
-/// What a row does. `@` is a path that exists, and `%` one that may not.
+/// Commands that a row may run. `@` is replaced by an existing path, and `%` by a path that might not exist.
 const CHANGES: &[&str] = &[
     "[ -p @ ] || echo more >> @",
     "[ -p @ ] || true > @",
@@ -72,13 +72,13 @@ const ATTRIBUTES: [(&str, &[u8]); 5] = [
     ("system.posix_acl_default", ACL),
 ];
 
-/// Mounts, which every container has of its own.
+/// Paths that are mounted separately in every container.
 const MOUNTS: [&str; 6] = ["proc", "sys", "dev", "etc/hosts", "etc/hostname", "etc/resolv.conf"];
 
-/// The Engine makes or touches these for each container.
+/// Paths that the Docker Engine creates or touches for each container, so their times differ.
 const WITH_OWN_TIMES: [&str; 4] = ["", ".dockerenv", "etc", "etc/mtab"];
 
-/// By path: everything but the modification time, and that.
+/// For each path: a description of everything except its modification time, and the modification time.
 type Tree = BTreeMap<PathBuf, (String, (i64, i64))>;
 
 #[tokio::test]
@@ -155,7 +155,8 @@ async fn a_reset_says_whether_a_commit_would_lose_something_of_the_image() {
 /// A container from the parent's snapshot.
 struct Row {
     container: ContainerName,
-    /// Its root on the host. A link below it would lead to the host's files: follow none.
+    /// The container's root directory on the host. Never follow a symbolic link below it, because the link would
+    /// resolve to the host's files.
     root: PathBuf,
     first: Tree,
 }
@@ -170,7 +171,7 @@ impl Row {
         Self { container: spec.name, first: tree(&root), root }
     }
 
-    /// Returns what it did.
+    /// Makes random changes to the container's files, and returns a description of them.
     async fn change(&self, bench: &Bench<DockerEngine>, random: &mut Random) -> String {
         let paths: Vec<_> =
             self.first.keys().filter(|path| path.starts_with("w") || path.starts_with("links")).collect();
@@ -312,7 +313,7 @@ fn layer(busybox: &[u8]) -> Vec<u8> {
     tar.into_inner().unwrap()
 }
 
-/// Choices that a seed repeats.
+/// Random choices that can be reproduced from a seed.
 struct Random(blake3::OutputReader);
 
 impl Random {

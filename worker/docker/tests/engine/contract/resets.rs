@@ -18,7 +18,7 @@ const PARENT: &str = "mkdir -p /p/sub /p/empty; echo parent > /p/sub/f";
 
 const READY: Reset = Reset::Ready { commits_exactly: true, recreated_directory: false };
 
-/// Runs a rule on the fake and on Docker.
+/// Runs a test function on the fake and on Docker.
 macro_rules! on_both {
     ($($rule:ident),*) => {
         $(mod $rule {
@@ -242,7 +242,7 @@ async fn until_removed(docker: &Docker, container: &str) {
     assert!(poll(Duration::from_millis(20), is_gone).await, "{container} stays");
 }
 
-/// A new container with a baseline.
+/// Creates a container, and records its files as the baseline for resets.
 async fn from_snapshot<E: Engine>(bench: &Bench<E>, image: &str) -> ContainerName {
     let spec = bench.spec_on(image, "true");
     bench.create(&spec).await;
@@ -250,7 +250,8 @@ async fn from_snapshot<E: Engine>(bench: &Bench<E>, image: &str) -> ContainerNam
     spec.name
 }
 
-/// Runs a parent. Returns its own container and one from its snapshot, each with a baseline.
+/// Runs a parent step. Returns the parent's own container and a container made from its snapshot. Each has a baseline
+/// to be reset to.
 async fn forked<E: Engine>(bench: &Bench<E>, image: &str, script: &str) -> [ContainerName; 2] {
     let parent = bench.spec_on(image, script);
     let snapshot = bench.snapshot();

@@ -17,7 +17,7 @@ use crate::contract::snapshots::{OWN_PATHS_SHOWN, SHOW_OWN_PATHS, WRITE_OWN_PATH
 /// After so much silence the tests assume that nothing more will come.
 const QUIET: Duration = Duration::from_millis(500);
 
-/// More than a supervisor, its connection and the pipes hold together.
+/// More output than the supervisor, its connection and the pipes can buffer in total.
 const HELD_MAX: usize = 8 * 1024 * 1024;
 
 pub async fn a_container_runs_several_commands<E: Engine>(bench: Bench<E>) {
@@ -84,7 +84,7 @@ pub async fn cleaning_restores_the_containers_own_paths<E: Engine>(bench: Bench<
     bench.clean().await;
 }
 
-/// A new container would have the image's files there; a cleaned one cannot.
+/// A new container would get the image's files in the volume, but cleaning a container cannot restore them.
 pub async fn a_volume_with_files_of_the_image_makes_a_container_unfit<E: Engine>(bench: Bench<E>) {
     let image = bench.image(&[("/volume/of-the-image", "image\n")], &["/volume"]).await;
     let spec = bench.spec_on(&image, "cat /volume/of-the-image; rm -f /volume/of-the-image; echo kept > /kept");
@@ -172,7 +172,7 @@ pub async fn p16_a_command_blocks_until_its_output_is_acknowledged<E: Engine>(be
     bench.clean().await;
 }
 
-/// P17: this also holds if the worker lives, and forgets the command.
+/// P17: the limit is enforced even if the worker is alive but has forgotten the command.
 pub async fn p17_a_command_past_its_limit_is_ended_by_its_supervisor<E: Engine>(bench: Bench<E>) {
     let mut spec = bench.spec("trap '' TERM; echo up; sleep 3600");
     spec.command.limit = Duration::from_millis(300);

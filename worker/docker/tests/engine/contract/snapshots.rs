@@ -110,7 +110,8 @@ pub async fn files_that_no_image_can_hold_are_refused<E: Engine>(bench: Bench<E>
     bench.clean().await;
 }
 
-/// The watch tells what is here when it looks, so each change is awaited before the next one is made.
+/// The watch reports only the state that it finds when it checks, so the test waits for each change before it makes the
+/// next.
 pub async fn changes_of_snapshots_are_reported<E: Engine>(bench: Bench<E>) {
     let before = bench.committed("echo 1 > /before").await;
     let mut watch = bench.engine.watch_snapshots().await.unwrap();
@@ -124,13 +125,13 @@ pub async fn changes_of_snapshots_are_reported<E: Engine>(bench: Bench<E>) {
     bench.clean().await;
 }
 
-/// Waits for a change. Those of other tests' snapshots are told as well.
+/// Waits for the expected change. The watch also reports changes to other tests' snapshots.
 async fn told(watch: &mut SnapshotWatch, expected: SnapshotChange) {
     let told = async { while watch.changes.recv().await.expect("the watch goes on") != expected {} };
     timeout(PATIENCE, told).await.unwrap_or_else(|_| panic!("{expected:?} is told"));
 }
 
-/// A container's own paths (declared VOLUMEs above all) are in no commit, so no child sees them.
+/// Paths that are private to a container, mainly declared VOLUMEs, are left out of commits, so no child step sees them.
 pub async fn a_containers_own_paths_are_not_committed<E: Engine>(bench: Bench<E>) {
     let image = bench.image(&[("/data/of-the-image", "image\n")], &["/volume", "/var/cache"]).await;
     let spec = bench.spec_on(&image, &format!("{WRITE_OWN_PATHS}; {SHOW_OWN_PATHS}"));
@@ -145,16 +146,16 @@ pub async fn a_containers_own_paths_are_not_committed<E: Engine>(bench: Bench<E>
     bench.clean().await;
 }
 
-/// Writes to the container's own paths, and to one that is committed.
+/// A script that writes to the paths that commits leave out, and to one path that is committed.
 pub const WRITE_OWN_PATHS: &str = "\
     echo own > /volume/f; echo own > /var/cache/f; echo own > /dev/shm/f; echo own > /dev/f; \
     echo own >> /etc/hosts; echo own >> /etc/resolv.conf; echo kept > /data/kept";
 
-/// Prints which of these files exist.
+/// A script that prints which of the files from `WRITE_OWN_PATHS` exist.
 pub const SHOW_OWN_PATHS: &str = "\
     [ ! -e /volume/f ] || echo a volume; [ ! -e /var/cache/f ] || echo another volume; \
     [ ! -e /dev/shm/f ] || echo shm; [ ! -e /dev/f ] || echo dev; \
     grep own /etc/hosts || :; grep own /etc/resolv.conf || :; cat /data/of-the-image /data/kept";
 
-/// The output if all of them exist.
+/// The output of `SHOW_OWN_PATHS` if all the files exist.
 pub const OWN_PATHS_SHOWN: &str = "a volume\nanother volume\nshm\ndev\nown\nown\nimage\nkept\n";
